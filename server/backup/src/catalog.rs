@@ -2,20 +2,25 @@
 
 use std::io;
 use std::ops::ControlFlow;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use metastore_change_archive::{
-    ArchiveDirectory, ArchiveReader, Coverage, RecoveryTarget, format_time, read_coverage,
+    ArchiveDirectory, ArchiveReader, Coverage, History, Part, RecoveryTarget, Selection, Target,
+    format_time, read_coverage, select,
 };
 use metastore_data_dir::BACKUPS_MARKER;
 use metastore_snapshot::{Integrity, SnapshotFile, read_revision};
 
+use crate::histories::{Segment, find_chains};
+use crate::hold::Hold;
 pub use crate::layout::Backup;
 use crate::layout::{self, Name};
 
 /// Maximum number of windows in an error.
 const MAX_NAMED_WINDOWS: usize = 10;
+/// Maximum number of backups that a selection holds at once. Each needs a file descriptor.
+const MAX_HOLDS: usize = 100;
 
 /// Called regularly with the backup that is being read. It can cancel the operation.
 pub type ProgressCallback<'p> = &'p dyn Fn(&Backup) -> ControlFlow<()>;
@@ -23,29 +28,26 @@ pub type ProgressCallback<'p> = &'p dyn Fn(&Backup) -> ControlFlow<()>;
 /// What the files of a backup can restore.
 pub struct Verified {
     pub backup: Backup,
-    /// The revision of the snapshot, unless it is unreadable.
-    snapshot: Option<i64>,
-    pub coverage: Coverage,
+    coverage: Coverage,
 }
 
 impl Verified {
-    fn can_restore(&self, target: RecoveryTarget) -> bool {
-        let mut windows = self.coverage.windows.iter();
-        match target {
-            RecoveryTarget::End => self.coverage.damage.is_none(),
-            RecoveryTarget::Revision(revision) => self
-                .snapshot
-                .is_some_and(|first| (first..=self.coverage.revision).contains(&revision)),
-            RecoveryTarget::Time(time) => {
-                windows.any(|window| (window.from_ms..=window.until_ms).contains(&time))
-            }
-        }
-    }
-
     pub fn describe_damage(&self) -> Option<String> {
-        let (name, damage) = (&self.backup.name, self.coverage.damage.as_ref()?);
+        let name = &self.backup.name;
+        let damage = self.coverage.damage.as_ref()?;
         Some(format!("the backup {name} is damaged: {damage:#}"))
     }
+}
+
+/// The backup from which a target is restored.
+pub struct Selected {
+    pub backup: Backup,
+    /// The target, with the number that its history has within this backup.
+    pub target: Target,
+    /// The number of its history in the directory, and how many that has.
+    pub history: usize,
+    pub histories: usize,
+    pub hold: Hold,
 }
 
 /// Returns whether a path is a directory with backups, or one that a member has prepared for them.
@@ -76,8 +78,11 @@ pub fn summarize(directory: &Path) -> io::Result<Option<Summary>> {
     Ok(summaries.max_by_key(|summary| summary.highest_revision))
 }
 
-/// The backups of a directory, the oldest first. There is at least one.
-pub struct Catalog(Vec<Backup>);
+/// The backups of a directory, in the order of their names. There is at least one.
+pub struct Catalog {
+    directory: PathBuf,
+    backups: Vec<Backup>,
+}
 
 impl Catalog {
     pub fn open(directory: &Path) -> anyhow::Result<Self> {
@@ -87,56 +92,127 @@ impl Catalog {
             "{} has no complete backup, which is a file <name>.db beside a directory <name>.changes",
             directory.display()
         );
-        Ok(Self(backups))
+        Ok(Self {
+            directory: directory.to_owned(),
+            backups,
+        })
     }
 
-    /// Reads all files.
+    /// Reads all files. A backup that its member has deleted meanwhile is left out.
     pub fn verify(&self, progress: ProgressCallback<'_>) -> anyhow::Result<Vec<Verified>> {
-        let backups = self.0.iter();
-        backups.map(|backup| verify(backup, progress)).collect()
+        let mut verified = Vec::new();
+        for backup in &self.backups {
+            let hold = Hold::acquire(&backup.snapshot);
+            if hold.is_ok() || layout::list(&self.directory)?.contains(backup) {
+                verified.push(verify(backup, progress)?);
+            }
+        }
+        Ok(verified)
     }
 
     /// Returns the highest revision in any backup. Clients may have seen it.
     pub fn highest_revision(&self) -> i64 {
-        self.0.iter().map(last_revision).max().unwrap_or_default()
+        let revisions = self.backups.iter().map(last_revision);
+        revisions.max().unwrap_or_default()
     }
 
-    /// Returns the last earlier backup after which the member got a new log and went back to a lower revision. The same revision
-    /// can have other data in that backup.
-    pub fn find_other_history(&self, selected: &Verified) -> Option<&Backup> {
-        let log_id = |backup: &Backup| Name::of_file(&backup.name).map(|name| name.log_id);
-        let first_revision = selected.snapshot?;
-        self.0.iter().rfind(|backup| {
-            backup.name < selected.backup.name
-                && log_id(backup) != log_id(&selected.backup)
-                && last_revision(backup) > first_revision
-        })
-    }
-
-    /// Returns the newest backup that can restore the target.
+    /// Returns the newest backup that can restore the target. Reads all files, because any of them
+    /// can show another history, or that the clock has shown a time twice.
     pub fn select(
         &self,
-        target: RecoveryTarget,
+        target: Target,
         progress: ProgressCallback<'_>,
-    ) -> anyhow::Result<Verified> {
-        let is_end = target == RecoveryTarget::End;
-        let is_highest = self.0.last().map(last_revision) == Some(self.highest_revision());
-        let mut rejected = Vec::new();
-        for backup in self.0.iter().rev() {
-            let verified = verify(backup, progress)?;
-            if verified.can_restore(target) && (!is_end || is_highest && rejected.is_empty()) {
-                return Ok(verified);
-            }
-            rejected.push(verified);
-        }
-        let cause = match target {
-            RecoveryTarget::End if is_highest => "the newest state cannot be restored: name a time with --until-time".to_owned(),
-            RecoveryTarget::End => "an older backup has a higher revision than the newest, so the member has started with other or no data: name a time with --until-time".to_owned(),
-            RecoveryTarget::Revision(revision) => format!("no backup has revision {revision}"),
-            RecoveryTarget::Time(time) => format!("no backup has the state at {}: name another time, or use the directory of another member; a running member records idle time once a minute", format_time(time)),
-        };
-        bail!("{cause}{}", describe_choices(&rejected))
+    ) -> anyhow::Result<Selected> {
+        // A member deletes its oldest backups first.
+        let oldest = self.backups.iter().take(MAX_HOLDS);
+        let _holds = Vec::from_iter(oldest.map(|backup| Hold::acquire(&backup.snapshot)));
+
+        let backups = self.verify(progress)?;
+        let histories = find_histories(&backups);
+        let selection = select_intact(&backups, &histories, target);
+        let selection = selection
+            .map_err(|cause| anyhow!("{cause}{}", describe_choices(&backups, &histories)))?;
+
+        let backup = backups[selection.part.archive].backup.clone();
+        let hold = Hold::acquire(&backup.snapshot);
+        Ok(Selected {
+            hold: hold.with_context(|| backup.snapshot.display().to_string())?,
+            backup,
+            target: Target {
+                point: target.point,
+                history: Some(selection.part.branch + 1),
+            },
+            history: selection.history,
+            histories: histories.len(),
+        })
     }
+}
+
+/// Returns the histories in the order in which they end. Their parts name positions in `backups`.
+pub fn find_histories(backups: &[Verified]) -> Vec<History<'_>> {
+    let mut parts = Vec::new();
+    let mut segments = Vec::new();
+    for (archive, Verified { backup, coverage }) in backups.iter().enumerate() {
+        for (position, branch) in coverage.branches.iter().enumerate() {
+            parts.push(Part {
+                archive,
+                coverage,
+                branch: position,
+            });
+            let spans = branch.spans.iter();
+            segments.push(Segment {
+                name: Name::of_file(&backup.name),
+                is_fork: position > 0,
+                snapshot: coverage.snapshot,
+                last_revision: branch.last_revision,
+                changed_ms: branch.changed_ms,
+                end_ms: branch.end_ms,
+                times: spans.map(|span| span.from_ms..=span.until_ms).collect(),
+            });
+        }
+    }
+
+    let histories = find_chains(&segments).into_iter().map(|chain| History {
+        parts: chain.segments.iter().map(|at| parts[*at]).collect(),
+        is_superseded: chain.is_superseded,
+    });
+    histories.collect()
+}
+
+/// Selects a target. The newest state is unknown if a damaged backup may have it.
+fn select_intact<'b>(
+    backups: &[Verified],
+    histories: &[History<'b>],
+    target: Target,
+) -> anyhow::Result<Selection<'b>> {
+    let selection = select(histories, target)?;
+    if target.point != RecoveryTarget::End {
+        return Ok(selection);
+    }
+
+    let selected = &backups[selection.part.archive].backup;
+    let own_parts = &histories[selection.history - 1].parts;
+    for (position, other) in backups.iter().enumerate() {
+        let is_in_other_history = !other.coverage.branches.is_empty()
+            && own_parts.iter().all(|part| part.archive != position);
+        if other.coverage.damage.is_some()
+            && !is_in_other_history
+            && !is_older(&other.backup, selected)
+        {
+            bail!("the newest state cannot be restored: name a time with --until-time");
+        }
+    }
+    Ok(selection)
+}
+
+/// Returns whether the names show that one backup ends before another.
+fn is_older(one: &Backup, other: &Backup) -> bool {
+    let is_earlier = match (Name::of_file(&one.name), Name::of_file(&other.name)) {
+        (Some(one), Some(other)) if one.log_id == other.log_id => one.number < other.number,
+        (Some(one), Some(other)) => (one.unix_time, one.number) < (other.unix_time, other.number),
+        _ => one.name < other.name,
+    };
+    is_earlier && last_revision(one) <= last_revision(other)
 }
 
 fn last_revision(backup: &Backup) -> i64 {
@@ -144,47 +220,47 @@ fn last_revision(backup: &Backup) -> i64 {
     archive.last_revision().unwrap_or_default()
 }
 
-/// Lists the damage, and the newest times that can be restored. The backups are the newest first.
-fn describe_choices(backups: &[Verified]) -> String {
-    let windows = backups.iter().map(|one| &one.coverage.windows);
-    let windows = windows.flat_map(|windows| windows.iter().rev());
-    let choices = windows.take(MAX_NAMED_WINDOWS).map(|window| {
-        let [from, until] = [window.from_ms, window.until_ms].map(format_time);
-        let revision = window.revision;
-        format!("can be restored: from {from} until {until}, up to revision {revision}")
-    });
-    let lines = backups.iter().filter_map(Verified::describe_damage);
-    lines
-        .chain(choices)
-        .map(|line| format!("\n{line}"))
-        .collect()
+/// Lists the damage, and the newest times of each history that can be restored.
+fn describe_choices(backups: &[Verified], histories: &[History<'_>]) -> String {
+    let mut lines = Vec::from_iter(backups.iter().filter_map(Verified::describe_damage));
+    for (number, history) in (1..).zip(histories) {
+        let flag = match histories {
+            [_] => String::new(),
+            _ => format!(", with --history {number}"),
+        };
+        for window in history.windows().iter().rev().take(MAX_NAMED_WINDOWS) {
+            let from = format_time(window.from_ms);
+            let until = format_time(window.until_ms);
+            let revision = window.revision;
+            lines.push(format!(
+                "can be restored: from {from} until {until}, up to revision {revision}{flag}"
+            ));
+        }
+    }
+    lines.iter().map(|line| format!("\n{line}")).collect()
 }
 
 /// Fails only if `progress` cancels it.
 pub(crate) fn verify(backup: &Backup, progress: ProgressCallback<'_>) -> anyhow::Result<Verified> {
-    let mut snapshot = None;
-    let mut read = || {
-        ensure!(
-            backup.is_complete(),
-            "its snapshot or its directory of changes is missing"
-        );
-        let file = SnapshotFile::open(&backup.snapshot, Integrity::Required, &|_| progress(backup));
-        let revision = file.and_then(|file| read_revision(&file));
-        let revision =
-            revision.map_err(|error| anyhow!("{}: {error}", backup.snapshot.display()))?;
-        let pieces = ArchiveReader::open(&backup.changes)?;
-        snapshot = Some(revision);
-        let pieces = pieces.take_while(|_| progress(backup).is_continue());
-        anyhow::Ok(read_coverage(revision, pieces))
-    };
-    let coverage = read().unwrap_or_else(|error| Coverage {
-        damage: Some(error),
-        ..Coverage::default()
-    });
+    let coverage = read_backup(backup, progress).unwrap_or_else(Coverage::of_damaged);
     ensure!(progress(backup).is_continue(), "interrupted");
     Ok(Verified {
         backup: backup.clone(),
-        snapshot,
         coverage,
     })
+}
+
+fn read_backup(backup: &Backup, progress: ProgressCallback<'_>) -> anyhow::Result<Coverage> {
+    ensure!(
+        backup.is_complete(),
+        "its snapshot or its directory of changes is missing"
+    );
+    let file = SnapshotFile::open(&backup.snapshot, Integrity::Required, &|_| progress(backup));
+    let revision = file.and_then(|file| read_revision(&file));
+    let revision = revision.map_err(|error| anyhow!("{}: {error}", backup.snapshot.display()))?;
+
+    let archive = ArchiveReader::open(&backup.changes)?;
+    let pieces = archive.pieces();
+    let pieces = pieces.take_while(|_| progress(backup).is_continue());
+    Ok(read_coverage(revision, pieces))
 }

@@ -9,6 +9,7 @@ mod archiver;
 pub mod catalog;
 mod directory;
 mod errors;
+mod histories;
 mod hold;
 mod layout;
 mod pruner;

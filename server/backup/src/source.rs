@@ -30,9 +30,6 @@ pub(crate) struct MemberSource {
 impl ChangeSource for MemberSource {
     type Watch = MemberWatch;
 
-    /// Each change needs about 400 bytes, besides its key and value.
-    const MAX_TRANSACTION_EVENTS: usize = 30_000;
-
     async fn watch(&self, revision: i64) -> anyhow::Result<MemberWatch> {
         let mut stream = self.node.watchable().stream(StreamOptions {
             fragment_bytes: FRAGMENT_BYTES,

@@ -5,8 +5,10 @@
 //!
 //! Guarantees that complete transactions that were received are written, even if the cluster never responds again.
 
+use std::collections::BTreeMap;
 use std::future::pending;
 use std::pin::Pin;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::ensure;
@@ -14,7 +16,8 @@ use metastore_proto::etcdserverpb::{HashKvResponse, WatchResponse};
 use metastore_proto::mvccpb::Event;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use crate::files::{ArchiveDirectory, ArchiveEnd};
+use crate::files::{ArchiveDirectory, ArchiveEnd, FileWriter};
+use crate::observation::Moment;
 use crate::recorder::{Probe, Recorder};
 use crate::source::{ChangeSource, ChangeWatch};
 use crate::timestamp::unix_millis;
@@ -31,8 +34,12 @@ const MAX_PENDING_BYTES: usize = 1 << 20;
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for which the watch and the next file wait for a probe, so that a file has the TTLs of its leases.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time for which an archiver that stops waits for changes that the cluster already has.
+/// Time for which the next file waits for the TTLs of leases that no probe has requested.
+const LEASE_TIMEOUT: Duration = Duration::from_millis(500);
+/// Time for which an archiver that stops waits for the next change that the cluster already has.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time after which it gives up even if changes still arrive.
+const MAX_STOP_DURATION: Duration = Duration::from_secs(10);
 /// The revision of an empty store, which has no change.
 const FIRST_REVISION: i64 = 1;
 /// Interval between two hashes, for which a member has to read all its keys.
@@ -75,15 +82,17 @@ pub async fn archive_changes<S: ChangeSource>(
     let end = archive
         .archive_end()?
         .filter(|end| end.file.revision >= after);
+    archive.delete_partial_files();
     let mut archiver = ChangeArchiver {
-        archive,
+        writer: FileWriter::new(archive),
         every,
         recorder: Recorder::after(end.unwrap_or(start)),
         last_hashed: None,
-        max_transaction_events: S::MAX_TRANSACTION_EVENTS,
+        last_received: Instant::now(),
     };
     loop {
         let followed = archiver.follow(source, observe).await;
+        archiver.request_leases(source).await;
         let flushed = archiver.flush(observe);
         match followed {
             Err(error) if !error.is::<HistoryLost>() => {
@@ -99,11 +108,11 @@ pub async fn archive_changes<S: ChangeSource>(
 }
 
 struct ChangeArchiver<'k> {
-    archive: &'k ArchiveDirectory,
+    writer: FileWriter<'k>,
     every: Duration,
     recorder: Recorder,
     last_hashed: Option<Instant>,
-    max_transaction_events: usize,
+    last_received: Instant,
 }
 
 impl ChangeArchiver<'_> {
@@ -130,7 +139,7 @@ impl ChangeArchiver<'_> {
                 result = self.receive(&mut watch) => result?,
                 response = &mut hash => {
                     if let Some(response) = response {
-                        self.recorder.add_hash(response, now_ms());
+                        self.recorder.add_hash(response);
                     }
                     self.last_hashed = Some(Instant::now());
                     hash = Box::pin(self.next_hash(source));
@@ -138,6 +147,7 @@ impl ChangeArchiver<'_> {
                 result = wait_for(&mut probing) => probed = Some(result),
                 _ = poll_interval.tick() => {}
             }
+            self.limit_memory()?;
             if !observe(ArchiveProgress::Idle) {
                 stopping.get_or_insert_with(Instant::now);
             }
@@ -153,9 +163,7 @@ impl ChangeArchiver<'_> {
                 probed = timeout(PROBE_TIMEOUT, started).await.ok();
             }
             if let Some(Err(_)) = probed {
-                // Changes may have arrived before the member failed.
-                let rest = async { while self.receive(&mut watch).await.is_ok() {} };
-                let _ = timeout(POLL_INTERVAL, rest).await;
+                self.receive_rest(&mut watch, stopping).await?;
             }
             if let Some(probe) = probed.transpose()? {
                 (probing, last_probed, reported) = (None, Instant::now(), probe.revision);
@@ -163,6 +171,7 @@ impl ChangeArchiver<'_> {
                 self.recorder.add_probe(probe);
             }
             if is_due {
+                self.request_leases(source).await;
                 self.write_file(stopping.is_some())?;
                 let archived = self.recorder.end().file.revision;
                 // A cluster that is only slow is as up to date as its last response says.
@@ -176,7 +185,7 @@ impl ChangeArchiver<'_> {
             }
             let archived = self.recorder.end().file.revision;
             let is_complete = is_due && final_revision.is_some_and(|last| archived >= last);
-            if stopping.is_some_and(|since| is_complete || since.elapsed() >= STOP_TIMEOUT) {
+            if stopping.is_some_and(|since| is_complete || self.has_waited_enough(since)) {
                 return Ok(());
             }
         }
@@ -185,12 +194,59 @@ impl ChangeArchiver<'_> {
     async fn receive(&mut self, watch: &mut impl ChangeWatch) -> anyhow::Result<()> {
         let response = watch.next().await?;
         check_watch_response(&response)?;
-        self.recorder.add_changes(response, now_ms());
-        let limit = self.max_transaction_events;
-        if self.recorder.incomplete_events() > limit {
-            return Err(HistoryLost(format!("a transaction has more than {limit} changes")).into());
+        if !response.events.is_empty() {
+            self.last_received = Instant::now();
+        }
+        self.recorder.add_changes(response, now());
+        Ok(())
+    }
+
+    /// Receives the changes that a member had before it failed. An archiver that is `stopping`
+    /// has no later chance, so it takes more time.
+    async fn receive_rest(
+        &mut self,
+        watch: &mut impl ChangeWatch,
+        stopping: Option<Instant>,
+    ) -> anyhow::Result<()> {
+        let deadline = match stopping {
+            Some(since) => since + MAX_STOP_DURATION,
+            None => Instant::now() + POLL_INTERVAL,
+        };
+        while Instant::now() < deadline
+            && let Ok(Ok(())) = timeout(POLL_INTERVAL, self.receive(watch)).await
+        {
+            self.limit_memory()?;
         }
         Ok(())
+    }
+
+    /// Returns whether an archiver that was told to stop at this time gives up.
+    fn has_waited_enough(&self, since: Instant) -> bool {
+        let last_progress = since.max(self.last_received);
+        last_progress.elapsed() >= STOP_TIMEOUT || since.elapsed() >= MAX_STOP_DURATION
+    }
+
+    /// Writes pending changes that wait for the end of a large transaction.
+    fn limit_memory(&mut self) -> anyhow::Result<()> {
+        if self.recorder.is_incomplete() && self.recorder.pending_bytes() >= MAX_PENDING_BYTES {
+            self.write_file(false)?;
+            if self.recorder.pending_bytes() >= MAX_PENDING_BYTES {
+                let append = |name, pieces| self.writer.append(name, pieces);
+                self.recorder.write_beginning(now().wall_ms, append)?;
+            }
+            // A slow disk is no reason to give up during a stop.
+            self.last_received = Instant::now();
+        }
+        Ok(())
+    }
+
+    /// Requests the TTLs that the next file would lack, because it may be the last one. After a
+    /// failure the next probe requests them.
+    async fn request_leases(&mut self, source: &impl ChangeSource) {
+        let ttls = read_ttls(source, self.recorder.unknown_leases());
+        if let Ok(Ok(ttls)) = timeout(LEASE_TIMEOUT, ttls).await {
+            self.recorder.add_leases(ttls);
+        }
     }
 
     /// Starts a watch after the archived changes, if they belong to the cluster's history. Also returns the cluster's
@@ -227,7 +283,7 @@ impl ChangeArchiver<'_> {
         }
         self.recorder.begin_watch(newest, probe);
         match remaining {
-            Some(remaining) => self.recorder.add_changes(remaining, now_ms()),
+            Some(remaining) => self.recorder.add_changes(remaining, now()),
             None => watch = source.watch(archived + 1).await?,
         }
         Ok((watch, current))
@@ -261,6 +317,9 @@ impl ChangeArchiver<'_> {
     fn flush(&mut self, observe: &mut ProgressCallback<'_>) -> anyhow::Result<()> {
         let previous = self.recorder.end().file;
         self.recorder.end_watch();
+        if !self.recorder.has_begun_file() {
+            self.writer.discard();
+        }
         self.write_file(true)?;
         let last = self.recorder.end().file;
         if last != previous {
@@ -270,8 +329,8 @@ impl ChangeArchiver<'_> {
     }
 
     fn write_file(&mut self, is_final: bool) -> anyhow::Result<()> {
-        let write = |name, pieces| self.archive.write_file(name, pieces);
-        self.recorder.write_file(now_ms(), is_final, write)
+        let finish = |name, pieces| self.writer.finish(name, pieces);
+        self.recorder.write_file(now().wall_ms, is_final, finish)
     }
 }
 
@@ -289,17 +348,28 @@ async fn probe(
     compacted: i64,
     leases: Vec<i64>,
 ) -> anyhow::Result<Probe> {
-    let mut probe = Probe::default();
-    if !leases.is_empty() {
-        probe.leases.extend(leases.iter().map(|id| (*id, 0)));
-        let existing = source.existing_leases(&leases).await?;
-        probe
-            .leases
-            .extend(existing.iter().map(|lease| (lease.id, lease.ttl)));
+    let leases = read_ttls(source, leases).await?;
+    let requested = now();
+    let (compact_revision, revision) = source.revision_range(compacted).await?;
+    Ok(Probe {
+        requested,
+        revision,
+        compact_revision,
+        leases,
+    })
+}
+
+/// Returns the TTLs of leases by ID; 0 for one that no longer exists.
+async fn read_ttls(
+    source: &impl ChangeSource,
+    ids: Vec<i64>,
+) -> anyhow::Result<BTreeMap<i64, i64>> {
+    let mut ttls = BTreeMap::from_iter(ids.iter().map(|id| (*id, 0)));
+    if !ids.is_empty() {
+        let existing = source.existing_leases(&ids).await?;
+        ttls.extend(existing.iter().map(|lease| (lease.id, lease.ttl)));
     }
-    probe.requested_ms = now_ms();
-    (probe.compact_revision, probe.revision) = source.revision_range(compacted).await?;
-    Ok(probe)
+    Ok(ttls)
 }
 
 /// Reads the last change of the revision with which a watch starts, and the changes in the same response.
@@ -349,8 +419,12 @@ fn check_watch_response(response: &WatchResponse) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn now_ms() -> i64 {
-    unix_millis(SystemTime::now())
+fn now() -> Moment {
+    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    Moment {
+        steady_ms: i64::try_from(ORIGIN.elapsed().as_millis()).unwrap_or(i64::MAX),
+        wall_ms: unix_millis(SystemTime::now()),
+    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The directory of an archive, and the names of its files.
 
+use std::fmt;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufRead, BufReader, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
@@ -13,7 +14,8 @@ use metastore_engine::sync_parent;
 use metastore_proto::changespb::Piece;
 use metastore_proto::mvccpb::Event;
 
-use crate::pieces::{PieceReader, TRUNCATED, encode_file, events, revision};
+use crate::pieces::{PieceReader, TRUNCATED, encode_pieces, events, revision};
+use crate::timestamp::unix_time;
 
 const COMPLETE_SUFFIX: &str = ".changes";
 const PARTIAL_EXTENSION: &str = "part";
@@ -37,6 +39,16 @@ impl FileName {
             revision: revision.parse().ok()?,
             written_ms: time.parse().ok()?,
         })
+    }
+}
+
+impl fmt::Display for FileName {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            out,
+            "{:020}-{:013}{COMPLETE_SUFFIX}",
+            self.revision, self.written_ms
+        )
     }
 }
 
@@ -111,7 +123,8 @@ impl ArchiveDirectory {
                 path.display()
             )
         };
-        let mut reader = FileReader::open(&path, Some(file)).with_context(advice)?;
+        let open = || FileReader::new(File::open(&path)?, Some(file));
+        let mut reader = open().with_context(advice)?;
         let mut newest = None;
         while let Some(piece) = reader.read().with_context(advice)? {
             newest = events(&piece).last().cloned().or(piece.newest).or(newest);
@@ -119,31 +132,116 @@ impl ArchiveDirectory {
         Ok(Some(ArchiveEnd { file, newest }))
     }
 
-    /// Adds a file, atomically.
-    pub(crate) fn write_file(&self, name: FileName, pieces: Vec<Piece>) -> anyhow::Result<()> {
-        let name = format!(
-            "{:020}-{:013}{COMPLETE_SUFFIX}",
-            name.revision, name.written_ms
-        );
-        let directory = self.path();
-        let path = directory.join(name);
-        let part = path.with_extension(PARTIAL_EXTENSION);
+    /// Deletes the unfinished files that a crash has left. They are of no use.
+    pub(crate) fn delete_partial_files(&self) {
+        let entries = fs::read_dir(&*self.path()).into_iter().flatten().flatten();
+        for path in entries.map(|entry| entry.path()) {
+            let is_partial = path.extension() == Some(PARTIAL_EXTENSION.as_ref());
+            if is_partial && FileName::of(&path.with_extension("changes")).is_some() {
+                // The next start tries again.
+                let _ = fs::remove_file(path);
+            }
+        }
+    }
+}
+
+/// Adds files to an archive. Each gets its name when it is complete and durable.
+pub(crate) struct FileWriter<'d> {
+    directory: &'d ArchiveDirectory,
+    partial: Option<PartialFile>,
+}
+
+struct PartialFile {
+    /// Its name in the directory, which can be moved meanwhile.
+    name: PathBuf,
+    file: File,
+    pieces: u32,
+}
+
+impl<'d> FileWriter<'d> {
+    pub(crate) fn new(directory: &'d ArchiveDirectory) -> Self {
+        Self {
+            directory,
+            partial: None,
+        }
+    }
+
+    /// Adds pieces to the next file, which stays unfinished. An error discards all of it.
+    pub(crate) fn append(&mut self, name: FileName, pieces: Vec<Piece>) -> anyhow::Result<()> {
+        self.write(name, pieces, |_, _| Ok(()))
+    }
+
+    /// Adds the last pieces to the next file, and gives it its name. An error discards all of it.
+    pub(crate) fn finish(&mut self, name: FileName, mut pieces: Vec<Piece>) -> anyhow::Result<()> {
+        if let Some(last) = pieces.last_mut() {
+            last.is_last = true;
+        }
+
+        let added_bytes = &self.directory.added_bytes;
+        self.write(name, pieces, |partial, path| {
+            let bytes = disk_bytes(&partial.file.metadata()?);
+            fs::rename(path.with_file_name(&partial.name), path)?;
+            added_bytes.fetch_add(bytes, Relaxed);
+            sync_parent(path)
+        })?;
+        self.partial = None;
+        Ok(())
+    }
+
+    /// Writes and syncs pieces, and then calls `complete` with the final path.
+    fn write(
+        &mut self,
+        name: FileName,
+        pieces: Vec<Piece>,
+        complete: impl FnOnce(&PartialFile, &Path) -> io::Result<()>,
+    ) -> anyhow::Result<()> {
+        let directory = self.directory.path();
+        let path = directory.join(name.to_string());
+        let slot = &mut self.partial;
         let write = || {
-            let mut file = File::options()
-                .write(true)
-                .create_new(true)
-                .mode(0o600)
-                .open(&part)?;
-            file.write_all(&encode_file(pieces)?)?;
-            file.sync_all()?;
-            let bytes = disk_bytes(&file.metadata()?);
-            fs::rename(&part, &path)?;
-            self.added_bytes.fetch_add(bytes, Relaxed);
-            anyhow::Ok(sync_parent(&path)?)
+            let partial = match slot {
+                Some(partial) => partial,
+                None => slot.insert(PartialFile::create(&path)?),
+            };
+            let bytes = encode_pieces(pieces, &mut partial.pieces)?;
+            partial.file.write_all(&bytes)?;
+            // Each part is synced, because a sync of a member's log can wait for other files.
+            partial.file.sync_all()?;
+            anyhow::Ok(complete(partial, &path)?)
         };
-        let result = write().inspect_err(|_| drop(fs::remove_file(&part)));
+        let result = write();
+        drop(directory);
+
+        if result.is_err() {
+            self.discard();
+        }
         result.with_context(|| path.display().to_string())
     }
+
+    /// Deletes the unfinished file, if there is one.
+    pub(crate) fn discard(&mut self) {
+        if let Some(partial) = self.partial.take() {
+            // The next start tries again.
+            let _ = fs::remove_file(self.directory.path().join(partial.name));
+        }
+    }
+}
+
+impl PartialFile {
+    fn create(final_path: &Path) -> io::Result<Self> {
+        let path = final_path.with_extension(PARTIAL_EXTENSION);
+        Ok(Self {
+            file: create_private(&path)?,
+            name: path.file_name().unwrap_or_default().into(),
+            pieces: 0,
+        })
+    }
+}
+
+fn create_private(path: &Path) -> io::Result<File> {
+    let mut options = File::options();
+    options.read(true).write(true).create_new(true).mode(0o600);
+    options.open(path)
 }
 
 /// Returns the disk space of a file, or its length if the file system compresses it.
@@ -164,11 +262,12 @@ fn list(directory: &Path) -> io::Result<Vec<(Option<FileName>, PathBuf)>> {
     Ok(files)
 }
 
-/// Reads the pieces of an archive in order.
+/// The files that an archive had when it was opened. They can be read several times.
 pub struct ArchiveReader {
-    /// The files that have not been read completely, the next one last. One that the user has named has no `FileName`.
+    /// One that the user has named has no `FileName`.
     files: Vec<(Option<FileName>, PathBuf)>,
-    current: Option<FileReader>,
+    /// The content of a pipe that the user has named.
+    copy: Option<File>,
     /// The size of the files as they are stored.
     pub bytes: u64,
     /// The entries of the directory whose names are not those of changes.
@@ -189,43 +288,83 @@ impl ArchiveReader {
                 path.display()
             );
         }
-        files.reverse();
+
         let mut bytes = 0;
         for (_, path) in &files {
             bytes += fs::metadata(path)
                 .with_context(|| path.display().to_string())?
                 .len();
         }
+
+        let mut copy = None;
+        if !path.is_dir() && !path.is_file() {
+            let file = copy_to_temporary_file(path);
+            let file = file.with_context(|| format!("copy {} to $TMPDIR", path.display()))?;
+            bytes = file.metadata()?.len();
+            copy = Some(file);
+        }
         Ok(Self {
             files,
-            current: None,
+            copy,
             bytes,
             ignored,
         })
     }
 
+    /// Returns the pieces in order. Only one such iterator may be used at a time.
+    pub fn pieces(&self) -> impl Iterator<Item = anyhow::Result<Piece>> {
+        Pieces {
+            archive: self,
+            position: 0,
+            current: None,
+        }
+    }
+}
+
+fn copy_to_temporary_file(pipe: &Path) -> io::Result<File> {
+    let name = format!("metastore-{}-{}", std::process::id(), unix_time());
+    let path = std::env::temp_dir().join(name);
+    let mut file = create_private(&path)?;
+    fs::remove_file(path)?;
+    io::copy(&mut File::open(pipe)?, &mut file)?;
+    Ok(file)
+}
+
+struct Pieces<'a> {
+    archive: &'a ArchiveReader,
+    /// The position of the file that is being read.
+    position: usize,
+    current: Option<FileReader>,
+}
+
+impl Pieces<'_> {
     fn read(&mut self) -> anyhow::Result<Option<Piece>> {
-        while let Some((name, path)) = self.files.last() {
-            let file = match &mut self.current {
-                Some(file) => file,
-                None => self.current.insert(FileReader::open(path, *name)?),
-            };
-            if let Some(piece) = file.read()? {
+        while let Some((name, path)) = self.archive.files.get(self.position) {
+            if self.current.is_none() {
+                let file = match &self.archive.copy {
+                    Some(copy) => copy.try_clone()?,
+                    None => File::open(path)?,
+                };
+                self.current = Some(FileReader::new(file, *name)?);
+            }
+            if let Some(file) = &mut self.current
+                && let Some(piece) = file.read()?
+            {
                 return Ok(Some(piece));
             }
             self.current = None;
-            self.files.pop();
+            self.position += 1;
         }
         Ok(None)
     }
 }
 
-impl Iterator for ArchiveReader {
+impl Iterator for Pieces<'_> {
     type Item = anyhow::Result<Piece>;
 
     fn next(&mut self) -> Option<Self::Item> {
         let piece = self.read().transpose()?;
-        let Some((Some(_), path)) = self.files.last() else {
+        let Some((Some(_), path)) = self.archive.files.get(self.position) else {
             return Some(piece);
         };
         Some(piece.with_context(|| path.file_name().unwrap_or_default().display().to_string()))
@@ -240,14 +379,13 @@ struct FileReader {
 }
 
 impl FileReader {
-    fn open(path: &Path, name: Option<FileName>) -> anyhow::Result<Self> {
-        let mut file = BufReader::new(File::open(path)?);
+    fn new(mut file: File, name: Option<FileName>) -> anyhow::Result<Self> {
+        file.rewind()?;
+        let mut file = BufReader::new(file);
         let mut input: Box<dyn BufRead> = if file.fill_buf()?.starts_with(&GZIP_MAGIC) {
             // Legacy pieces have only gzip's checksum, at the end of the file, and a replay may stop before it.
-            if path.is_file() {
-                io::copy(&mut MultiGzDecoder::new(&mut file), &mut io::sink())?;
-                file.rewind()?;
-            }
+            io::copy(&mut MultiGzDecoder::new(&mut file), &mut io::sink())?;
+            file.rewind()?;
             Box::new(BufReader::new(MultiGzDecoder::new(file)))
         } else {
             Box::new(file)
@@ -261,8 +399,12 @@ impl FileReader {
     }
 
     fn read(&mut self) -> anyhow::Result<Option<Piece>> {
-        let piece = self.pieces.next().transpose()?;
-        if let Some(piece) = &piece {
+        let mut piece = self.pieces.next().transpose()?;
+        if let Some(piece) = &mut piece {
+            if let Some(name) = self.name {
+                // Earlier versions have this time only in the name.
+                piece.written_ms = name.written_ms;
+            }
             self.revision = events(piece).last().map(revision).or(self.revision);
         } else if let Some((name, revision)) = self.name.zip(self.revision) {
             // Only its name tells where a legacy file ends.

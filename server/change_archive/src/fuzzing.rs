@@ -8,17 +8,20 @@ use metastore_proto::changespb::Piece;
 use metastore_proto::etcdserverpb::{LeaseGrantRequest, WatchResponse};
 use metastore_proto::mvccpb::{Event, KeyValue, event::EventType};
 
-use crate::pieces::{PieceReader, encode_file, encode_legacy_file, events};
-use crate::replay::{RecoveryTarget, replay};
+use crate::pieces::{PieceReader, encode_legacy_file, encode_pieces, events};
+use crate::replay::replay;
+use crate::selection::Target;
 
 /// Applies the changes in a file to an empty engine.
 pub const ARCHIVE: Decoder = Decoder {
     name: "change-archive",
     // Mutations of the legacy file are not stopped by a checksum.
     generate: || {
+        let mut file = pieces();
+        file[2].is_last = true;
         vec![
             encode_legacy_file(&pieces()),
-            encode_file(pieces()).expect("encoded"),
+            encode_pieces(file, &mut 0).expect("encoded"),
         ]
     },
     decode: |input| {
@@ -29,8 +32,8 @@ pub const ARCHIVE: Decoder = Decoder {
         replay(
             &engine,
             EMPTY_REVISION,
-            PieceReader::new(input),
-            RecoveryTarget::End,
+            || PieceReader::new(input),
+            Target::default(),
             never_cancel,
         )
         .is_ok()

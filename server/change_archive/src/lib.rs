@@ -1,11 +1,14 @@
 //! An archive of all changes of a cluster after a snapshot, for point-in-time recovery.
 //!
 //! ```text
-//! source ──► archiver ──► recorder ──► files ──► replay ──► a state after the snapshot's
+//! source ──► archiver ──► recorder ──► files ──► coverage ──► selection ──► replay
 //! ```
 //!
-//! Guarantees that the restored state is the one that the cluster had at the target, or that the restore fails: `pieces`
-//! detects corruption, `history` changes of another history, `timeline` a time in a gap, and `replay` missing revisions.
+//! Guarantees that the restored state is the one that the cluster had at the target, or that the
+//! restore fails. `pieces` detects corruption, `lineage` missing files and forks, and `history`
+//! changes that do not belong to the snapshot. A time counts only if an `observation` covers it
+//! (`timeline`), and the clock has shown it once (`windows`).
+//!
 //! Users and roles are those of the snapshot, because a watch does not report their changes.
 
 mod archiver;
@@ -14,19 +17,24 @@ mod files;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod history;
+mod lineage;
+mod observation;
 mod pieces;
 mod recorder;
 mod replay;
 mod restore;
+mod selection;
 mod source;
 mod timeline;
 mod timestamp;
+mod windows;
 
 pub use archiver::{ArchiveProgress, HistoryLost, ProgressCallback, archive_changes};
-pub use coverage::{Coverage, Window, read_coverage};
+pub use coverage::{Branch, Coverage, read_coverage};
 pub use files::{ArchiveDirectory, ArchiveReader, disk_bytes};
-pub use replay::{RecoveryTarget, Replayed};
+pub use replay::Replayed;
 pub use restore::{RestoreStage, Restored, restore};
+pub use selection::{History, Part, RecoveryTarget, Selection, Target, Window, select};
 pub use source::{ChangeSource, ChangeWatch};
-pub use timeline::ReachedTime;
+pub use timeline::{ReachedTime, Span};
 pub use timestamp::{format_time, parse_time, unix_millis, unix_time};

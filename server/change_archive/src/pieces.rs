@@ -47,10 +47,31 @@ pub(crate) fn is_legacy(piece: &Piece) -> bool {
     piece.number == 0
 }
 
-pub(crate) fn encode_file(pieces: Vec<Piece>) -> anyhow::Result<Vec<u8>> {
-    let (mut bytes, count) = (Vec::new(), u32::try_from(pieces.len())?);
-    for (number, mut piece) in (1..).zip(pieces) {
-        (piece.number, piece.is_last) = (number, number == count);
+/// Tells to which file of an archive each piece belongs. Consecutive legacy pieces count as one.
+#[derive(Default)]
+pub(crate) struct FileCounter {
+    files: usize,
+    is_in_legacy_file: bool,
+}
+
+impl FileCounter {
+    /// Returns the position of the file that has the next piece, from 0.
+    pub(crate) fn count(&mut self, piece: &Piece) -> usize {
+        let begins_legacy_file = is_legacy(piece) && !self.is_in_legacy_file;
+        if self.files == 0 || piece.number == 1 || begins_legacy_file {
+            self.files += 1;
+        }
+        self.is_in_legacy_file = is_legacy(piece);
+        self.files - 1
+    }
+}
+
+/// Encodes the pieces that follow the first `count` of a file, and adds them to that number.
+pub(crate) fn encode_pieces(pieces: Vec<Piece>, count: &mut u32) -> anyhow::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    for mut piece in pieces {
+        *count = count.checked_add(1).context("a file has too many pieces")?;
+        piece.number = *count;
         let body = piece.encode_to_vec();
         let checksum = crc32c(&body).to_le_bytes();
         bytes.extend(u32::try_from(1 + checksum.len() + body.len())?.to_be_bytes());

@@ -16,8 +16,11 @@ use metastore_state_machine::exported_state::{
     ClusterState, delete_alarm, for_each_lease, put_lease,
 };
 
+use crate::coverage::{Coverage, read_coverage};
 use crate::history::HistoryCheck;
-use crate::pieces::{events, is_legacy, next_revision, revision};
+use crate::lineage::missing_message;
+use crate::pieces::{FileCounter, events, is_legacy, next_revision, revision};
+use crate::selection::{History, RecoveryTarget, Selection, Target, select};
 use crate::timeline::{ReachedTime, Timeline};
 use metastore_data_dir::state_of;
 use metastore_migration::WatchedChanges;
@@ -28,15 +31,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// TTL in seconds of a lease that ended before its TTL was known, so that its keys are deleted soon.
 const EXPIRED_LEASE_TTL: i64 = 60;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RecoveryTarget {
-    End,
-    /// This revision, inclusive.
-    Revision(i64),
-    /// This time, as Unix time in milliseconds.
-    Time(i64),
-}
-
 /// The state that a replay has reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replayed {
@@ -44,29 +38,36 @@ pub struct Replayed {
     pub snapshot: i64,
     pub revision: i64,
     pub time: ReachedTime,
+    /// The number of its history, if the archive has several and the target names none.
+    pub found_history: Option<usize>,
     /// Whether a common change or a hash has shown that the archive continues the snapshot.
     pub is_history_compared: bool,
     /// Whether an earlier version has written some of the files, without checksums.
     pub has_legacy_files: bool,
 }
 
-/// Applies the changes in `pieces` after the revision `snapshot`, which is the newest in the engine. Calls `observe`
-/// regularly with the newest revision; it can cancel the replay.
+/// Applies archived changes after the revision `snapshot`, which is the newest in the engine.
+/// `read` returns the pieces; it is called twice. Calls `observe` regularly with the newest
+/// revision; it can cancel the replay.
 ///
 /// # Errors
-/// Changes up to the target are corrupt, missing or from another history, or the target is before the snapshot, in a
-/// gap, or after the end of the archive.
-pub(crate) fn replay(
+/// Changes up to the target are corrupt, missing or from another history, or the archive has the
+/// target in no history or in several.
+pub(crate) fn replay<P: Iterator<Item = anyhow::Result<Piece>>>(
     engine: &Arc<dyn Engine>,
     snapshot: i64,
-    mut pieces: impl Iterator<Item = anyhow::Result<Piece>>,
-    target: RecoveryTarget,
+    read: impl Fn() -> P,
+    target: Target,
     observe: &mut dyn FnMut(i64) -> ControlFlow<()>,
 ) -> anyhow::Result<Replayed> {
-    let mut replay = ChangeReplay::starting_after(engine, snapshot, target)?;
-    let mut is_empty = true;
+    let pieces = read().take_while(|_| observe(snapshot).is_continue());
+    let coverage = read_coverage(snapshot, pieces);
+    ensure!(observe(snapshot).is_continue(), "interrupted");
+    let selection = select_intact(&coverage, target)?;
+
+    let mut replay = ChangeReplay::new(engine, &selection, target.point)?;
+    let mut pieces = select_pieces(read(), &selection);
     for piece in pieces.by_ref() {
-        is_empty = false;
         let complete = replay.changes.complete_through();
         ensure!(observe(complete).is_continue(), "interrupted");
         let piece = piece.map_err(|error| anyhow!("{error:#}; {}", advice(complete)))?;
@@ -75,17 +76,57 @@ pub(crate) fn replay(
             break;
         }
     }
-    ensure!(!is_empty, "no changes are kept");
-    // A hash arrives after the changes that it covers. Damage after the target does not matter.
+
+    // Damage after the target does not matter.
     for piece in pieces.map_while(Result::ok) {
         ensure!(observe(replay.last).is_continue(), "interrupted");
-        if piece.changes.is_some() && replay.history.has_hash() {
+        if replay.add_later_piece(piece).is_break() {
             break;
         }
-        replay.history.add_hash(piece.hash);
-        replay.add_leases(&piece.leases);
     }
-    replay.finish()
+
+    let mut found_history = None;
+    if coverage.branches.len() > 1 && target.history.is_none() {
+        found_history = Some(selection.history);
+    }
+    replay.finish(found_history)
+}
+
+/// Selects the history that has the target before any damage.
+fn select_intact(coverage: &Coverage, target: Target) -> anyhow::Result<Selection<'_>> {
+    let selection = select(&History::all_in(coverage), target);
+    let Some(damage) = &coverage.damage else {
+        return selection;
+    };
+
+    let ends = coverage.branches.iter().map(|branch| branch.last_revision);
+    let advice = advice(ends.max().unwrap_or(coverage.snapshot));
+    match (selection, target.point) {
+        (Ok(selection), RecoveryTarget::Revision(_) | RecoveryTarget::Time(_)) => Ok(selection),
+        (Err(error), RecoveryTarget::Time(_)) => Err(anyhow!("{damage:#}; {advice}; {error}")),
+        _ => Err(anyhow!("{damage:#}; {advice}")),
+    }
+}
+
+/// Keeps the pieces of the files that lead to the target, and of those that continue them.
+fn select_pieces(
+    pieces: impl Iterator<Item = anyhow::Result<Piece>>,
+    selection: &Selection<'_>,
+) -> impl Iterator<Item = anyhow::Result<Piece>> {
+    let branch = selection.part.branch();
+    let leaf = match selection.span {
+        Some(span) => branch.span_leaves[span],
+        None => branch.leaf,
+    };
+    let is_needed = selection.part.coverage.files_up_to(leaf);
+
+    let mut counter = FileCounter::default();
+    let selected = pieces.map_while(move |piece| match piece {
+        Ok(piece) if *is_needed.get(counter.count(&piece))? => Some(Some(Ok(piece))),
+        Ok(_) => Some(None),
+        Err(error) => Some(Some(Err(error))),
+    });
+    selected.flatten()
 }
 
 fn leases_in(engine: &Arc<dyn Engine>) -> anyhow::Result<BTreeSet<i64>> {
@@ -134,6 +175,8 @@ struct ChangeReplay<'e> {
     is_reached: bool,
     /// The last revision to restore.
     end: i64,
+    /// For a time, the revision with which its span begins. Earlier changes can have any time.
+    first_in_span: i64,
     changes: WatchedChanges,
     /// The revision of the last applied change.
     last: i64,
@@ -152,19 +195,19 @@ struct ChangeReplay<'e> {
 }
 
 impl<'e> ChangeReplay<'e> {
-    fn starting_after(
+    fn new(
         engine: &'e Arc<dyn Engine>,
-        snapshot: i64,
+        selection: &Selection<'_>,
         target: RecoveryTarget,
     ) -> anyhow::Result<Self> {
-        let end = match target {
-            RecoveryTarget::Revision(end) => end,
-            RecoveryTarget::End | RecoveryTarget::Time(_) => i64::MAX,
+        let snapshot = selection.part.coverage.snapshot;
+        let span = selection.span.map(|at| selection.part.branch().spans[at]);
+        let end = match (target, span) {
+            (RecoveryTarget::Revision(end), _) => end,
+            (_, Some(span)) => span.last_revision,
+            (_, None) => i64::MAX,
         };
-        ensure!(
-            end >= snapshot,
-            "the snapshot has revision {snapshot} already: take an earlier one"
-        );
+
         let compacted = state_of(engine)?.compactions()?.scheduled;
         Ok(Self {
             engine,
@@ -172,6 +215,7 @@ impl<'e> ChangeReplay<'e> {
             target,
             is_reached: false,
             end,
+            first_in_span: span.map_or(snapshot, |span| span.first_revision),
             changes: WatchedChanges::after(snapshot),
             last: snapshot,
             batch: Batch::new(),
@@ -190,39 +234,55 @@ impl<'e> ChangeReplay<'e> {
         self.has_legacy_files |= is_legacy(&piece);
         self.add_leases(&piece.leases);
         self.timeline.begin_piece(&piece);
-        let known = self.timeline.revision();
-        if let RecoveryTarget::Time(time) = self.target
-            && piece.heard_ms > time
-            && events(&piece).iter().any(|event| revision(event) > known)
-        {
-            self.timeline.check_time(time, Some(&piece))?;
-            // The rest of a transaction that had already started is still applied.
-            self.end = self.last;
-        }
-        self.timeline.add_changes(&piece, self.end);
-        if !matches!(self.target, RecoveryTarget::Time(time) if piece.heard_ms > time) {
+
+        if self.is_after_target_time(&piece) {
+            let known = self.last.max(self.first_in_span);
+            if events(&piece).iter().any(|event| revision(event) > known) {
+                // The rest of a transaction that had already started is still applied.
+                self.end = self.end.min(known);
+            }
+        } else {
             self.compact_revision = self.compact_revision.max(piece.compact_revision);
         }
+        self.timeline.add_changes(&piece, self.end);
+
         if let Some(response) = piece.changes {
             self.apply_changes(response)?;
         }
-        if !self.is_reached && self.last == self.changes.complete_through() {
-            self.is_reached = self.timeline.revision() >= self.end;
-            if let RecoveryTarget::Time(time) = self.target
-                && self.timeline.is_past(time)
-            {
-                self.timeline.check_time(time, None)?;
-                self.is_reached = true;
-            }
+        if self.last == self.changes.complete_through() {
+            self.is_reached |= self.timeline.revision >= self.end;
         }
         Ok(())
+    }
+
+    fn is_after_target_time(&self, piece: &Piece) -> bool {
+        matches!(self.target, RecoveryTarget::Time(time) if piece.heard_ms > time)
+    }
+
+    /// Takes from a piece after the last change what is recorded later than that: a hash, the TTL
+    /// of a lease, and a compaction before the target time. Breaks if nothing more is needed.
+    fn add_later_piece(&mut self, mut piece: Piece) -> ControlFlow<()> {
+        let is_time = matches!(self.target, RecoveryTarget::Time(_));
+        if is_time && !self.is_after_target_time(&piece) && piece.previous_revision <= self.last {
+            self.compact_revision = self.compact_revision.max(piece.compact_revision);
+        }
+
+        let without_ttl = &self.without_ttl;
+        piece.leases.retain(|lease| without_ttl.contains(&lease.id));
+        self.add_leases(&piece.leases);
+        self.history.add_hash(piece.hash);
+
+        if piece.changes.is_some() && self.history.has_hash() && self.without_ttl.is_empty() {
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
     }
 
     /// Checks that a piece continues or repeats the history so far.
     fn check_continuity(&mut self, piece: &Piece) -> anyhow::Result<()> {
         let first = events(piece).first().map(revision);
         let next = next_revision(piece);
-        ensure!(next <= self.last + 1, missing_message(self.last, next));
+        ensure!(next <= self.last + 1, missing_error(self.last, next));
         let complete = self.changes.complete_through();
         if piece.newest.is_some() || first.is_some_and(|first| first <= complete) {
             self.write_batch()?;
@@ -300,37 +360,26 @@ impl<'e> ChangeReplay<'e> {
         response.fragment &= !is_reached;
         for event in &response.events {
             let (last, next) = (self.last, revision(event));
-            ensure!(
-                next == last || next == last + 1,
-                missing_message(last, next)
-            );
+            ensure!(next == last || next == last + 1, missing_error(last, next));
             self.last = next;
         }
         Ok(is_reached)
     }
 
     /// Checks that the target was reached, and schedules the cluster's compaction.
-    fn finish(mut self) -> anyhow::Result<Replayed> {
-        let (complete, last) = (self.changes.complete_through(), self.last);
-        let mut time = self.timeline.reached_time();
-        match self.target {
-            RecoveryTarget::Revision(target) => {
-                ensure!(
-                    target <= complete,
-                    "changes are kept up to revision {complete} only"
-                );
-            }
-            RecoveryTarget::Time(target) => {
-                if !self.is_reached {
-                    self.timeline.check_time(target, None)?;
-                }
-                // Legacy files do not show short gaps, so the target itself is not certain.
-                if !self.has_legacy_files || self.timeline.is_past(target) {
-                    time = ReachedTime::At(target);
-                }
-            }
-            RecoveryTarget::End => {}
-        }
+    fn finish(mut self, found_history: Option<usize>) -> anyhow::Result<Replayed> {
+        let complete = self.changes.complete_through();
+        let last = self.last;
+        let time = match self.target {
+            // Legacy files do not show short gaps, so the target itself is not certain.
+            RecoveryTarget::Time(target) if !self.has_legacy_files => ReachedTime::At(target),
+            _ => self.timeline.reached,
+        };
+        // The files may have changed since the selection.
+        ensure!(
+            self.target == RecoveryTarget::End || complete >= self.end,
+            "changes are kept up to revision {complete} only"
+        );
         ensure!(
             last == complete,
             "not all changes of revision {last} are kept"
@@ -359,17 +408,15 @@ impl<'e> ChangeReplay<'e> {
             snapshot: self.snapshot,
             revision: complete,
             time,
+            found_history,
             is_history_compared,
             has_legacy_files: self.has_legacy_files,
         })
     }
 }
 
-fn missing_message(last: i64, next: i64) -> String {
-    format!(
-        "the changes between revisions {last} and {next} are missing; {}",
-        advice(last)
-    )
+fn missing_error(last: i64, next: i64) -> String {
+    format!("{}; {}", missing_message(last, next), advice(last))
 }
 
 fn advice(intact: i64) -> String {

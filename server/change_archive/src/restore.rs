@@ -7,7 +7,8 @@ use metastore_engine::Engine;
 use metastore_snapshot::{Imported, RevisionBump, SnapshotFile, bump_revision, import};
 
 use crate::files::ArchiveReader;
-use crate::replay::{RecoveryTarget, Replayed, compact_replayed, replay};
+use crate::replay::{Replayed, compact_replayed, replay};
+use crate::selection::Target;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoreStage {
@@ -35,7 +36,7 @@ pub struct Restored {
 pub fn restore(
     engine: &Arc<dyn Engine>,
     source: &SnapshotFile,
-    changes: Option<(ArchiveReader, RecoveryTarget)>,
+    changes: Option<(ArchiveReader, Target)>,
     bump: Option<RevisionBump>,
     observe: &mut dyn FnMut(RestoreStage) -> ControlFlow<()>,
 ) -> anyhow::Result<Restored> {
@@ -51,7 +52,8 @@ pub fn restore(
             replayed: None,
         });
     };
-    let replayed = replay(engine, snapshot, archive, target, &mut |revision| {
+    let read = || archive.pieces();
+    let replayed = replay(engine, snapshot, read, target, &mut |revision| {
         observe(RestoreStage::Replaying(revision))
     })?;
     let newest = replayed.revision;

@@ -10,9 +10,6 @@ use metastore_migration::SourceCluster;
 pub trait ChangeSource {
     type Watch: ChangeWatch;
 
-    /// A transaction with more changes ends the archive, because a file is built in memory and has it whole.
-    const MAX_TRANSACTION_EVENTS: usize;
-
     /// Watches all changes from a revision on, in fragments.
     fn watch(&self, revision: i64) -> impl Future<Output = anyhow::Result<Self::Watch>>;
 
@@ -36,8 +33,6 @@ pub trait ChangeWatch {
 
 impl ChangeSource for SourceCluster {
     type Watch = Streaming<WatchResponse>;
-
-    const MAX_TRANSACTION_EVENTS: usize = usize::MAX;
 
     async fn watch(&self, revision: i64) -> anyhow::Result<Self::Watch> {
         SourceCluster::watch(self, revision).await

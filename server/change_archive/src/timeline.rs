@@ -1,41 +1,85 @@
-//! Decides at which times a replayed state was that of the cluster.
+//! Decides which times the pieces of consecutive files confirm.
 //!
-//! A gap is the time before a change that was received late. Time in which the cluster had no change is no gap, whether
-//! or not an archiver was running.
+//! A time is confirmed if it lies between two probes or timely changes of one observation, and no
+//! change between them was received late. Any other time is a gap.
+//!
+//! Earlier versions do not record their observations. In their files only a long silence or a time
+//! that goes back shows an interruption.
 
-use anyhow::{bail, ensure};
 use metastore_proto::changespb::Piece;
 
+use crate::observation::PRECISION_MS;
 use crate::pieces::{events, is_legacy, revision};
-use crate::timestamp::format_time;
 
-/// Earlier versions mark no change as late, but write a file a minute after the last one, plus up to `--every`.
-const MAX_LEGACY_SILENCE_MS: i64 = 130_000;
-const SNAPSHOT_TOO_NEW: &str = "the snapshot is from after that time: take an earlier one";
+/// An idle archiver writes a file a minute after the last one, plus up to `--every`.
+const MAX_SILENCE_MS: i64 = 130_000;
 
 /// When the cluster had a restored state, as Unix time in milliseconds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ReachedTime {
     At(i64),
     /// The last change was made in a gap that ends at this time.
     Before(i64),
     /// The archive ends before the snapshot.
+    #[default]
     Unknown,
 }
 
-#[derive(Default)]
+/// Confirmed times without a gap between them, as Unix time in milliseconds. It includes both ends.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Span {
+    pub from_ms: i64,
+    pub until_ms: i64,
+    /// The revisions at its ends.
+    pub(crate) first_revision: i64,
+    pub(crate) last_revision: i64,
+    /// When its first and its last change were received.
+    pub(crate) first_change_ms: Option<i64>,
+    pub(crate) last_change_ms: Option<i64>,
+    /// Whether no gap is between the previous span and this one.
+    pub(crate) is_continuation: bool,
+}
+
+impl Span {
+    /// Appends a span that continues this one.
+    pub(crate) fn extend(&mut self, next: Self) {
+        self.until_ms = next.until_ms;
+        self.last_revision = next.last_revision;
+        self.first_change_ms = self.first_change_ms.or(next.first_change_ms);
+        self.last_change_ms = next.last_change_ms.or(self.last_change_ms);
+    }
+}
+
+/// What is known about the newest revision in the current observation.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Knowledge {
+    #[default]
+    Nothing,
+    /// It was received late, at the latest time, so the cluster may have had newer ones by then.
+    Late,
+    /// It was the cluster's newest at the latest time.
+    Confirmed,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Timeline {
     snapshot: i64,
-    /// The newest revision so far, which may be older than the snapshot.
-    revision: i64,
-    /// When that revision was received.
-    received_ms: i64,
-    /// The latest time at which it was the cluster's newest.
-    current_ms: Option<i64>,
-    /// The latest time so far that is not in a gap.
-    covered_ms: i64,
-    /// The earliest time at which the cluster is known to have had the revision of the snapshot.
-    start_ms: Option<i64>,
+    /// The newest revision so far. It may be incomplete, or older than the snapshot.
+    pub(crate) revision: i64,
+    /// When that revision was received; 0 if it precedes the archive.
+    pub(crate) changed_ms: i64,
+    /// When the current observation began; 0 in the files of earlier versions.
+    pub(crate) observed_since_ms: i64,
+    /// The time of the last probe, at which the cluster had no revision after the newest.
+    pub(crate) probed_ms: i64,
+    /// The last time that was confirmed, or at which a change was received.
+    pub(crate) latest_ms: i64,
+    knowledge: Knowledge,
+    pub(crate) reached: ReachedTime,
+    /// The latest time before the current file.
+    file_begin_ms: i64,
+    /// The time that the previous file took. It is long if `--every` is.
+    file_interval_ms: i64,
 }
 
 impl Timeline {
@@ -46,107 +90,137 @@ impl Timeline {
         }
     }
 
-    pub(crate) fn revision(&self) -> i64 {
-        self.revision
-    }
-
-    /// Records what a piece says about the time before its changes.
-    pub(crate) fn begin_piece(&mut self, piece: &Piece) {
-        let (previous, current_ms) = if !is_legacy(piece) {
-            (piece.previous_revision, piece.current_ms)
-        } else if piece.changes.is_some() || piece.hash.is_some() {
-            return;
-        } else if let Some(newest) = &piece.newest {
-            (revision(newest), piece.heard_ms)
-        } else {
-            // The cluster was where the archive begins. If that is before the snapshot, the next change shows it.
-            self.start_ms.get_or_insert(piece.heard_ms);
-            (self.revision, piece.heard_ms)
-        };
-        self.advance(previous, piece.heard_ms);
-        if previous == self.revision && current_ms > self.covered_ms {
-            self.confirm(current_ms);
+    /// Records what a piece says about the time before its changes. Returns what it confirms.
+    pub(crate) fn begin_piece(&mut self, piece: &Piece) -> Option<Span> {
+        if piece.number == 1 {
+            self.begin_file();
         }
+        if piece.observed_since_ms != self.observed_since_ms {
+            self.observed_since_ms = piece.observed_since_ms;
+            self.knowledge = Knowledge::Nothing;
+        }
+        if is_legacy(piece) {
+            return self.begin_legacy_piece(piece);
+        }
+
+        self.revision = self.revision.max(piece.previous_revision);
+        if piece.previous_revision != self.revision {
+            return None;
+        }
+        self.add_probe(piece.current_ms, self.revision)
     }
 
-    /// Records the changes of a piece up to the revision `end`.
-    pub(crate) fn add_changes(&mut self, piece: &Piece, end: i64) {
+    fn begin_file(&mut self) {
+        if self.file_begin_ms > 0 {
+            self.file_interval_ms = self.latest_ms.saturating_sub(self.file_begin_ms).max(0);
+        }
+        self.file_begin_ms = self.latest_ms;
+    }
+
+    /// A legacy piece with neither changes nor a hash records idle time.
+    fn begin_legacy_piece(&mut self, piece: &Piece) -> Option<Span> {
+        if piece.changes.is_some() || piece.hash.is_some() {
+            return None;
+        }
+        let Some(newest) = &piece.newest else {
+            // The archive is taken to begin at the snapshot, until a change shows otherwise.
+            return self.add_probe(piece.heard_ms, self.revision.max(self.snapshot));
+        };
+
+        self.revision = self.revision.max(revision(newest));
+        if revision(newest) != self.revision {
+            return None;
+        }
+        self.add_probe(piece.heard_ms, self.revision)
+    }
+
+    fn add_probe(&mut self, time_ms: i64, revision: i64) -> Option<Span> {
+        if time_ms <= 0 {
+            return None;
+        }
+        if self.observed_since_ms == 0 {
+            // After a step back, pieces repeat the time of the last probe until the next one.
+            if time_ms == self.probed_ms {
+                return None;
+            }
+            let is_stepped_back = self.probed_ms.saturating_sub(time_ms) > PRECISION_MS;
+            if is_stepped_back && self.is_long_before(time_ms) || self.is_after_silence(time_ms) {
+                self.knowledge = Knowledge::Nothing;
+            }
+        }
+        self.probed_ms = time_ms;
+
+        let is_outdated = self.knowledge == Knowledge::Late && time_ms < self.latest_ms;
+        if is_outdated || revision < self.snapshot {
+            return None;
+        }
+        Some(self.confirm(time_ms, revision, revision))
+    }
+
+    /// Records the changes of a piece up to the revision `end`. Returns what they confirm.
+    pub(crate) fn add_changes(&mut self, piece: &Piece, end: i64) -> Option<Span> {
+        let previous = self.revision;
         let last = events(piece).last().map_or(0, revision).min(end);
-        let is_timely = last > self.revision && !self.is_late(piece);
-        self.advance(last, piece.heard_ms);
-        if is_timely {
-            self.confirm(piece.heard_ms);
+        if last <= previous {
+            return None;
         }
-    }
+        self.revision = last;
+        self.changed_ms = piece.heard_ms;
 
-    fn advance(&mut self, revision: i64, heard_ms: i64) {
-        if revision > self.revision {
-            (self.revision, self.received_ms, self.current_ms) = (revision, heard_ms, None);
-            let has_snapshot = revision >= self.snapshot;
-            self.start_ms = has_snapshot.then(|| self.start_ms.unwrap_or(heard_ms));
+        if last < self.snapshot {
+            self.knowledge = Knowledge::Nothing;
+            self.reached = ReachedTime::Unknown;
+            return None;
         }
+        if piece.is_late || is_legacy(piece) && self.is_after_silence(piece.heard_ms) {
+            self.knowledge = Knowledge::Late;
+            self.latest_ms = piece.heard_ms;
+            self.reached = ReachedTime::Before(piece.heard_ms);
+            return None;
+        }
+
+        let first = events(piece).first().map_or(0, revision);
+        let is_after_snapshot = previous >= self.snapshot || first > self.snapshot;
+        if !is_after_snapshot || self.is_long_before(piece.heard_ms) {
+            self.knowledge = Knowledge::Nothing;
+        }
+        let mut span = self.confirm(piece.heard_ms, previous, last);
+        span.first_change_ms = Some(span.until_ms);
+        span.last_change_ms = Some(span.until_ms);
+        Some(span)
     }
 
-    fn confirm(&mut self, time_ms: i64) {
-        self.current_ms = Some(time_ms);
-        self.covered_ms = self.covered_ms.max(time_ms);
-    }
-
-    /// Returns the first and the last time that are not in a gap; none before the revision of the snapshot.
-    pub(crate) fn bounds(&self) -> Option<(i64, i64)> {
-        Some((self.start_ms?, self.covered_ms))
-    }
-
-    pub(crate) fn is_late(&self, piece: &Piece) -> bool {
-        let previous_ms = self.covered_ms.max(self.received_ms);
-        let silence_ms = piece.heard_ms.saturating_sub(previous_ms);
-        piece.is_late || is_legacy(piece) && previous_ms > 0 && silence_ms > MAX_LEGACY_SILENCE_MS
-    }
-
-    /// Returns whether all further changes are known to be from after this time.
-    pub(crate) fn is_past(&self, time_ms: i64) -> bool {
-        self.revision >= self.snapshot && self.covered_ms > time_ms
-    }
-
-    /// Checks that the state so far is the one at a time. `next` has the next changes, which were received after it.
-    pub(crate) fn check_time(&self, time_ms: i64, next: Option<&Piece>) -> anyhow::Result<()> {
-        let mut revisions = next.into_iter().flat_map(events).map(revision);
-        let is_in_snapshot = |next| next > self.revision && next <= self.snapshot;
-        ensure!(!revisions.any(is_in_snapshot), SNAPSHOT_TOO_NEW);
-        let Some(start_ms) = self.start_ms.or(next.map(|piece| piece.heard_ms)) else {
-            bail!(
-                "the archive ends before the snapshot, whose time is unknown: restore it without a time"
-            );
+    /// Records that the cluster was at `revision` at this time, and at `previous` until then.
+    fn confirm(&mut self, time_ms: i64, previous: i64, revision: i64) -> Span {
+        let until_ms = match self.knowledge {
+            Knowledge::Nothing => time_ms,
+            Knowledge::Late | Knowledge::Confirmed => time_ms.max(self.latest_ms),
         };
-        ensure!(
-            time_ms >= start_ms,
-            "changes are kept since {} only: take an earlier snapshot and its archive",
-            format_time(start_ms)
-        );
-        let revision = self.revision.max(self.snapshot);
-        let covered = match self.covered_ms {
-            0 => "the snapshot".to_owned(),
-            covered_ms => format_time(covered_ms),
+        let mut span = Span {
+            from_ms: until_ms,
+            until_ms,
+            first_revision: revision,
+            last_revision: revision,
+            is_continuation: self.knowledge == Knowledge::Confirmed,
+            ..Span::default()
         };
-        match next {
-            _ if time_ms <= self.covered_ms => Ok(()),
-            Some(next) if !self.is_late(next) => Ok(()),
-            Some(next) => bail!(
-                "{} is in a gap of the archive, from {covered} to {}: the changes after revision {revision} are kept, but not their times; name a time outside the gap, or a revision, or take an earlier snapshot and its archive",
-                format_time(time_ms),
-                format_time(next.heard_ms)
-            ),
-            None => bail!(
-                "changes are kept until {covered} only, up to revision {revision}: add the later files, or name no later target"
-            ),
+        if self.knowledge == Knowledge::Late {
+            span.from_ms = self.latest_ms;
+            span.first_revision = previous;
         }
+
+        self.knowledge = Knowledge::Confirmed;
+        self.latest_ms = until_ms;
+        self.reached = ReachedTime::At(until_ms);
+        span
     }
 
-    pub(crate) fn reached_time(&self) -> ReachedTime {
-        match (self.start_ms, self.current_ms) {
-            (None, _) => ReachedTime::Unknown,
-            (Some(_), Some(time_ms)) => ReachedTime::At(time_ms),
-            (Some(_), None) => ReachedTime::Before(self.received_ms),
-        }
+    fn is_long_before(&self, time_ms: i64) -> bool {
+        self.latest_ms.saturating_sub(time_ms) > PRECISION_MS
+    }
+
+    fn is_after_silence(&self, time_ms: i64) -> bool {
+        let max_silence_ms = MAX_SILENCE_MS.saturating_add(self.file_interval_ms);
+        self.latest_ms > 0 && time_ms.saturating_sub(self.latest_ms) > max_silence_ms
     }
 }

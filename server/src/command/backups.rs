@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use anyhow::ensure;
-use metastore_backup::catalog::{Backup, Catalog, Verified};
-use metastore_change_archive::{RecoveryTarget, format_time};
+use metastore_backup::catalog::{Backup, Catalog, Verified, find_histories};
+use metastore_change_archive::{Target, format_time};
 use metastore_data_dir::snapshot::save_built;
 use metastore_engine::Kind;
 use metastore_snapshot::{Integrity, RevisionBump};
@@ -24,16 +24,24 @@ struct WindowRow {
     from: String,
     until: String,
     revision: i64,
+    history: usize,
+    /// Scripts read the revision as the last column, so a single history has none.
+    #[serde(skip)]
+    has_history_column: bool,
 }
 
 impl Printable for WindowRow {
     fn row(&self) -> Vec<(&'static str, String)> {
-        vec![
+        let mut row = vec![
             ("Backup", self.backup.clone()),
             ("From", self.from.clone()),
             ("Until", self.until.clone()),
             ("Revision", self.revision.to_string()),
-        ]
+        ];
+        if self.has_history_column {
+            row.push(("History", self.history.to_string()));
+        }
+        row
     }
 
     fn fields(&self) -> Vec<(&'static str, String)> {
@@ -46,15 +54,28 @@ pub(super) fn status(directory: &Path, format: Format) -> anyhow::Result<()> {
     let progress = ProgressPrinter::install()?;
     let report = |backup: &Backup| progress.report(|| format!("verifying {}", backup.name));
     let backups = Catalog::open(directory)?.verify(&report)?;
-    let rows = backups.iter().flat_map(|verified| {
-        verified.coverage.windows.iter().map(|window| WindowRow {
-            backup: verified.backup.name.clone(),
+    let histories = find_histories(&backups);
+
+    let mut rows = Vec::new();
+    for (number, history) in (1..).zip(&histories) {
+        rows.extend(history.windows().iter().map(|window| WindowRow {
+            backup: backups[window.part.archive].backup.name.clone(),
             from: format_time(window.from_ms),
             until: format_time(window.until_ms),
             revision: window.revision,
-        })
-    });
-    print::print_list(format, &Vec::from_iter(rows));
+            history: number,
+            has_history_column: histories.len() > 1,
+        }));
+    }
+    print::print_list(format, &rows);
+    if histories.len() > 1 {
+        progress.print(&format!(
+            "the backups have {} histories, as after a member has returned with older or no data: \
+             the last column has the number for --history",
+            histories.len()
+        ));
+    }
+
     let damage = Vec::from_iter(backups.iter().filter_map(Verified::describe_damage));
     ensure!(damage.is_empty(), "{}", damage.join("\n"));
     Ok(())
@@ -63,7 +84,7 @@ pub(super) fn status(directory: &Path, format: Format) -> anyhow::Result<()> {
 /// Selects the files for a target. Unless `bump` is 0, the revision is raised above all that the backups have, and above `seen`.
 pub(super) fn select(
     directory: &Path,
-    target: RecoveryTarget,
+    target: Target,
     bump: Option<u64>,
     seen: i64,
     progress: &ProgressPrinter,
@@ -71,15 +92,16 @@ pub(super) fn select(
     let catalog = Catalog::open(directory)?;
     let report = |backup: &Backup| progress.report(|| format!("verifying {}", backup.name));
     let selected = catalog.select(target, &report)?;
-    let other_history = catalog.find_other_history(&selected);
     let backup = selected.backup;
     progress.print(&format!("restoring the backup {}", backup.name));
-    if let Some(Backup { name, .. }) = other_history {
+    if selected.histories > 1 {
         progress.print(&format!(
-            "warning: the revision went back after the backup {name}, so the member has started with other or no data: for the \
-             earlier data, pass a time of that backup to --until-time"
+            "warning: the backups have {} histories, and this is history {}; `metastore snapshot \
+             status` shows all",
+            selected.histories, selected.history
         ));
     }
+
     let by = bump.unwrap_or(DEFAULT_REVISION_BUMP);
     let seen = seen.max(catalog.highest_revision());
     Ok(Recovery {
@@ -87,15 +109,16 @@ pub(super) fn select(
         // The selection has compared the checksum.
         integrity: Integrity::Ignored,
         changes: Some(backup.changes),
-        target,
+        target: selected.target,
         bump: (by > 0).then_some(RevisionBump { by, seen }),
+        _hold: Some(selected.hold),
     })
 }
 
 /// Writes the state at a target to a snapshot file, which all members of a cluster can restore.
 pub(super) fn save(
     directory: &Path,
-    target: RecoveryTarget,
+    target: Target,
     bump: Option<u64>,
     file: &Path,
 ) -> anyhow::Result<()> {

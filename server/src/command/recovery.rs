@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use clap::Args;
+use metastore_backup::Hold;
 use metastore_change_archive::{
-    ArchiveReader, ReachedTime, RecoveryTarget, Replayed, RestoreStage, Restored, format_time,
-    parse_time, restore, unix_millis,
+    ArchiveReader, ReachedTime, RecoveryTarget, Replayed, RestoreStage, Restored, Target,
+    format_time, parse_time, restore, unix_millis,
 };
 use metastore_engine::Engine;
 use metastore_snapshot::{Integrity, RevisionBump, SnapshotFile};
@@ -25,14 +26,21 @@ pub(super) struct TargetArgs {
     /// Restore the state at this time, such as 2026-11-23T20:40:52Z or 2026-11-23T21:40:52.5+01:00, or this long ago, such as 20m.
     #[arg(long, value_name = "TIME", value_parser = |text: &str| time(text, SystemTime::now()))]
     until_time: Option<i64>,
+    /// The history to restore if the files have several, such as from before and after a machine returned from an image. `snapshot status` and the error of a restore print their numbers.
+    #[arg(long, value_name = "NUMBER")]
+    history: Option<usize>,
 }
 
 impl TargetArgs {
-    pub(super) fn target(&self) -> RecoveryTarget {
-        match (self.until_revision, self.until_time) {
+    pub(super) fn target(&self) -> Target {
+        let point = match (self.until_revision, self.until_time) {
             (Some(revision), _) => RecoveryTarget::Revision(revision),
             (None, Some(time)) => RecoveryTarget::Time(time),
             (None, None) => RecoveryTarget::End,
+        };
+        Target {
+            point,
+            history: self.history,
         }
     }
 }
@@ -42,8 +50,10 @@ pub(super) struct Recovery {
     pub(super) snapshot: PathBuf,
     pub(super) integrity: Integrity,
     pub(super) changes: Option<PathBuf>,
-    pub(super) target: RecoveryTarget,
+    pub(super) target: Target,
     pub(super) bump: Option<RevisionBump>,
+    /// Keeps a member from deleting the files meanwhile.
+    pub(super) _hold: Option<Hold>,
 }
 
 impl Recovery {
@@ -113,6 +123,11 @@ pub(super) fn describe_reached(
     if let Some(replayed) = replayed {
         if replayed.has_legacy_files {
             text += "an earlier version has archived changes without checksums, so damage and short gaps may go unnoticed\n";
+        }
+        if let Some(history) = replayed.found_history {
+            text += &format!(
+                "warning: the archive has several histories; only history {history} has the target\n"
+            );
         }
         if !replayed.is_history_compared {
             text += "the archive has no change or hash that shows whether it belongs to this snapshot\n";

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{ArgAction, Args, Parser, Subcommand};
+use metastore_backup::Hold;
 use metastore_backup::catalog::is_backup_directory;
-use metastore_change_archive::{RecoveryTarget, Restored};
+use metastore_change_archive::{Restored, Target};
 use metastore_data_dir::{SavedMember, build_data_dir, save_member};
 use metastore_raft::AtGap;
 use metastore_snapshot::{Integrity, RevisionBump, Status, read_auth};
@@ -49,7 +50,7 @@ struct Save {
     /// The file.
     filename: PathBuf,
     /// The data directory.
-    #[arg(long, required_unless_present = "backup_dir", conflicts_with_all = ["until_time", "until_revision", "bump_revision"])]
+    #[arg(long, required_unless_present = "backup_dir", conflicts_with_all = ["until_time", "until_revision", "history", "bump_revision"])]
     data_dir: Option<PathBuf>,
     /// The --wal-dir of the member. By default, the one that it has last used, unless the data directory is a copy.
     #[arg(long)]
@@ -148,8 +149,8 @@ impl Restore {
             "--mark-compacted required if --bump-revision > 0"
         );
         anyhow::ensure!(
-            self.changes.is_some() || self.target.target() == RecoveryTarget::End,
-            "{} is not a directory of backups, so --until-time and --until-revision need --changes",
+            self.changes.is_some() || self.target.target() == Target::default(),
+            "{} is not a directory of backups, so --history, --until-time and --until-revision need --changes",
             self.filename.display()
         );
         Ok(())
@@ -186,6 +187,7 @@ impl Restore {
             changes: self.changes.clone(),
             target,
             bump: by.map(|by| RevisionBump { by, seen }),
+            _hold: Hold::acquire(path).ok(),
         })
     }
 }
@@ -245,6 +247,7 @@ fn reject_directory(path: &Path) -> anyhow::Result<()> {
 
 fn status(path: &Path) -> anyhow::Result<Status> {
     reject_directory(path)?;
+    let _hold = Hold::acquire(path);
     let progress = ProgressPrinter::install()?;
     let reading = progress.file_read_callback(path);
     let source = snapshot_file::open(path, Integrity::IfPresent, &reading)?;

@@ -1,6 +1,7 @@
 //! Replays changes after a snapshot that were created by a store.
 
 mod archives;
+mod times;
 
 use metastore_engine::{Keyspace, Kind};
 use metastore_mvcc::Revision;
@@ -114,8 +115,15 @@ fn replayed(
 ) -> anyhow::Result<i64> {
     let files = encode_legacy_file(pieces);
     let never_cancel = &mut |_| ControlFlow::Continue(());
-    let pieces = PieceReader::new(&*files);
-    Ok(replay(engine, snapshot, pieces, target, never_cancel)?.revision)
+    let read = || PieceReader::new(&*files);
+    Ok(replay(engine, snapshot, read, any_history(target), never_cancel)?.revision)
+}
+
+fn any_history(point: RecoveryTarget) -> Target {
+    Target {
+        point,
+        history: None,
+    }
 }
 
 fn replay_error(pieces: &[Piece], target: RecoveryTarget) -> String {
@@ -285,13 +293,17 @@ fn missing_changes_are_errors() {
         (&gap[..], End, "between revisions 6 and 8"),
         (&gap, Time(7_000), "between revisions 6 and 8"),
         (&fragment, End, "not all changes of revision 7"),
-        (&pause, Time(300_000), "in a gap"),
+        (&pause, Time(300_000), "no archiver has confirmed"),
         (&[], End, "no changes are kept"),
         (&pieces, Revision(4), "has revision 5 already"),
         (&pieces, Revision(10), "up to revision 9 only"),
-        (&pieces, Time(4_000), "from after that time"),
-        (&pieces[1..], Time(4_000), "since 1970-01-01T00:00:06Z"),
-        (&pieces, Time(10_000), "until 1970-01-01T00:00:09Z"),
+        (
+            &pieces,
+            Time(4_000),
+            "is 1970-01-01T00:00:05Z, and an earlier",
+        ),
+        (&pieces[1..], Time(4_000), "is 1970-01-01T00:00:06Z"),
+        (&pieces, Time(10_000), "is 1970-01-01T00:00:09Z"),
     ] {
         let error = replay_error(pieces, target);
         assert!(error.contains(message), "{target:?}: {error}");

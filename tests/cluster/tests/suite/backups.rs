@@ -10,12 +10,11 @@ use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::client::{lazy_clients, write};
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::verify::{same_hashes, urls, wait_settled};
-use metastore_harness::requests::{delete_range, physical_compaction, put};
+use metastore_harness::requests::{physical_compaction, put};
 use metastore_harness::{Cluster, Engine, Member, Metrics, Spec, Target, eventually};
 use metastore_proto::etcdserverpb::{
     HashKvRequest, LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest,
 };
-use metastore_proto::requests::{IntoOp, txn};
 
 use crate::damage_while_running::etcdctl;
 use crate::offline::run;
@@ -157,11 +156,7 @@ async fn a_stopped_member_is_restored_from_the_backups_beside_it() -> Result<()>
     cluster.member(0).start().await?;
     wait_for_snapshot(&backups, 4).await?;
     cluster.member(0).stop().await?;
-    expect_error(restore(cluster.member(0), ""), "other or no data")?;
-    for (revision, is_ambiguous) in [(1, true), (4, false)] {
-        let messages = restore(cluster.member(0), &format!(" --until-revision={revision}"))?;
-        ensure!(messages.contains("went back") == is_ambiguous, "{messages}");
-    }
+    expect_error(restore(cluster.member(0), ""), "choose one with --history")?;
     Ok(())
 }
 
@@ -245,19 +240,13 @@ async fn old_backups_are_deleted() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_follows_what_changes_cannot_record() -> Result<()> {
-    let mut cluster = start(Engine::Memory, 1, &["--max-txn-ops=1000"]).await?;
-    let (backups, mut kv) = (directory(cluster.member(0)), cluster.clients(0).await?.kv);
-    for batch in 0..45 {
-        let puts = (0..1000).map(|number| put(format!("many/{batch}/{number}"), "").op());
-        kv.txn(txn([], puts, [])).await?;
-    }
-    kv.delete_range(delete_range("many/", "many0")).await?;
-    wait_for_snapshot(&backups, 2).await?;
+    let mut cluster = start(Engine::Memory, 1, &[]).await?;
+    let backups = directory(cluster.member(0));
     let member = cluster.member(0);
     etcdctl(member, &["user", "add", "root", "--no-password"])?;
     etcdctl(member, &["user", "grant-role", "root", "root"])?;
     etcdctl(member, &["auth", "enable"])?;
-    wait_for_snapshot(&backups, 3).await?;
+    wait_for_snapshot(&backups, 2).await?;
     member.stop().await?;
     restore(member, "")?;
     member.start().await?;

@@ -1,4 +1,7 @@
-//! `archive-changes` beside a member that dies, and together with the previous release.
+//! `archive-changes` beside a member that dies, with a clock that steps, and together with the
+//! previous release.
+
+mod member;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -7,16 +10,23 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use metastore_cluster_tests::clock::SteppedClock;
 use metastore_harness::requests::put;
 use metastore_harness::{
     Cluster, Engine, Exit, Metrics, Process, Signal, Spec, Target, metastore_binary,
     released_binary,
 };
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 use crate::offline::save;
 
 const WAIT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+fn now() -> Result<String> {
+    Ok(OffsetDateTime::now_utc().format(&Rfc3339)?)
+}
 
 /// Starts a member, and saves its revision 2.
 async fn start_saved() -> Result<Cluster> {
@@ -28,8 +38,7 @@ async fn start_saved() -> Result<Cluster> {
 }
 
 /// Starts an archiver, and waits for its first file.
-async fn start_archiver(binary: &Path, cluster: &Cluster, every: &str) -> Result<Process> {
-    let mut command = Command::new(binary);
+async fn start_archiver(mut command: Command, cluster: &Cluster, every: &str) -> Result<Process> {
     command
         .args([
             "archive-changes",
@@ -48,18 +57,13 @@ async fn start_archiver(binary: &Path, cluster: &Cluster, every: &str) -> Result
     Ok(archiver)
 }
 
-/// Restores the snapshot with changes. Returns the messages.
-fn restore(binary: &Path, cluster: &Cluster, changes: &str) -> Result<String> {
+/// Restores the snapshot with changes, which further flags may follow. Returns the messages.
+fn restore(binary: &Path, cluster: &Cluster, changes: &[&str]) -> Result<String> {
     let data = tempfile::tempdir()?;
     let output = Command::new(binary)
-        .args([
-            "snapshot",
-            "restore",
-            "snapshot.db",
-            "--changes",
-            changes,
-            "--data-dir",
-        ])
+        .args(["snapshot", "restore", "snapshot.db", "--changes"])
+        .args(changes)
+        .arg("--data-dir")
         .arg(data.path())
         .current_dir(cluster.directory())
         .output()?;
@@ -87,7 +91,7 @@ async fn wait_for_growth(cluster: &Cluster, name: &str, growth: f64) -> Result<(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn received_changes_are_written_privately_when_the_cluster_dies() -> Result<()> {
     let (mut cluster, binary) = (start_saved().await?, metastore_binary()?);
-    let mut archiver = start_archiver(&binary, &cluster, "3600").await?;
+    let mut archiver = start_archiver(Command::new(&binary), &cluster, "3600").await?;
     cluster.clients(0).await?.kv.put(put("key", "last")).await?;
     // Between two of its reads the archiver has received a response on the connection of the watch.
     wait_for_growth(&cluster, "etcd_mvcc_range_total", 2.0).await?;
@@ -96,7 +100,7 @@ async fn received_changes_are_written_privately_when_the_cluster_dies() -> Resul
     // The operator uploads files when it reads a line.
     archiver.wait_for_text("3 behind", WAIT).await?;
     archiver.kill()?;
-    let messages = restore(&binary, &cluster, "archive")?;
+    let messages = restore(&binary, &cluster, &["archive"])?;
     ensure!(
         messages.contains("reached revision 3, the state at "),
         "{messages}"
@@ -110,12 +114,39 @@ async fn received_changes_are_written_privately_when_the_cluster_dies() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_clock_that_was_ahead_spoils_no_later_time() -> Result<()> {
+    let cluster = start_saved().await?;
+    let binary = metastore_binary()?;
+    let clock = SteppedClock::new(cluster.directory().join("clock"))?;
+    let mut command = Command::new(&binary);
+    command.envs(clock.environment()?);
+    clock.set_offset(7200)?;
+    let mut archiver = start_archiver(command, &cluster, "0").await?;
+
+    clock.set_offset(0)?;
+    let mut kv = cluster.clients(0).await?.kv;
+    kv.put(put("key", "wanted")).await?;
+    archiver.wait_for_line(|line| line == "3", WAIT).await?;
+    // Of two reads that arrive, the archiver has sent the second one after this line.
+    wait_for_growth(&cluster, "etcd_mvcc_range_total", 2.0).await?;
+    let time = now()?;
+    wait_for_growth(&cluster, "etcd_mvcc_range_total", 2.0).await?;
+    kv.put(put("key", "mistake")).await?;
+    archiver.signal(Signal::TERM)?;
+    ensure!(archiver.wait(WAIT).await? == Exit::Code(0));
+
+    let messages = restore(&binary, &cluster, &["archive", "--until-time", &time])?;
+    ensure!(messages.contains("reached revision 3,"), "{messages}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the previous release"]
 async fn soak_two_releases_continue_and_restore_one_archive() -> Result<()> {
     let cluster = start_saved().await?;
     let binaries = [released_binary()?, metastore_binary()?];
     for (revision, binary) in (3..=6).zip(binaries.iter().cycle()) {
-        let mut archiver = start_archiver(binary, &cluster, "0").await?;
+        let mut archiver = start_archiver(Command::new(binary), &cluster, "0").await?;
         cluster.clients(0).await?.kv.put(put("key", "next")).await?;
         archiver
             .wait_for_line(|line| line.parse() == Ok(revision), WAIT)
@@ -131,7 +162,7 @@ async fn soak_two_releases_continue_and_restore_one_archive() -> Result<()> {
                 .success()
         );
         for (binary, changes) in binaries.iter().zip(["all", "archive"]) {
-            let messages = restore(binary, &cluster, changes)?;
+            let messages = restore(binary, &cluster, &[changes])?;
             ensure!(
                 messages.contains(&format!("up to {revision} into")),
                 "{messages}"

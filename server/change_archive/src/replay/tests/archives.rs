@@ -2,48 +2,50 @@
 
 use std::fs;
 use std::io::Write;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use flate2::{Compression, write::GzEncoder};
 
 use super::RecoveryTarget::{End, Revision, Time};
 use super::*;
-use crate::files::{ArchiveEnd, FileName};
+use crate::files::{ArchiveEnd, FileName, FileWriter};
+use crate::observation::Moment;
 use crate::recorder::{Probe, Recorder};
-use crate::{ArchiveDirectory, ArchiveReader, Coverage, read_coverage};
+use crate::{ArchiveDirectory, ArchiveReader};
 
 /// The revision after which each archive begins, at second 100.
-const START: i64 = 5;
+pub(super) const START: i64 = 5;
 
-struct Archive {
-    root: TempDir,
+pub(super) struct Archive {
+    pub(super) root: TempDir,
     directory: ArchiveDirectory,
-    recorder: Recorder,
-}
-
-fn probe(second: i64, revision: i64) -> Probe {
-    Probe {
-        requested_ms: second * 1000,
-        revision,
-        ..Probe::default()
-    }
+    pub(super) recorder: Recorder,
+    /// The monotonic clock, and the cluster's revision.
+    second: i64,
+    revision: i64,
+    /// By how much the wall clock is ahead.
+    pub(super) offset_ms: i64,
 }
 
 impl Archive {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let root = tempfile::tempdir().unwrap();
-        let directory = ArchiveDirectory::create(root.path()).unwrap();
         let file = FileName {
             revision: START,
             written_ms: 0,
         };
-        let mut recorder = Recorder::after(ArchiveEnd { file, newest: None });
-        recorder.begin_watch(response(START).events.pop(), probe(100, START));
         let mut archive = Self {
+            directory: ArchiveDirectory::create(root.path()).unwrap(),
             root,
-            directory,
-            recorder,
+            recorder: Recorder::after(ArchiveEnd { file, newest: None }),
+            second: 100,
+            revision: START,
+            offset_ms: 0,
         };
+        let probe = archive.probe();
+        let newest = response(START).events.pop();
+        archive.recorder.begin_watch(newest, probe);
         archive.write();
         archive
     }
@@ -59,26 +61,85 @@ impl Archive {
         archive
     }
 
+    fn now(&self) -> Moment {
+        Moment {
+            wall_ms: self.second * 1000 + self.offset_ms,
+            steady_ms: self.second * 1000,
+        }
+    }
+
+    pub(super) fn probe(&self) -> Probe {
+        Probe {
+            requested: self.now(),
+            revision: self.revision,
+            ..Probe::default()
+        }
+    }
+
+    /// Probes the cluster once a second.
+    pub(super) fn wait_until(&mut self, second: i64) {
+        while self.second < second {
+            self.second += 1;
+            self.recorder.add_probe(self.probe());
+        }
+    }
+
     /// Receives a change when it is made.
-    fn receive(&mut self, second: i64, revision: i64) {
-        self.recorder.add_probe(probe(second - 1, revision - 1));
-        self.recorder.add_changes(response(revision), second * 1000);
+    pub(super) fn receive(&mut self, second: i64, revision: i64) {
+        self.wait_until(second - 1);
+        self.recorder.add_probe(self.probe());
+        self.receive_without_probe(second, response(revision));
     }
 
-    fn write(&mut self) {
-        let write = |name, pieces| self.directory.write_file(name, pieces);
-        self.recorder.write_file(0, true, write).unwrap();
+    pub(super) fn receive_without_probe(&mut self, second: i64, changes: WatchResponse) {
+        self.second = second;
+        self.revision = revision(changes.events.last().unwrap());
+        self.recorder.add_changes(changes, self.now());
     }
 
-    fn restart(&mut self, probe: Probe) {
+    /// Lets time pass without a probe, and the cluster reach a revision.
+    pub(super) fn skip_to(&mut self, second: i64, revision: i64) {
+        self.second = second;
+        self.revision = revision;
+    }
+
+    pub(super) fn write(&mut self) {
+        let now_ms = self.now().wall_ms;
+        let finish = |name, pieces| FileWriter::new(&self.directory).finish(name, pieces);
+        self.recorder.write_file(now_ms, true, finish).unwrap();
+    }
+
+    /// Stops the archiver, and starts the next one when the cluster has a revision.
+    pub(super) fn restart(&mut self, second: i64, revision: i64) {
         self.write();
         let end = self.directory.archive_end().unwrap().unwrap();
         assert_eq!(&end, self.recorder.end());
+        self.skip_to(second, revision);
         self.recorder = Recorder::after(end.clone());
-        self.recorder.begin_watch(end.newest, probe);
+        self.recorder.begin_watch(end.newest, self.probe());
     }
 
-    fn files(&self) -> Vec<(PathBuf, Vec<u8>)> {
+    /// Returns a copy of the files, which an archiver continues from this time on.
+    pub(super) fn fork(&self, second: i64, revision: i64) -> Self {
+        let root = tempfile::tempdir().unwrap();
+        let mut fork = Self {
+            directory: ArchiveDirectory::at(root.path()),
+            root,
+            recorder: Recorder::after(self.recorder.end().clone()),
+            ..*self
+        };
+        fork.add_files_of(self);
+        fork.restart(second, revision);
+        fork
+    }
+
+    pub(super) fn add_files_of(&self, other: &Self) {
+        for (path, content) in other.files() {
+            fs::write(self.root.path().join(path.file_name().unwrap()), content).unwrap();
+        }
+    }
+
+    pub(super) fn files(&self) -> Vec<(PathBuf, Vec<u8>)> {
         let paths = fs::read_dir(&self.root)
             .unwrap()
             .map(|entry| entry.unwrap().path());
@@ -89,32 +150,54 @@ impl Archive {
         files
     }
 
-    fn replay(
+    pub(super) fn replay(
         &self,
         engine: &Arc<dyn Engine>,
         snapshot: i64,
-        target: RecoveryTarget,
+        target: Target,
     ) -> anyhow::Result<Replayed> {
-        let pieces = ArchiveReader::open(self.root.path())?;
-        replay(engine, snapshot, pieces, target, &mut |_| {
+        let archive = ArchiveReader::open(self.root.path())?;
+        replay(engine, snapshot, || archive.pieces(), target, &mut |_| {
             ControlFlow::Continue(())
         })
     }
 
-    /// Returns the windows in seconds, after restoring each end of them.
-    fn verify_coverage(&self) -> (Vec<(i64, i64)>, Coverage) {
-        let coverage = read_coverage(START, ArchiveReader::open(self.root.path()).unwrap());
-        let windows = coverage.windows.iter().map(|window| {
-            self.restore(Time(window.from_ms)).unwrap();
-            let reached = self.restore(Time(window.until_ms)).unwrap();
-            assert!(reached.revision <= window.revision);
-            (window.from_ms / 1000, window.until_ms / 1000)
-        });
-        (windows.collect(), coverage)
+    fn coverage(&self) -> Coverage {
+        let archive = ArchiveReader::open(self.root.path()).unwrap();
+        read_coverage(START, archive.pieces())
     }
 
-    fn restore(&self, target: RecoveryTarget) -> anyhow::Result<Replayed> {
-        restore(ArchiveReader::open(self.root.path())?, target)
+    /// Returns the windows of each history in whole seconds, after restoring each end of them.
+    pub(super) fn verify_windows(&self) -> Vec<Vec<RangeInclusive<i64>>> {
+        let coverage = self.coverage();
+        let mut all = Vec::new();
+        for (number, history) in (1..).zip(History::all_in(&coverage)) {
+            let mut windows = Vec::new();
+            for window in history.windows() {
+                self.restore_in(number, Time(window.from_ms)).unwrap();
+                let reached = self.restore_in(number, Time(window.until_ms)).unwrap();
+                assert!(reached.revision <= window.revision);
+                windows.push(window.from_ms / 1000..=window.until_ms / 1000);
+            }
+            all.push(windows);
+        }
+        all
+    }
+
+    pub(super) fn restore(&self, target: RecoveryTarget) -> anyhow::Result<Replayed> {
+        let archive = ArchiveReader::open(self.root.path())?;
+        restore(|| archive.pieces(), target)
+    }
+
+    pub(super) fn restore_in(
+        &self,
+        history: usize,
+        point: RecoveryTarget,
+    ) -> anyhow::Result<Replayed> {
+        let root = tempfile::tempdir().unwrap();
+        let engine = snapshot_of(&root, (2..=START).map(response));
+        let history = Some(history);
+        self.replay(&engine, START, Target { point, history })
     }
 }
 
@@ -138,13 +221,13 @@ fn hash_of(engine: &Arc<dyn Engine>) -> u32 {
 }
 
 /// Replays an archive. If that succeeds, the result must have the cluster's hash.
-fn restore(
-    pieces: impl Iterator<Item = anyhow::Result<Piece>>,
+pub(super) fn restore<P: Iterator<Item = anyhow::Result<Piece>>>(
+    read: impl Fn() -> P,
     target: RecoveryTarget,
 ) -> anyhow::Result<Replayed> {
     let root = tempfile::tempdir().unwrap();
     let engine = snapshot_of(&root, (2..=START).map(response));
-    let replayed = replay(&engine, START, pieces, target, &mut |_| {
+    let replayed = replay(&engine, START, read, any_history(target), &mut |_| {
         ControlFlow::Continue(())
     })?;
     let root = tempfile::tempdir().unwrap();
@@ -154,7 +237,7 @@ fn restore(
 }
 
 #[track_caller]
-fn assert_fails(result: anyhow::Result<Replayed>, message: &str) {
+pub(super) fn assert_fails(result: anyhow::Result<Replayed>, message: &str) {
     let error = format!("{:#}", result.unwrap_err());
     assert!(error.contains(message), "{error}");
 }
@@ -178,7 +261,9 @@ fn every_flipped_byte_and_every_truncation_is_an_error() {
     let is_readable = |bytes: &[u8]| PieceReader::new(bytes).all(|piece| piece.is_ok());
     let intact = files.concat();
     assert_eq!(
-        restore(PieceReader::new(&*intact), End).unwrap().revision,
+        restore(|| PieceReader::new(&*intact), End)
+            .unwrap()
+            .revision,
         9
     );
     for at in 0..intact.len() {
@@ -188,7 +273,10 @@ fn every_flipped_byte_and_every_truncation_is_an_error() {
             damaged[at] = intact[at] ^ mask;
             assert!(!is_readable(&damaged), "byte {at}, mask {mask}");
         }
-        assert_fails(restore(PieceReader::new(&*damaged), End), "an intact copy");
+        assert_fails(
+            restore(|| PieceReader::new(&*damaged), End),
+            "an intact copy",
+        );
     }
     for (index, file) in files.iter().enumerate() {
         for length in 1..file.len() {
@@ -213,7 +301,7 @@ fn missing_duplicate_and_reordered_files_give_the_same_state_or_an_error() {
         let last = order.iter().try_fold(0, |last, &next| {
             (next <= last + 1).then_some(next.max(last))
         });
-        let result = restore(PieceReader::new(&*bytes), End);
+        let result = restore(|| PieceReader::new(&*bytes), End);
         match last {
             Some(last) => assert_eq!(result.unwrap().revision, [5, 7, 8, 9][last], "{order:?}"),
             None => assert_fails(result, "are missing"),
@@ -242,7 +330,7 @@ fn a_directory_may_have_compressed_and_foreign_files_and_damage_after_the_target
         3
     );
     assert_eq!(archive.restore(End).unwrap().time, ReachedTime::At(104_000));
-    archive.restart(probe(200, 9));
+    archive.restart(200, 9);
     let content = fs::read(&last).unwrap();
     for length in [0, content.len() - 1] {
         fs::write(&last, &content[..length]).unwrap();
@@ -253,79 +341,19 @@ fn a_directory_may_have_compressed_and_foreign_files_and_damage_after_the_target
         assert_fails(archive.restore(End), "only up to revision 8");
         assert_eq!(archive.restore(Revision(8)).unwrap().revision, 8);
         archive.directory.archive_end().unwrap_err();
-        let (windows, coverage) = archive.verify_coverage();
-        assert!(coverage.damage.is_some() && coverage.revision == 8);
-        assert_eq!(windows, [(100, 102)]);
+        assert!(archive.coverage().damage.is_some());
+        assert_eq!(archive.verify_windows(), [[100..=103]]);
     }
     fs::remove_file(last).unwrap();
     assert_fails(
         archive.restore(Time(104_000)),
-        "until 1970-01-01T00:01:43Z only",
+        "can be restored is 1970-01-01T00:01:43Z",
     );
     // A file without changes shows that the one before it is missing.
     archive.write();
     assert_fails(archive.restore(End), "are missing");
-    let damage = archive.verify_coverage().1.damage.unwrap();
+    let damage = archive.coverage().damage.unwrap();
     assert!(damage.to_string().contains("are missing"), "{damage}");
-}
-
-#[test]
-fn a_time_is_restored_unless_changes_around_it_were_received_late() {
-    let mut archive = Archive::new();
-    archive.receive(150, 6);
-    // The cluster is idle while no archiver runs.
-    archive.restart(probe(1000, 6));
-    archive.receive(1010, 7);
-    // It is not idle, during a short restart.
-    archive.restart(probe(1012, 8));
-    archive.recorder.add_changes(response(8), 1_012_000);
-    archive.receive(1020, 9);
-    // The watch stalls.
-    archive.recorder.add_probe(probe(1030, 9));
-    archive.recorder.add_probe(probe(1039, 10));
-    archive.recorder.add_changes(response(10), 1_040_000);
-    archive.recorder.add_probe(probe(1050, 10));
-    archive.write();
-    let (windows, coverage) = archive.verify_coverage();
-    assert_eq!(windows, [(100, 1010), (1012, 1030), (1040, 1050)]);
-    assert!(coverage.damage.is_none() && coverage.revision == 10);
-    for (time, revision) in [
-        (100_000, 5),
-        (149_999, 5),
-        (150_000, 6),
-        (500_000, 6),
-        (1_010_000, 7),
-        (1_012_000, 8),
-        (1_030_000, 9),
-        (1_050_000, 10),
-    ] {
-        let reached = archive.restore(Time(time)).unwrap();
-        assert_eq!(
-            (reached.revision, reached.time),
-            (revision, ReachedTime::At(time))
-        );
-    }
-    for (time, message) in [
-        (99_999, "kept since"),
-        (
-            1_011_000,
-            "from 1970-01-01T00:16:50Z to 1970-01-01T00:16:52Z",
-        ),
-        (1_030_001, "in a gap"),
-        (1_050_001, "kept until"),
-    ] {
-        assert_fails(archive.restore(Time(time)), message);
-    }
-    assert_eq!(
-        archive.restore(Revision(8)).unwrap().time,
-        ReachedTime::Before(1_012_000)
-    );
-    let root = tempfile::tempdir().unwrap();
-    let later = snapshot_of(&root, (2..=7).map(response));
-    assert_fails(
-        archive.replay(&later, 7, Time(500_000)),
-        "from after that time",
-    );
 }
 
 #[test]
@@ -338,7 +366,7 @@ fn a_snapshot_of_another_history_is_rejected() {
         header: None,
     };
     let mut archive = Archive::small();
-    archive.recorder.add_hash(hash, 105_000);
+    archive.recorder.add_hash(hash);
     archive.write();
     type Change = fn(&mut Vec<Event>);
     let value: Change = |events| events[0].kv.as_mut().unwrap().value = "y".into();
@@ -351,7 +379,7 @@ fn a_snapshot_of_another_history_is_rejected() {
         (5, 3, value, "the hash at revision 5"),
         (7, 3, value, "the hash at revision 5"),
     ] {
-        for target in [End, Revision(7), Time(103_000)] {
+        for target in [End, Revision(7), Time(103_000)].map(any_history) {
             let roots = [(); 2].map(|()| tempfile::tempdir().unwrap());
             let mut history: Vec<_> = (2..=snapshot).map(response).collect();
             let same = snapshot_of(&roots[0], history.clone());
@@ -386,7 +414,7 @@ fn a_later_snapshot_that_is_compacted_has_the_same_history() {
     compact_replayed(&engine, &mut || ControlFlow::Continue(())).unwrap();
     assert!(
         Archive::small()
-            .replay(&engine, 8, End)
+            .replay(&engine, 8, Target::default())
             .unwrap()
             .is_history_compared
     );
@@ -398,28 +426,20 @@ fn files_of_two_histories_are_not_joined() {
     other.receive(101, 6);
     let mut different = response(7);
     different.events.pop();
-    other.recorder.add_changes(different, 102_000);
+    other.receive_without_probe(102, different);
     other.write();
     let (path, content) = &Archive::small().files()[2];
     fs::write(other.root.path().join(path.file_name().unwrap()), content).unwrap();
     assert_fails(
         other.restore(End),
-        "an earlier file has other data at revision 7",
+        "after revision 7 are from another history",
     );
 }
 
 #[test]
 fn complete_transactions_survive_a_failed_watch_and_a_failed_write() {
     let mut archive = Archive::new();
-    archive
-        .recorder
-        .add_changes(part(6).changes.unwrap(), 101_000);
-    archive.write();
-    assert_eq!(
-        archive.files().len(),
-        1,
-        "a transaction is not split between files"
-    );
+    archive.receive_without_probe(101, part(6).changes.unwrap());
     archive.recorder.end_watch();
     archive
         .recorder
@@ -430,18 +450,102 @@ fn complete_transactions_survive_a_failed_watch_and_a_failed_write() {
 
     // The cluster responds again.
     assert_eq!(archive.recorder.unknown_leases(), [LEASE]);
+    archive.skip_to(110, 6);
     archive.recorder.add_probe(Probe {
         compact_revision: 6,
         leases: [(LEASE, 500)].into(),
-        ..probe(110, 6)
+        ..archive.probe()
     });
     archive.write();
     let root = tempfile::tempdir().unwrap();
     let engine = engine_at(&root, "a", START);
-    archive.replay(&engine, START, End).unwrap();
+    archive.replay(&engine, START, Target::default()).unwrap();
     let (store, _writer) = open(&engine);
     assert_eq!(
         (leases(&store), store.compact_revision()),
         (vec![(LEASE, 500)], 6)
     );
+}
+
+#[test]
+fn a_ttl_that_is_recorded_after_further_changes_is_restored() {
+    let mut archive = Archive::new();
+    archive.recorder.add_hash(HashKvResponse::default());
+    for revision in 6..=7 {
+        archive.receive(95 + revision, revision);
+        archive.write();
+    }
+    archive.receive(103, 8);
+    archive.recorder.add_leases([(LEASE, 5000)].into());
+    archive.write();
+
+    for target in [Revision(6), Time(101_000)].map(any_history) {
+        let root = tempfile::tempdir().unwrap();
+        let engine = engine_at(&root, "a", START);
+        archive.replay(&engine, START, target).unwrap();
+        assert_eq!(leases(&open(&engine).0), [(LEASE, 5000)]);
+    }
+}
+
+/// Returns the changes of the revisions 6 to 8 in parts of two, none of which ends a response.
+fn fragments() -> Vec<WatchResponse> {
+    let events = Vec::from_iter((6..=8).flat_map(|revision| response(revision).events));
+    let fragment = |events: &[Event]| WatchResponse {
+        events: events.to_vec(),
+        fragment: true,
+        ..WatchResponse::default()
+    };
+    events.chunks(2).map(fragment).collect()
+}
+
+#[test]
+fn transactions_that_are_written_in_parts_are_archived_whole_or_not_at_all() {
+    // The watch ends after each number of fragments.
+    for (count, complete) in [(1, 5), (2, 6), (3, 6), (4, 7), (5, 7)] {
+        let mut archive = Archive::new();
+        let directory = archive.directory.clone();
+        let mut writer = FileWriter::new(&directory);
+        for fragment in fragments().into_iter().take(count) {
+            archive.receive_without_probe(101, fragment);
+            let recorder = &mut archive.recorder;
+            let finish = |name, pieces| writer.finish(name, pieces);
+            recorder.write_file(0, false, finish).unwrap();
+            let append = |name, pieces| writer.append(name, pieces);
+            recorder.write_beginning(0, append).unwrap();
+        }
+        assert_eq!(archive.recorder.has_begun_file(), count == 3 || count == 5);
+        assert_eq!(archive.restore(End).unwrap().revision, complete);
+
+        archive.recorder.end_watch();
+        assert!(!archive.recorder.has_begun_file());
+        writer.discard();
+        archive.restart(102, 8);
+        for revision in complete + 1..=8 {
+            archive.receive_without_probe(102, response(revision));
+        }
+        archive.write();
+        assert_eq!(archive.restore(End).unwrap().revision, 8);
+    }
+}
+
+#[test]
+fn a_transaction_whose_file_fails_is_received_again() {
+    let mut archive = Archive::new();
+    let events = response(6).events;
+    for (position, event) in events.iter().enumerate() {
+        let part = WatchResponse {
+            events: vec![event.clone()],
+            fragment: position + 1 < events.len(),
+            ..WatchResponse::default()
+        };
+        archive.receive_without_probe(101, part);
+        archive.recorder.write_beginning(0, |_, _| Ok(())).unwrap();
+    }
+    let fail = |_, _| Err(anyhow!("the disk is full"));
+    archive.recorder.write_file(0, true, fail).unwrap_err();
+
+    archive.restart(102, 6);
+    archive.receive_without_probe(102, response(6));
+    archive.write();
+    assert_eq!(archive.restore(End).unwrap().revision, 6);
 }

@@ -1,0 +1,229 @@
+//! Decides which backups of a directory continue each other. Does no I/O.
+//!
+//! Names are not enough for this: a copy can have the backups of several disks, each numbered from
+//! 1, and of a machine before and after it returned from an image. A backup continues another one
+//! if neither the revision nor the time went back between them.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use crate::layout::Name;
+
+/// What one backup has of one history. Times are Unix time in milliseconds.
+#[derive(Debug, Clone)]
+pub(crate) struct Segment {
+    /// None for a backup that no member has named.
+    pub(crate) name: Option<Name>,
+    /// Whether it has split from an earlier segment of the same backup.
+    pub(crate) is_fork: bool,
+    pub(crate) snapshot: i64,
+    pub(crate) last_revision: i64,
+    /// When its last change was received.
+    pub(crate) changed_ms: i64,
+    pub(crate) end_ms: i64,
+    /// The confirmed times.
+    pub(crate) times: Vec<RangeInclusive<i64>>,
+}
+
+impl Segment {
+    fn log_id(&self) -> Option<u32> {
+        self.name.map(|name| name.log_id)
+    }
+
+    /// Returns a time before the snapshot.
+    fn begin_ms(&self) -> i64 {
+        match self.name {
+            Some(name) => i64::try_from(name.unix_time).map_or(0, |s| s.saturating_mul(1000)),
+            None => self.times.first().map_or(0, |times| *times.start()),
+        }
+    }
+
+    fn continues(&self, previous: &Self) -> bool {
+        let is_same_log = self.log_id() == previous.log_id();
+
+        // A member archives into both backups until the newer one is complete.
+        let is_handed_over = previous.changed_ms >= self.begin_ms()
+            || self.times.iter().any(|own| own.contains(&previous.end_ms));
+        if previous.last_revision > self.snapshot && !(is_same_log && is_handed_over) {
+            return false;
+        }
+
+        // Numbers keep the order if the clock goes back, but only while the member keeps its disk.
+        let is_next = match (previous.name, self.name) {
+            (Some(previous), Some(own)) => own.number.checked_sub(previous.number) == Some(1),
+            _ => false,
+        };
+        self.end_ms >= previous.end_ms || is_same_log && is_next
+    }
+}
+
+/// The segments of one history.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Chain {
+    /// Their positions, in the order in which they continue each other. There is at least one.
+    pub(crate) segments: Vec<usize>,
+    /// Whether a restored or repaired member has later continued another history, beyond this
+    /// one's revision.
+    pub(crate) is_superseded: bool,
+}
+
+impl Chain {
+    fn last<'s>(&self, segments: &'s [Segment]) -> &'s Segment {
+        &segments[self.segments[self.segments.len() - 1]]
+    }
+}
+
+/// Returns the histories in the order in which they end. The segments are in the order of names.
+pub(crate) fn find_chains(segments: &[Segment]) -> Vec<Chain> {
+    let mut chains: Vec<Chain> = Vec::new();
+    for position in sort_by_revision(segments) {
+        let segment = &segments[position];
+        let mut continued = Vec::from_iter(chains.iter_mut());
+        continued.retain(|chain| !segment.is_fork && segment.continues(chain.last(segments)));
+        continued.sort_by_key(|chain| chain.last(segments).end_ms.abs_diff(segment.begin_ms()));
+
+        let Some((closest, others)) = continued.split_first_mut() else {
+            chains.push(Chain {
+                segments: vec![position],
+                is_superseded: false,
+            });
+            continue;
+        };
+        if closest.last(segments).log_id() != segment.log_id() {
+            for other in others {
+                other.is_superseded = true;
+            }
+        }
+        closest.segments.push(position);
+        closest.is_superseded = false;
+    }
+
+    chains.sort_by_key(|chain| chain.last(segments).end_ms);
+    chains
+}
+
+/// Returns the positions in an order in which a segment follows those that it can continue.
+fn sort_by_revision(segments: &[Segment]) -> Vec<usize> {
+    let mut log_ends = BTreeMap::new();
+    for segment in segments {
+        let end_ms = log_ends.entry(segment.log_id()).or_insert(segment.end_ms);
+        *end_ms = segment.end_ms.max(*end_ms);
+    }
+
+    let mut positions = Vec::from_iter(0..segments.len());
+    positions.sort_by_key(|position| {
+        let segment = &segments[*position];
+        (segment.snapshot, log_ends[&segment.log_id()])
+    });
+    positions
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns a backup whose last change is at its end. The times are in seconds.
+    fn backup(
+        log_id: u32,
+        number: u64,
+        revisions: RangeInclusive<i64>,
+        times: RangeInclusive<i64>,
+    ) -> Segment {
+        let end_ms = times.end() * 1000;
+        Segment {
+            name: Some(Name {
+                number,
+                unix_time: times.start().unsigned_abs(),
+                log_id,
+            }),
+            is_fork: false,
+            snapshot: *revisions.start(),
+            last_revision: *revisions.end(),
+            changed_ms: end_ms,
+            end_ms,
+            times: vec![times.start() * 1000..=end_ms],
+        }
+    }
+
+    fn histories(segments: &[Segment]) -> Vec<Vec<usize>> {
+        let chains = find_chains(segments).into_iter();
+        chains.map(|chain| chain.segments).collect()
+    }
+
+    #[test]
+    fn a_member_keeps_its_history_through_snapshots_restores_and_steps_of_the_clock() {
+        let segments = [
+            backup(1, 1, 1..=12, 100..=205),
+            // The member crashes before this has as many changes as its predecessor.
+            backup(1, 2, 10..=11, 200..=201),
+            // The clock is ahead, and is corrected while the member is down.
+            backup(1, 3, 20..=30, 9000..=9100),
+            backup(1, 4, 40..=50, 400..=500),
+            backup(2, 5, 1_000_000_050..=1_000_000_060, 600..=700),
+        ];
+        assert_eq!(histories(&segments), [[0, 1, 2, 3, 4]]);
+    }
+
+    #[test]
+    fn a_repaired_member_with_a_new_disk_continues_the_history() {
+        for newest in [20, 30] {
+            let segments = [
+                backup(2, 1, 20..=newest, 400..=500),
+                backup(1, 8, 1..=20, 100..=205),
+                backup(1, 9, 20..=20, 200..=300),
+            ];
+            assert_eq!(histories(&segments), [[1, 2, 0]]);
+        }
+    }
+
+    #[test]
+    fn a_member_that_begins_empty_has_another_history() {
+        // The revision and the number grow from the new backup to the old one, but not the time.
+        let new_disk = [
+            backup(2, 1, 1..=5, 400..=500),
+            backup(1, 2, 20..=40, 100..=200),
+        ];
+        assert_eq!(histories(&new_disk), [[1], [0]]);
+
+        let overtaken = [
+            backup(1, 1, 1..=40, 100..=200),
+            backup(2, 2, 1..=60, 300..=405),
+            backup(2, 3, 60..=70, 400..=500),
+        ];
+        let chains = find_chains(&overtaken);
+        assert_eq!(histories(&overtaken), [vec![0], vec![1, 2]]);
+        assert!(!chains[0].is_superseded);
+    }
+
+    #[test]
+    fn a_restore_after_a_loss_ends_all_earlier_histories() {
+        let segments = [
+            backup(1, 1, 1..=40, 100..=200),
+            backup(2, 2, 1..=1, 300..=400),
+            backup(3, 3, 1_000_000_040..=1_000_000_040, 500..=600),
+        ];
+        let chains = find_chains(&segments);
+        let superseded = Vec::from_iter(chains.iter().map(|chain| chain.is_superseded));
+        assert_eq!(superseded, [true, false]);
+        assert_eq!(chains[1].segments.last(), Some(&2));
+    }
+
+    #[test]
+    fn the_backups_of_a_machine_from_an_image_follow_their_own_fork() {
+        for revision in [11, 25, 90] {
+            let fork = Segment {
+                is_fork: true,
+                times: vec![600_000..=705_000],
+                ..backup(1, 5, 1..=revision, 100..=705)
+            };
+            let segments = [
+                backup(1, 5, 1..=20, 100..=205),
+                fork,
+                backup(1, 6, 20..=30, 200..=305),
+                backup(1, 6, revision..=100, 700..=800),
+                backup(1, 7, 30..=40, 300..=400),
+            ];
+            assert_eq!(histories(&segments), [vec![0, 2, 4], vec![1, 3]]);
+        }
+    }
+}
