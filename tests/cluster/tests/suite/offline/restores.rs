@@ -2,13 +2,14 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Result, ensure};
 use metastore_cluster_tests::client::write;
 use metastore_cluster_tests::faults::expect_failed_start;
-use metastore_harness::{Cluster, Engine, Member, Spec, Target};
+use metastore_harness::{Cluster, Engine, Member, Spec, Target, metastore_binary};
 
-use super::{restore, run, save, start_restored};
+use super::{run, save, start_restored};
 use crate::corrupt_files::damage::replace_directory;
 use crate::runbooks::expect_value;
 
@@ -27,20 +28,24 @@ async fn back_up(cluster: &Cluster, value: &str) -> Result<PathBuf> {
 }
 
 /// Restores a file to the same raised revision as any other file.
-fn restore_raised(member: &mut Member, file: &Path) -> Result<()> {
+fn restore_raised(binary: &Path, member: &mut Member, file: &Path) -> Result<()> {
     let flags = member.flags_mut().iter();
     let mut flags: Vec<String> = flags.map(|flag| flag.to_string_lossy().into()).collect();
     flags.retain(|flag| flag.starts_with("--name") || flag.starts_with("--initial-"));
     flags.retain(|flag| !flag.contains("-state="));
 
-    let mut arguments: Vec<&str> = flags.iter().map(String::as_str).collect();
-    arguments.extend([
-        MEMORY,
-        "--bump-revision=1000",
-        "--seen-revision=100",
-        "--mark-compacted",
-    ]);
-    let output = restore(file, member.data_dir(), &arguments)?;
+    let output = Command::new(binary)
+        .args(["snapshot", "restore", MEMORY])
+        .args([
+            "--bump-revision=1000",
+            "--seen-revision=100",
+            "--mark-compacted",
+        ])
+        .args(flags)
+        .arg(file)
+        .arg("--data-dir")
+        .arg(member.data_dir())
+        .output()?;
     ensure!(output.status.success(), "{output:?}");
     Ok(())
 }
@@ -53,7 +58,7 @@ async fn a_member_that_was_restored_to_another_time_does_not_join() -> Result<()
 
     let mut restored = Cluster::prepare(&spec(3))?;
     for (index, file) in [&later, &later, &earlier].into_iter().enumerate() {
-        restore_raised(restored.member(index), file)?;
+        restore_raised(&metastore_binary()?, restored.member(index), file)?;
     }
     restored.start_members(0..2).await?;
 
@@ -108,4 +113,31 @@ async fn the_copy_of_a_member_is_not_saved_with_the_log_of_its_original() -> Res
     ])?;
     ensure!(saved.status.success(), "{saved:?}");
     Ok(())
+}
+
+mod upgrade {
+    use metastore_cluster_tests::verify::{same_hashes, urls};
+    use metastore_harness::released_binary;
+
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs the previous release"]
+    async fn one_file_that_both_versions_have_restored_forms_a_cluster() -> Result<()> {
+        let original = Cluster::start(&spec(1)).await?;
+        let file = back_up(&original, "backup").await?;
+
+        let mut restored = Cluster::prepare(&spec(3))?;
+        restore_raised(&released_binary()?, restored.member(0), &file)?;
+        for index in 1..3 {
+            restore_raised(&metastore_binary()?, restored.member(index), &file)?;
+        }
+        restored.member(2).set_binary(Some(released_binary()?));
+        restored.start_members(0..3).await?;
+
+        for member in restored.members() {
+            expect_value(member, Some("backup")).await?;
+        }
+        same_hashes(&urls(&restored)).await.map(drop)
+    }
 }
