@@ -134,10 +134,14 @@ impl Repairer {
         serve: &impl Fn(Router) -> F,
     ) -> anyhow::Result<Outcome<T>> {
         let service = &self.service;
+        let placement_at_start = Placement::read(&service.location);
+        let was_blank = replacement::is_blank(&service.location);
         let is_new = |waited| waited > FOUNDER_TIMEOUT && service.caller.lock().is_none();
         if service.flags.founded_cluster.is_some()
-            && replacement::is_blank(&service.location)
-            && let Some(outcome) = self.wait(OldMember::default(), is_new, serve).await?
+            && was_blank
+            && let Some(outcome) = self
+                .wait(OldMember::default(), placement_at_start, is_new, serve)
+                .await?
         {
             return Ok(outcome);
         }
@@ -167,13 +171,20 @@ impl Repairer {
             return Ok(Outcome::Ended(ended));
         }
 
+        // A volume can be mounted just after the start has failed. The start of a blank member
+        // creates the directories itself.
+        let placement = if has_started || was_blank {
+            Placement::read(&service.location)
+        } else {
+            placement_at_start
+        };
         let is_over = |waited| match cause {
             Cause::Rejected => waited > OFFER_TIMEOUT && !service.is_expected.load(Relaxed),
             // Only this process may know that the files of a member that has run are gone.
             Cause::Files if has_started => false,
             Cause::Files => waited > RETRY_INTERVAL && !service.has_consented.load(Relaxed),
         };
-        if let Some(outcome) = self.wait(old, is_over, serve).await? {
+        if let Some(outcome) = self.wait(old, placement, is_over, serve).await? {
             return Ok(outcome);
         }
         match cause {
@@ -198,8 +209,9 @@ impl Repairer {
             }
         };
         loop {
+            let placement = Placement::read(&self.service.location);
             if !matches!(
-                self.wait(old.clone(), |_| false, serve).await,
+                self.wait(old.clone(), placement, |_| false, serve).await,
                 Ok(Some(Outcome::Restart))
             ) {
                 sleep(OFFER_TIMEOUT).await;
@@ -209,17 +221,17 @@ impl Repairer {
         }
     }
 
-    /// Answers offers until other files appear. `is_over` gets the time that has passed, and ends
-    /// the wait without an outcome.
+    /// Answers offers until the directories are no longer those of `placement`. `is_over` gets the
+    /// time that has passed, and ends the wait without an outcome.
     async fn wait<T, F: Future<Output = T>>(
         &self,
         old: OldMember,
+        placement: Placement,
         is_over: impl Fn(Duration) -> bool,
         serve: &impl Fn(Router) -> F,
     ) -> anyhow::Result<Option<Outcome<T>>> {
         let service = &self.service;
         *service.phase.lock() = Phase::Unknown;
-        let placement = Placement::read(&service.location);
         let old = self.inspect(old, placement).await?;
         let has_identity = old.ids.is_some();
         *service.phase.lock() = Phase::Stopped(old, placement);
