@@ -105,6 +105,8 @@ pub struct Options {
     pub client_urls: Vec<String>,
     /// The URLs for other members.
     pub peer_urls: Vec<String>,
+    /// The peer URLs that the flags give to other members, which may be long outdated.
+    pub configured_urls: Vec<String>,
     /// The initial members for a member without data, including this one.
     pub initial_members: Vec<InitialMember>,
     /// Whether this member joins an existing cluster.

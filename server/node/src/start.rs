@@ -364,6 +364,7 @@ fn raft_options(
             .force_new
             .then(|| revision_bump(options.revision_bump)),
         peer_urls: options.peer_urls.clone(),
+        configured_urls: options.configured_urls.clone(),
         settings: options.raft,
         log_directory: options.log_directory.clone(),
         connect: options.connect.clone(),

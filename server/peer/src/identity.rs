@@ -1,11 +1,50 @@
 //! Every request names the cluster, its sender and its receiver. The receiver rejects requests with other ids.
 
+use std::net::IpAddr;
 use std::sync::{Arc, Once};
 
+use http::{Extensions, HeaderMap};
 use metastore_proto::peerpb::{CLUSTER_ID_KEY, RECEIVER_KEY, SENDER_KEY};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
+
+/// Header: the process of the sender. Earlier versions do not send it.
+pub(crate) const PROCESS_KEY: &str = "x-metastore-process";
+
+/// The ids under which this process calls other members.
+#[derive(Clone, Copy, Debug)]
+pub struct LocalIds {
+    pub cluster: u64,
+    pub member: u64,
+    /// A random number that tells this process from others with the same member id.
+    pub process: u64,
+}
+
+/// The process that has sent a request, as it names itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sender {
+    pub member: u64,
+    /// 0 for all processes of earlier versions.
+    pub process: u64,
+    /// The other end of the connection, if the server has put it into the request's extensions.
+    pub source: Option<IpAddr>,
+}
+
+impl Sender {
+    /// Returns none if the request names no member.
+    pub fn of_request(headers: &HeaderMap, extensions: &Extensions) -> Option<Self> {
+        Some(Self {
+            member: number(headers, SENDER_KEY)?,
+            process: number(headers, PROCESS_KEY).unwrap_or(0),
+            source: extensions.get().copied(),
+        })
+    }
+}
+
+pub(crate) fn number(headers: &HeaderMap, key: &str) -> Option<u64> {
+    headers.get(key)?.to_str().ok()?.parse().ok()
+}
 
 /// Adds the ids of the cluster, the sender and the receiver to each request.
 #[derive(Clone)]
@@ -13,14 +52,25 @@ pub struct PeerHeaders {
     cluster: MetadataValue<Ascii>,
     from: MetadataValue<Ascii>,
     to: MetadataValue<Ascii>,
+    process: Option<MetadataValue<Ascii>>,
 }
 
 impl PeerHeaders {
+    /// Creates the headers for queries, which a member answers whichever process asks.
     pub fn new(cluster_id: u64, from: u64, to: u64) -> Self {
         Self {
             cluster: cluster_id.into(),
             from: from.into(),
             to: to.into(),
+            process: None,
+        }
+    }
+
+    /// Creates the headers for all calls.
+    pub(crate) fn of_process(local: LocalIds, to: u64) -> Self {
+        Self {
+            process: Some(local.process.into()),
+            ..Self::new(local.cluster, local.member, to)
         }
     }
 }
@@ -31,6 +81,9 @@ impl Interceptor for PeerHeaders {
         metadata.insert(CLUSTER_ID_KEY, self.cluster.clone());
         metadata.insert(SENDER_KEY, self.from.clone());
         metadata.insert(RECEIVER_KEY, self.to.clone());
+        if let Some(process) = &self.process {
+            metadata.insert(PROCESS_KEY, process.clone());
+        }
         Ok(request)
     }
 }

@@ -18,7 +18,7 @@ pub use connection::{
 };
 pub use dial::{Connect, PeerStream, PeerStreamFuture, plain_tcp};
 pub use future_set::FutureSet;
-pub use identity::{PeerHeaderCheck, PeerHeaders};
+pub use identity::{LocalIds, PeerHeaderCheck, PeerHeaders, Sender};
 pub use peer_metrics::{PeerMetrics, SnapshotTransferMetrics};
 pub use peers::{
     CHECK_INTERVAL, CallChannel, Client, IncomingPeer, MeteredService, PeerLinks, Peers,

@@ -28,7 +28,7 @@ use tonic::service::interceptor::InterceptedService;
 use crate::MAX_MESSAGE_BYTES;
 use crate::connection::{FrameClient, PeerDialer, Purpose, RequestHandler};
 use crate::dial::Connect;
-use crate::identity::PeerHeaders;
+use crate::identity::{LocalIds, PeerHeaders};
 use crate::peer_metrics::{self, PeerMetrics};
 pub use call_channel::CallChannel;
 pub use connection_monitor::CHECK_INTERVAL;
@@ -67,8 +67,7 @@ struct Peer {
 
 /// The links to all other members.
 pub struct Peers {
-    cluster_id: u64,
-    member_id: u64,
+    local: LocalIds,
     connect: Connect,
     idle_timeout: Duration,
     /// How long a response may be missing before another connection is used.
@@ -86,15 +85,13 @@ impl Peers {
     /// `failover_timeout`: how long a response may be missing before another connection is used. Connections are served
     /// on `runtime`.
     pub fn new(
-        cluster_id: u64,
-        member_id: u64,
+        local: LocalIds,
         connect: Connect,
         (idle_timeout, failover_timeout): (Duration, Duration),
         runtime: Handle,
     ) -> Self {
         Self {
-            cluster_id,
-            member_id,
+            local,
             connect,
             idle_timeout,
             failover_timeout,
@@ -136,7 +133,7 @@ impl Peers {
         };
         let reconnector = Reconnector {
             peer_id: id,
-            hello: hello_request(self.cluster_id, self.member_id),
+            hello: hello_request(self.local.cluster, self.local.member),
             control: links.control.clone(),
             log: links.log.clone(),
             calls,
@@ -186,7 +183,11 @@ impl Peers {
     }
 
     pub fn cluster_id(&self) -> u64 {
-        self.cluster_id
+        self.local.cluster
+    }
+
+    pub fn process_id(&self) -> u64 {
+        self.local.process
     }
 
     /// Returns the longest of the last round trips to the members that respond.
@@ -201,7 +202,12 @@ impl Peers {
     pub fn collect_metrics(&self, scrape: &mut Scrape) {
         let with_id = |(id, peer): (&u64, &Peer)| (*id, peer.metrics.clone());
         let peers: Vec<_> = self.peers.lock().iter().map(with_id).collect();
-        peer_metrics::report(scrape, self.member_id, &peers);
+        peer_metrics::report(scrape, self.local.member, &peers);
+    }
+
+    /// Returns a client that opens a connection of its own, to whichever process is at the URL.
+    pub fn client_without_identity(&self, url: String) -> PeerClient<CallChannel> {
+        client_without_identity(self.connect.clone(), url, self.idle_timeout)
     }
 
     /// Sends a hello request to one of these URLs over a new connection. If all of them fail, returns the last error.
@@ -209,11 +215,10 @@ impl Peers {
         &self,
         urls: &[String],
     ) -> Result<HelloResponse, Status> {
-        let request = hello_request(self.cluster_id, self.member_id);
+        let request = hello_request(self.local.cluster, self.local.member);
         let mut last = Status::unavailable("the member has no peer URL");
         for url in urls {
-            let mut client =
-                client_without_identity(self.connect.clone(), url.clone(), self.idle_timeout);
+            let mut client = self.client_without_identity(url.clone());
             match client.hello(request.clone()).await {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(status) => last = status,
@@ -233,8 +238,7 @@ impl Peers {
             purpose,
             connect: self.connect.clone(),
             urls: urls.clone(),
-            cluster_id: self.cluster_id,
-            from: self.member_id,
+            from: self.local,
             to: id,
             idle_timeout: self.idle_timeout,
         };
@@ -244,7 +248,7 @@ impl Peers {
     }
 
     fn client(&self, id: u64, channel: &CallChannel, metrics: &Arc<PeerMetrics>) -> Client {
-        let identity = PeerHeaders::new(self.cluster_id, self.member_id, id);
+        let identity = PeerHeaders::of_process(self.local, id);
         let channel = MeteredClient {
             inner: channel.clone(),
             metrics: metrics.clone(),
@@ -303,7 +307,12 @@ mod tests {
     async fn forgets_removed_members() {
         let (idle_timeout, runtime) = (Duration::from_secs(5), Handle::current());
         let times = (idle_timeout, idle_timeout / 20);
-        let peers = Peers::new(1, 1, connect_unresponsive(Arc::default()), times, runtime);
+        let local = LocalIds {
+            cluster: 1,
+            member: 1,
+            process: 1,
+        };
+        let peers = Peers::new(local, connect_unresponsive(Arc::default()), times, runtime);
         for id in [2, 3] {
             peers.links(id, &["http://unreachable".to_owned()]);
         }

@@ -163,6 +163,8 @@ impl RaftHandle {
     /// the same numbers. They are also durable, so a member that has served and has no log has lost data.
     pub async fn confirm_history(&self) -> bool {
         let replica = &self.replica;
+        replica.process.wait_cleared().await;
+
         let is_new = !replica
             .shared
             .members()

@@ -22,6 +22,7 @@ mod lease_requests;
 mod log;
 mod membership;
 mod metrics;
+mod process;
 mod proposal;
 mod read;
 mod replica;

@@ -1,13 +1,16 @@
 //! This member's replica of the raft group: openraft's instance, the log, the peers, and what they report.
 
+pub(crate) mod admission;
 pub(crate) mod disk_space;
 pub(crate) mod history_check;
 pub(crate) mod leadership_task;
 mod lost_leader;
 mod membership;
+pub(crate) mod own_process;
 pub(crate) mod progress;
 mod restore_check;
 pub(crate) mod transfer;
+pub(crate) mod twin_search;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,8 +28,10 @@ use crate::apply::adapter::StateMachineAdapter;
 use crate::apply::visible_state::VisibleState;
 use crate::leadership::{Event, RaftView};
 use crate::log::store::LogStore;
+use crate::replica::admission::Admissions;
 use crate::replica::disk_space::DiskSpace;
 use crate::replica::history_check::HistoryCheck;
+use crate::replica::own_process::OwnProcess;
 use crate::shared_state::SharedState;
 use crate::timeouts::Timeouts;
 use crate::types::{LogId, TypeConfig, Vote};
@@ -38,6 +43,8 @@ pub(crate) struct Replica {
     pub(crate) raft: OpenRaft,
     pub(crate) log: LogStore,
     pub(crate) history: HistoryCheck,
+    pub(crate) process: OwnProcess,
+    pub(crate) admissions: Admissions,
     pub(crate) peers: Arc<Peers>,
     pub(crate) shared: Arc<SharedState>,
     pub(crate) visible: Arc<VisibleState>,
@@ -57,6 +64,7 @@ impl Replica {
     pub(crate) fn new(
         (raft, log): (OpenRaft, LogStore),
         history: HistoryCheck,
+        process: OwnProcess,
         peers: Arc<Peers>,
         (shared, visible): (Arc<SharedState>, Arc<VisibleState>),
         disk_space: Arc<DiskSpace>,
@@ -66,6 +74,8 @@ impl Replica {
             raft,
             log,
             history,
+            process,
+            admissions: Admissions::default(),
             peers,
             shared,
             visible,
@@ -118,6 +128,7 @@ impl Replica {
     pub(crate) fn hello_request(&self) -> HelloRequest {
         HelloRequest {
             history: Some(self.history.recorder.report().into()),
+            process: Some(self.describe_process()),
             ..hello_request(self.peers.cluster_id(), self.shared.member_id)
         }
     }

@@ -10,7 +10,7 @@ use metastore_transport::tls::PeerClientTls;
 use metastore_transport::url::{self, Url};
 
 use super::identity::{self, load_or_create_identity};
-use crate::config::{Compaction, Config};
+use crate::config::{Compaction, Config, parse_members};
 use crate::version;
 
 /// Interval between checkpoints of the leases' remaining TTLs (etcd: leaseCheckpointInterval).
@@ -33,6 +33,7 @@ pub(super) async fn node_options(
         name: config.name.clone(),
         client_urls: url::to_strings(&config.advertise.client),
         peer_urls: url::to_strings(&config.advertise.peer),
+        configured_urls: configured_urls(config),
         initial_members: identity.members,
         joins: identity.joins,
         force_new: config.cluster.force_new,
@@ -65,6 +66,17 @@ pub(super) async fn node_options(
         },
         connect,
     })
+}
+
+/// Returns the peer URLs of the other members in `--initial-cluster`.
+fn configured_urls(config: &Config) -> Vec<String> {
+    // A member with data starts even if the flag is invalid.
+    let mut members = parse_members(&config.cluster.initial).unwrap_or_default();
+    members.remove(&config.name);
+
+    let mut urls: Vec<Url> = members.into_values().flatten().collect();
+    urls.retain(|url| !config.advertise.peer.contains(url));
+    url::to_strings(&urls)
 }
 
 fn lease_checkpoint_interval(config: &Config) -> Option<Duration> {

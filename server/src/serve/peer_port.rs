@@ -2,6 +2,7 @@
 
 mod usage;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -92,8 +93,9 @@ pub(super) async fn serve(
     let serving = acceptor.serve(|connection| {
         let (router, usage) = (router.clone(), Arc::new(Usage::default()));
         serve_until_closed(acceptor.limit.clone(), usage.clone(), async move {
+            let source = connection.remote().ip().to_canonical();
             if let Ok(stream) = connection.handshake(EndpointKind::Peer).await {
-                serve_http(stream, router, usage).await;
+                serve_http(stream, source, router, usage).await;
             }
         })
     });
@@ -114,13 +116,15 @@ async fn serve_until_closed(
     }
 }
 
-async fn serve_http<S>(stream: S, router: Router, usage: Arc<Usage>)
+async fn serve_http<S>(stream: S, source: IpAddr, router: Router, usage: Arc<Usage>)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let routes = TowerToHyperService::new(router);
-    let service = service_fn(move |request: Request<Incoming>| {
+    let service = service_fn(move |mut request: Request<Incoming>| {
         usage.record(request.headers());
+        // Messages about a copy of a member name its address.
+        request.extensions_mut().insert(source);
         routes.call(request)
     });
     let result = HTTP2_SETTINGS
@@ -148,7 +152,12 @@ mod tests {
     fn port(limit: &Arc<ConnectionLimit>) -> DuplexStream {
         let (client, server) = tokio::io::duplex(64 << 10);
         let (router, usage) = (Router::new().fallback(async || "hello"), Arc::default());
-        let connection = serve_http(server, router, Arc::clone(&usage));
+        let connection = serve_http(
+            server,
+            IpAddr::from([127, 0, 0, 1]),
+            router,
+            Arc::clone(&usage),
+        );
         tokio::spawn(serve_until_closed(limit.clone(), usage, connection));
         client
     }

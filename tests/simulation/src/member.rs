@@ -343,6 +343,7 @@ fn options(
         name: format!("member{address}"),
         client_urls: vec![client_url(address)],
         peer_urls: vec![peer_url(address)],
+        configured_urls: Vec::new(),
         joins: config.joins,
         force_new: false,
         revision_bump: None,

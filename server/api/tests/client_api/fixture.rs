@@ -150,6 +150,7 @@ fn node_options(directory: &std::path::Path) -> metastore_node::Options {
         name: "default".to_owned(),
         client_urls: vec!["http://127.0.0.1:2379".to_owned()],
         peer_urls: Vec::new(),
+        configured_urls: Vec::new(),
         joins: false,
         force_new: false,
         revision_bump: None,

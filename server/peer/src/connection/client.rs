@@ -122,7 +122,7 @@ impl FrameClient {
     }
 
     /// Returns whether there is a connection, whichever member has opened it.
-    pub(crate) fn is_open(&self) -> bool {
+    pub fn is_open(&self) -> bool {
         self.0.selector.lock().preferred().is_some()
     }
 

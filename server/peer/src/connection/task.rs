@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::io::split;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::frame::{Frame, Kind};
@@ -22,18 +23,34 @@ use crate::dial::PeerStream;
 /// Offers a connection to the clients of the member that has opened it. Returns false while this member is not known here.
 pub(crate) type Offer = Box<dyn Fn(&Arc<OpenConnection>) -> bool + Send + Sync>;
 
-/// Serves a connection that the member `from` has opened.
+/// Serves a connection that the member `from` has opened, until it ends or is `revoked`.
 pub(crate) async fn serve_incoming(
     stream: Box<dyn PeerStream>,
     handler: Arc<dyn RequestHandler>,
     from: u64,
     offer: Offer,
     idle_timeout: Duration,
+    revoked: impl Future<Output = ()>,
 ) {
-    let mut task = ConnectionTask::new(from, (stream, Bytes::new()), Some(handler), idle_timeout);
+    let stream = (stream, Bytes::new());
+    let mut task = ConnectionTask::new(from, stream, Some(handler.clone()), idle_timeout);
     task.offer = Some(offer);
     task.offer_to_clients();
-    task.run().await;
+    let connection = task.connection().clone();
+
+    // The frames have a task of their own, so that `revoked` is not polled for each of them.
+    let mut serving = JoinSet::new();
+    serving.spawn(task.run());
+    tokio::select! {
+        biased;
+        _ = serving.join_next() => return,
+        () = revoked => serving.shutdown().await,
+    }
+
+    if !connection.is_closed() {
+        connection.close(&io::Error::other("another process is the member"));
+    }
+    handler.connection_ended(from).await;
 }
 
 pub(super) struct ConnectionTask {

@@ -29,7 +29,7 @@ use super::frame_reader::FrameReader;
 use super::frame_writer::FrameWriter;
 use super::*;
 use crate::dial::{Connect, PeerStream};
-use crate::identity::PeerHeaderCheck;
+use crate::identity::{LocalIds, PeerHeaderCheck};
 use crate::peer_metrics::PeerMetrics;
 
 type TestHandler = Arc<dyn Fn(Frame) -> TestReply + Send + Sync>;
@@ -83,8 +83,11 @@ fn caller(
         purpose: Purpose::Control,
         connect,
         urls: Arc::new(ArcSwap::from_pointee(vec!["http://there".to_owned()])),
-        cluster_id,
-        from: 2,
+        from: LocalIds {
+            cluster: cluster_id,
+            member: 2,
+            process: 1,
+        },
         to: 3,
         idle_timeout,
     };
@@ -116,7 +119,7 @@ where
 }
 
 async fn handle_frames(upgrade: PeerUpgrade, handler: TestHandler) {
-    assert_eq!(upgrade.from, 2);
+    assert_eq!((upgrade.from.member, upgrade.from.process), (2, 1));
     let (read_half, write_half) = split(upgrade.into_stream().await.expect("upgraded"));
     let mut frame_reader = FrameReader::new(read_half, Bytes::new());
     let frame_writer = FrameWriter::new(write_half);

@@ -15,7 +15,7 @@ use hyper_util::rt::TokioIo;
 use metastore_proto::peerpb::{CLUSTER_ID_KEY, RECEIVER_KEY, SENDER_KEY};
 
 use crate::dial::{Connect, PeerStream, first_reachable};
-use crate::identity::PeerHeaderCheck;
+use crate::identity::{LocalIds, PROCESS_KEY, PeerHeaderCheck, Sender, number};
 
 /// The path of the upgrade request on the peer port.
 pub const PATH: &str = "/raft/connection";
@@ -57,8 +57,7 @@ pub(crate) struct PeerDialer {
     pub(crate) purpose: Purpose,
     pub(crate) connect: Connect,
     pub(crate) urls: Arc<ArcSwap<Vec<String>>>,
-    pub(crate) cluster_id: u64,
-    pub(crate) from: u64,
+    pub(crate) from: LocalIds,
     pub(crate) to: u64,
     /// How long a connection may receive nothing, not even the response to a ping, before it is closed.
     pub(crate) idle_timeout: Duration,
@@ -75,7 +74,7 @@ impl PeerDialer {
         tracing::info!(
             stream_reader_type = (!is_accepted).then_some(stream_type),
             stream_writer_type = is_accepted.then_some(stream_type),
-            local_member_id = format_args!("{:x}", self.from),
+            local_member_id = format_args!("{:x}", self.from.member),
             remote_peer_id = format_args!("{:x}", self.to),
             "established TCP streaming connection with remote peer"
         );
@@ -102,8 +101,9 @@ impl PeerDialer {
             .header(HOST, "peer.metastore")
             .header(CONNECTION, "upgrade")
             .header(UPGRADE, PROTOCOL)
-            .header(CLUSTER_ID_KEY, self.cluster_id)
-            .header(SENDER_KEY, self.from)
+            .header(CLUSTER_ID_KEY, self.from.cluster)
+            .header(SENDER_KEY, self.from.member)
+            .header(PROCESS_KEY, self.from.process)
             .header(RECEIVER_KEY, self.to)
             .header(
                 IDLE_TIMEOUT_HEADER,
@@ -152,8 +152,7 @@ const REASON_HEADER: &str = "x-metastore-refusal";
 /// An accepted upgrade request of another member.
 pub struct PeerUpgrade {
     upgrade: OnUpgrade,
-    /// The requesting member.
-    pub from: u64,
+    pub from: Sender,
     /// The idle timeout that the member has requested.
     pub idle_timeout: Duration,
     /// Set if the member responds to requests, too.
@@ -173,7 +172,7 @@ impl PeerUpgrade {
         }
         let (Some(_), Some(from), Some(_)) = (
             number(CLUSTER_ID_KEY),
-            number(SENDER_KEY),
+            Sender::of_request(request.headers(), request.extensions()),
             number(RECEIVER_KEY),
         ) else {
             return reject(
@@ -202,15 +201,17 @@ impl PeerUpgrade {
         (response, Some(accepted))
     }
 
+    /// Returns the response that replaces the one of [`Self::accept`].
+    pub fn refuse(self, reason: &str) -> Response<String> {
+        let (response, _) = reject(StatusCode::CONFLICT, reason);
+        response
+    }
+
     /// Returns the connection after the response has been sent.
     pub async fn into_stream(self) -> Result<Box<dyn PeerStream>, hyper::Error> {
         let upgraded: Upgraded = self.upgrade.await?;
         Ok(Box::new(TokioIo::new(upgraded)))
     }
-}
-
-fn number(headers: &HeaderMap, key: &str) -> Option<u64> {
-    headers.get(key)?.to_str().ok()?.parse().ok()
 }
 
 fn reject(status: StatusCode, reason: &str) -> (Response<String>, Option<PeerUpgrade>) {

@@ -16,12 +16,14 @@ pub struct IncomingPeer {
     pub purpose: Option<Purpose>,
 }
 
-/// Serves a connection that another member has opened, until it ends or nothing arrives for `idle_timeout`.
+/// Serves a connection that another member has opened, until it ends, nothing arrives for
+/// `idle_timeout`, or `revoked` resolves.
 pub async fn serve(
     stream: Box<dyn PeerStream>,
     handler: Arc<dyn RequestHandler>,
     incoming_peer: IncomingPeer,
     idle_timeout: Duration,
+    revoked: impl Future<Output = ()>,
 ) {
     let IncomingPeer {
         peers,
@@ -29,5 +31,5 @@ pub async fn serve(
         purpose,
     } = incoming_peer;
     let offer: Offer = Box::new(move |connection| peers.accept(from, purpose, connection));
-    serve_incoming(stream, handler, from, offer, idle_timeout).await;
+    serve_incoming(stream, handler, from, offer, idle_timeout, revoked).await;
 }

@@ -50,6 +50,8 @@ pub struct Options {
     pub force_new: Option<RevisionBump>,
     /// The peer URLs in the flags. With `force_new` they are used if the cluster has forgotten this member.
     pub peer_urls: Vec<String>,
+    /// The peer URLs that the flags give to other members, which may be long outdated.
+    pub configured_urls: Vec<String>,
     pub log_directory: PathBuf,
     pub settings: Settings,
     pub connect: Connect,

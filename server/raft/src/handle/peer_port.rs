@@ -27,34 +27,40 @@ impl RaftHandle {
             peers: self.replica.peers.clone(),
         });
         let this = self.clone();
-        let connections = get(move |request: Request| async move { this.connect(request) });
+        let connections = get(move |request: Request| async move { this.connect(request).await });
         calls.into_axum_router().route(PATH, connections).into()
     }
 
     /// Responds to a request for a connection, and serves the connection if it was accepted.
-    fn connect(&self, request: Request) -> http::Response<String> {
+    async fn connect(&self, request: Request) -> http::Response<String> {
         let (response, upgrade) = PeerUpgrade::accept(&self.peer_header_check(), request);
-        if let Some(upgrade) = upgrade {
-            let request_handler = self.request_handler.clone();
-            // The member with the longer timeout sends fewer pings.
-            let idle_timeout = self.peer_idle_timeout.max(upgrade.idle_timeout);
-            let incoming_peer = IncomingPeer {
-                peers: self.replica.peers.clone(),
-                from: upgrade.from,
-                purpose: upgrade.purpose,
-            };
-            self.runtime.spawn(async move {
-                match upgrade.into_stream().await {
-                    Ok(stream) => {
-                        metastore_peer::serve(stream, request_handler, incoming_peer, idle_timeout)
-                            .await
-                    }
-                    Err(error) => {
-                        tracing::debug!(error = %error, "failed to accept a peer connection")
-                    }
-                }
-            });
+        let Some(upgrade) = upgrade else {
+            return response;
+        };
+        if let Err(status) = self.replica.admit(upgrade.from).await {
+            return upgrade.refuse(status.message());
         }
+
+        self.runtime.spawn(self.clone().serve_connection(upgrade));
         response
+    }
+
+    async fn serve_connection(self, upgrade: PeerUpgrade) {
+        // The member with the longer timeout sends fewer pings.
+        let idle_timeout = self.peer_idle_timeout.max(upgrade.idle_timeout);
+        let incoming_peer = IncomingPeer {
+            peers: self.replica.peers.clone(),
+            from: upgrade.from.member,
+            purpose: upgrade.purpose,
+        };
+        let replaced = self.replica.admissions.wait_replaced(upgrade.from);
+        let handler = self.request_handler.clone();
+
+        match upgrade.into_stream().await {
+            Ok(stream) => {
+                metastore_peer::serve(stream, handler, incoming_peer, idle_timeout, replaced).await;
+            }
+            Err(error) => tracing::debug!(error = %error, "failed to accept a peer connection"),
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_mvcc::Store;
-use metastore_peer::Peers;
+use metastore_peer::{LocalIds, Peers};
 use metastore_state_machine::{Members, StateMachine};
 use metastore_wal as wal;
 use openraft::errors::RaftError;
@@ -30,11 +30,14 @@ use crate::leadership;
 use crate::log::continuity;
 use crate::log::store::LogStore;
 use crate::membership::sync;
+use crate::process::copy_marker;
 use crate::proposal::proposer::Proposer;
 use crate::proposal::queue::Queue;
 use crate::read::batcher::ReadIndexBatcher;
 use crate::replica::disk_space::DiskSpace;
 use crate::replica::history_check::HistoryCheck;
+use crate::replica::own_process::OwnProcess;
+use crate::replica::twin_search::TwinSearch;
 use crate::replica::{OpenRaft, Replica, leadership_task};
 use crate::rpc::grpc_service::PeerService;
 use crate::rpc::network::NetworkFactory;
@@ -110,6 +113,12 @@ impl RaftHandle {
             prober,
         };
         bootstrap::initialize_empty_member(&this.replica, &this.runtime, &options).await?;
+        let search = TwinSearch::new(
+            this.replica.clone(),
+            options.connect,
+            options.configured_urls,
+        );
+        this.runtime.spawn(search.run());
         leadership_task::start(this.replica.clone()).await;
         Ok(this)
     }
@@ -125,11 +134,7 @@ async fn open_replica(
 ) -> Result<(Arc<Replica>, Arc<StateFlusher>, Arc<SnapshotCache>), StartError> {
     let disk_space = DiskSpace::new(options.needs_space);
     let log = open_log(options, &mut machine, &disk_space).await?;
-    if let Some(failure) =
-        marker::check(directory.path(), log.length(), options.force_new.is_some()).map_err(other)?
-    {
-        return Err(StartError::Storage(failure));
-    }
+    check_markers(options, directory, &log)?;
     disk_space.follow_store_health(store);
     let flusher = Arc::new(StateFlusher::new(store.clone(), &log).map_err(other)?);
     let snapshot_cache = Arc::new(SnapshotCache::default());
@@ -138,7 +143,8 @@ async fn open_replica(
     let times = Timeouts::new(options.settings.heartbeat, options.settings.election);
     let shared = shared_state(options, times, applied, view.members());
     let visible = Arc::new(VisibleState::new(store.clone(), applied));
-    let peers = Arc::new(peers(options, times, runtime));
+    let process = OwnProcess::new(options.peer_urls.clone());
+    let peers = Arc::new(peers(options, &process, times, runtime));
     let history = HistoryRecorder::load(&machine, &log, &shared).map_err(|error| {
         StartError::Storage(Failure {
             reason: error.to_string(),
@@ -170,10 +176,38 @@ async fn open_replica(
     let history = HistoryCheck::new(history, &log, has_published, directory.path(), times);
     let raft = start_raft(options, times, network, &log, adapter).await?;
     let (raft, states) = ((raft, log), (shared.clone(), visible));
-    let replica = Replica::new(raft, history, peers, states, disk_space.clone(), times);
+    let replica = Replica::new(
+        raft,
+        history,
+        process,
+        peers,
+        states,
+        disk_space.clone(),
+        times,
+    );
     let replica = Arc::new(replica);
     runtime.spawn(disk_space.monitor_disk(directory.path().to_owned(), shared));
     Ok((replica, flusher, snapshot_cache))
+}
+
+/// Returns an error if an earlier run has recorded that the member must not start again.
+fn check_markers(
+    options: &Options,
+    directory: &StateDirectory,
+    log: &LogStore,
+) -> Result<(), StartError> {
+    let is_forced = options.force_new.is_some();
+    if is_forced {
+        copy_marker::remove(directory.path()).map_err(other)?;
+    }
+    if let Some(failure) = copy_marker::read(directory.path()).map_err(other)? {
+        return Err(StartError::Storage(failure));
+    }
+
+    match marker::check(directory.path(), log.length(), is_forced).map_err(other)? {
+        Some(failure) => Err(StartError::Storage(failure)),
+        None => Ok(()),
+    }
 }
 
 fn other(error: impl std::fmt::Display) -> StartError {
@@ -202,11 +236,15 @@ fn shared_state(
     Arc::new(SharedState::new(leadership, applied, members))
 }
 
-fn peers(options: &Options, timeouts: Timeouts, runtime: &Handle) -> Peers {
-    let (cluster, member) = (options.cluster_id, options.member_id);
+fn peers(options: &Options, process: &OwnProcess, timeouts: Timeouts, runtime: &Handle) -> Peers {
+    let local = LocalIds {
+        cluster: options.cluster_id,
+        member: options.member_id,
+        process: rand::random_range(1..=u64::MAX),
+    };
     let times = (idle_timeout(options), timeouts.failover_timeout);
-    let connect = options.connect.clone();
-    Peers::new(cluster, member, connect, times, runtime.clone())
+    let connect = process.connect_when_cleared(options.connect.clone());
+    Peers::new(local, connect, times, runtime.clone())
 }
 
 /// Opens the log that belongs to the state of `machine`, and forces a new cluster if that was requested.

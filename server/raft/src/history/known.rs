@@ -18,7 +18,7 @@ impl KnownHistory {
     /// Returns how this history differs from another member's. If that one `is_complete`, it must also have all of this one.
     pub fn find_difference(&self, other: &HistoryReport, is_complete: bool) -> Option<String> {
         if self.is_diverged {
-            return Some("this member has taken itself for the only voter".to_owned());
+            return Some("this member has committed entries apart from its cluster".to_owned());
         }
         if let Some(difference) = find(&self.state, other) {
             return Some(difference.to_string());

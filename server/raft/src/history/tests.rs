@@ -215,7 +215,7 @@ fn only_a_history_that_may_be_imported_stores_its_newest_proposers() {
 }
 
 #[test]
-fn only_a_member_without_a_leader_stops_and_only_for_a_lasting_quorum() {
+fn a_member_without_a_leader_stops_only_for_a_lasting_quorum() {
     let found = Difference::Entries(3);
     let (rejected, mut local) = (Verdict::Reject(found), member("|abc"));
     assert_eq!(
@@ -230,6 +230,96 @@ fn only_a_member_without_a_leader_stops_and_only_for_a_lasting_quorum() {
     assert_eq!(verdicts(&local, None, &alone), [rejected; 2]);
     local.has_leader = true;
     assert_eq!(verdicts(&local, None, &leading("|a|d")), [rejected; 2]);
+}
+
+/// Returns the report of a leader with these members, all of which have started.
+fn leader_of(log: &str, members: &[u64]) -> HistoryReport {
+    HistoryReport {
+        members: members.to_vec(),
+        started_members: members.to_vec(),
+        voters: members.len() as u64,
+        ..leading(log)
+    }
+}
+
+/// Returns member 1, which has a leader and the data that `report` describes.
+fn member_with_quorum(report: HistoryReport) -> Local {
+    Local {
+        voters: report.members.clone(),
+        has_leader: true,
+        report,
+        ..member("")
+    }
+}
+
+fn is_superseded(local: &Local, report: &HistoryReport) -> bool {
+    let verdicts = verdicts(local, None, report);
+    matches!(verdicts, [Verdict::Reject(_), Verdict::Superseded(_)])
+}
+
+#[test]
+fn a_quorum_of_emptied_or_older_founders_stops_for_the_grown_cluster_and_not_the_reverse() {
+    let grown = leader_of("|abc|d", &[1, 2, 3, 4, 5]);
+    let emptied = HistoryReport {
+        started_members: vec![1, 3],
+        ..leader_of("|x", &[1, 2, 3])
+    };
+    let older = leader_of("|a|x", &[1, 2, 3]);
+
+    for founders in [emptied, older] {
+        assert!(is_superseded(&member_with_quorum(founders.clone()), &grown));
+        assert!(!is_superseded(
+            &member_with_quorum(grown.clone()),
+            &founders
+        ));
+    }
+}
+
+#[test]
+fn a_quorum_does_not_stop_without_proof() {
+    let local = member_with_quorum(leader_of("|a|x", &[1, 2, 3]));
+    let grown = leader_of("|abc|d", &[1, 2, 3, 4, 5]);
+    let without_quorum = HistoryReport {
+        is_leader: false,
+        ..grown.clone()
+    };
+    let without_this_member = HistoryReport {
+        started_members: vec![2, 3, 4, 5],
+        ..grown
+    };
+
+    for report in [
+        without_quorum,
+        without_this_member,
+        leader_of("|abc|d", &[1, 2, 3]),
+        leader_of("|abc|d", &[1, 2, 4, 5]),
+        leader_of("|a|xy", &[1, 2, 3, 4]),
+    ] {
+        assert!(!is_superseded(&local, &report), "{report:?}");
+    }
+}
+
+#[test]
+fn a_quorum_that_was_shrunk_or_restored_on_purpose_does_not_stop() {
+    let grown = |origin| HistoryReport {
+        origin: Some(origin),
+        ..leader_of("|abc|d", &[1, 2, 3, 4, 5])
+    };
+    let restored = |log| {
+        member_with_quorum(HistoryReport {
+            origin: Some(7),
+            ..leader_of(log, &[1, 2, 3])
+        })
+    };
+    let shrunk = Local {
+        removed: vec![5],
+        ..member_with_quorum(leader_of("|a|x", &[1, 2, 3]))
+    };
+
+    assert!(!is_superseded(&shrunk, &grown(0)));
+    assert!(!is_superseded(&restored("|x"), &grown(0)));
+    assert!(!is_superseded(&restored("|x"), &grown(7)), "the same file");
+    assert!(is_superseded(&restored("|a|x"), &grown(7)), "older copies");
 }
 
 #[test]

@@ -1,12 +1,13 @@
 //! Decides from the reports of other members whether this one works with them, and whether it must stop.
 //!
-//! Guarantees: a member that has a leader and other voters never stops. A candidate gets no vote if it lacks an entry that
-//! another member is known to have applied; unless a member has lost data, such a candidate cannot win anyway.
+//! Guarantees: of two quorums, at most one stops, and only for a leader that knows all its started
+//! members and more. A candidate gets no vote if it lacks an entry that another member is known to
+//! have applied; unless a member has lost data, such a candidate cannot win anyway.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use metastore_proto::peerpb::{HistoryReport, LogId};
+use metastore_proto::peerpb::{Checkpoint, HistoryReport, LogId};
 
 use super::difference::{self, Difference, lacks, last_applied};
 use crate::types::Vote;
@@ -41,6 +42,8 @@ pub(crate) enum Verdict {
     Outdated(Difference),
     /// This member stops: the sender leads a quorum with another history.
     Diverged(Difference),
+    /// This member stops although it has a leader: the sender leads what its cluster has become.
+    Superseded(Difference),
 }
 
 /// The last report of each other member.
@@ -59,7 +62,7 @@ struct Peer {
     /// The last vote with which the sender was checked as a leader.
     vote: Option<Vote>,
     difference: Option<Difference>,
-    /// Since when the sender leads a quorum with another history, while this member has no leader.
+    /// Since when the sender leads a quorum with another history, to which this member must yield.
     leads_since: Option<Instant>,
 }
 
@@ -99,7 +102,9 @@ impl PeerReports {
             .or(known)
             .or_else(|| check_leader(local, vote?, &report))
             .or_else(|| check_sole_voter(local, id, &report));
-        let leads = found.is_some() && !local.has_leader && leads_this_cluster(local, &report);
+        let leads = found.is_some()
+            && leads_this_cluster(local, &report)
+            && (!local.has_leader || is_superseded(local, id, &report));
         *peer = Peer {
             report,
             local_state_id: local.report.state_id,
@@ -108,10 +113,12 @@ impl PeerReports {
             leads_since: leads.then(|| peer.leads_since.unwrap_or(now)),
         };
         let is_confirmed = |since| now - since >= self.confirmation_time;
+        let has_lasted = peer.leads_since.is_some_and(is_confirmed);
         match found {
             None => Verdict::Accept,
             Some(found) if is_outdated(local, id, &peer.report, found) => Verdict::Outdated(found),
-            Some(found) if peer.leads_since.is_some_and(is_confirmed) => Verdict::Diverged(found),
+            Some(found) if has_lasted && local.has_leader => Verdict::Superseded(found),
+            Some(found) if has_lasted => Verdict::Diverged(found),
             Some(found) => Verdict::Reject(found),
         }
     }
@@ -182,10 +189,7 @@ fn is_stranger(local: &Local, id: u64, report: &HistoryReport) -> bool {
 }
 
 /// Returns whether a sender with another history proves that this member, the only voter in its own data, has lost data.
-/// It does not if an administrator has separated them, by a restore or by removing members.
 fn is_outdated(local: &Local, id: u64, report: &HistoryReport, found: Difference) -> bool {
-    let is_separated = difference::is_restored_without(&local.report, report)
-        || (report.members.iter().chain([&id])).any(|id| local.removed.contains(id));
     let is_proof = is_stranger(local, id, report)
         || match found {
             Difference::Entries(_) => true,
@@ -193,7 +197,44 @@ fn is_outdated(local: &Local, id: u64, report: &HistoryReport, found: Difference
             // A learner can differ by its own fault.
             _ => report.voters > 1,
         };
-    local.voters == [local.id] && report.members.contains(&local.id) && is_proof && !is_separated
+    local.voters == [local.id]
+        && report.members.contains(&local.id)
+        && is_proof
+        && !is_separated(local, id, report)
+}
+
+/// Returns whether an administrator has separated this member from the sender, by a restore or by
+/// removing members.
+fn is_separated(local: &Local, id: u64, report: &HistoryReport) -> bool {
+    difference::is_restored_without(&local.report, report)
+        || (report.members.iter().chain([&id])).any(|id| local.removed.contains(id))
+}
+
+/// Returns whether this member's quorum has only gone back to an earlier stage of the sender's
+/// cluster: all its started members have run there, and further ones. The sender can never find the
+/// same about this member.
+fn is_superseded(local: &Local, id: u64, report: &HistoryReport) -> bool {
+    let own = &local.report.started_members;
+    let others = &report.started_members;
+    let knows_all = others.contains(&local.id) && own.iter().all(|id| others.contains(id));
+    let knows_more = others.iter().any(|id| *id != local.id && !own.contains(id));
+    if report.voters < 2 || !knows_all || !knows_more || is_separated(local, id, report) {
+        return false;
+    }
+
+    // A second restore of one file has the same origin. Unlike a copy, it shares no proposal.
+    let is_restored = local.report.origin.is_some_and(|origin| origin != 0);
+    !is_restored || has_common_proposal(&local.report, report)
+}
+
+fn has_common_proposal(one: &HistoryReport, other: &HistoryReport) -> bool {
+    let others = first_proposals(other);
+    first_proposals(one).iter().any(|own| others.contains(own))
+}
+
+fn first_proposals(report: &HistoryReport) -> Vec<Checkpoint> {
+    let runs = report.applied.iter().flat_map(|history| &history.runs);
+    runs.filter_map(|run| run.first_proposal).collect()
 }
 
 /// A founder that has lost its data leads, too, but only itself.

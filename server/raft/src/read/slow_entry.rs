@@ -100,7 +100,10 @@ async fn compare_visible_states(replica: &Replica, membership: &StoredMembership
 /// Returns what the clients of another member can see; none if it does not report it.
 async fn visible_state_of(replica: &Replica, id: u64) -> Option<peerpb::VisibleState> {
     let control = replica.links(id)?.control;
-    let request = ReadIndexRequest { visible: true };
+    let request = ReadIndexRequest {
+        visible: true,
+        asks_process: false,
+    };
     let response = control.call(Kind::ReadIndex, &request);
     let limit = ASK_INTERVAL + replica.peers.longest_round_trip() * 2;
     let response = tokio::time::timeout(limit, response).await.ok()?;

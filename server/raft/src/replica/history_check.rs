@@ -55,8 +55,8 @@ pub(crate) struct HistoryCheck {
     pub(super) restore: RestoreCheck,
     reports: Mutex<PeerReports>,
     /// The length of the log at the start.
-    initial_length: u64,
-    state_directory: PathBuf,
+    pub(super) initial_length: u64,
+    pub(super) state_directory: PathBuf,
     failure: watch::Sender<Option<Failure>>,
 }
 
@@ -90,6 +90,10 @@ impl HistoryCheck {
         self.failure.borrow().is_some()
     }
 
+    pub(super) fn differs_from(&self, id: u64) -> bool {
+        self.reports.lock().differs_from(id)
+    }
+
     pub(crate) fn record_without_writes(&self) -> std::io::Result<()> {
         let reason = "it has founded its cluster again, and has accepted no write";
         marker::save(&self.state_directory, Some(marker::EVERYTHING), reason)
@@ -102,14 +106,14 @@ impl HistoryCheck {
         Ok(())
     }
 
-    fn fail(&self, reason: String, data: DataState) -> Checked {
+    pub(super) fn fail(&self, reason: String, data: DataState) -> Checked {
         self.check_running()?;
         self.failure.send_replace(Some(Failure { reason, data }));
         self.check_running()
     }
 
     /// Also keeps the member from starting again.
-    fn fail_permanently(&self, reason: String, lost_index: Option<u64>) -> Checked {
+    pub(super) fn fail_permanently(&self, reason: String, lost_index: Option<u64>) -> Checked {
         self.check_running()?;
         if let Err(error) = marker::save(&self.state_directory, lost_index, &reason) {
             tracing::warn!(%error, "failed to record that this member has lost data; do not start it again");
@@ -196,7 +200,12 @@ impl Replica {
             is_leader: response.knows_leader,
             ..HistoryReport::default()
         });
-        self.check_report(id, None, report)
+        self.check_report(id, None, report)?;
+
+        match &response.stand_in {
+            Some(stand_in) => self.check_stand_in(id, stand_in),
+            None => Ok(()),
+        }
     }
 
     /// Checks that this member still has the entry that a heartbeat names, which it has acknowledged to that leader.
@@ -211,14 +220,30 @@ impl Replica {
                 && Some(heartbeat.vote) >= self.log.vote()
         });
         let Some(lost) = lost else { return Ok(()) };
-        let reason = format!(
-            "this member has lost entries that it has acknowledged, perhaps because an older copy has replaced its data: \
-             its log ends at index {}, and the leader {:x} has its acknowledgement of index {}",
-            self.log.length(),
+        let proof = format!(
+            "the leader {:x} has its acknowledgement of index {}",
             heartbeat.vote.leader_id.voted_for,
             lost.index + 1
         );
-        self.history.fail_permanently(reason, Some(lost.index))
+        self.fail_for_lost_entry(lost.index, &proof)
+    }
+
+    /// Stops this member for good, because its log lacks an entry that it has had.
+    pub(super) fn fail_for_lost_entry(&self, index: u64, proof: &str) -> Checked {
+        let length = self.log.length();
+        let reason = match self.process.stand_in_address() {
+            Some(address) => format!(
+                "this member has lost entries that it has acknowledged, because a process at \
+                 {address} has run under its id, and this directory is an older copy: its log \
+                 ends at index {length}, and {proof}. If the member has moved there, register \
+                 that address with `etcdctl member update`, and leave this process off"
+            ),
+            None => format!(
+                "this member has lost entries that it has acknowledged, perhaps because an older \
+                 copy has replaced its data: its log ends at index {length}, and {proof}"
+            ),
+        };
+        self.history.fail_permanently(reason, Some(index))
     }
 
     /// Checks the entries that a leader names. An earlier version sends no report, and the report of an upgraded leader
@@ -311,6 +336,14 @@ impl Replica {
                 let reason = format!(
                     "{WRONGLY_ALONE}, but its data directory was emptied or replaced by an \
                      older copy: {}. {DIVERGED_ADVICE}",
+                    fact(difference)
+                );
+                history.fail_permanently(reason, None)
+            }
+            Verdict::Superseded(difference) => {
+                let reason = format!(
+                    "{DIFFERS_FROM_QUORUM}, and has formed another one with members whose data \
+                     directories were emptied or replaced by older copies: {}. {DIVERGED_ADVICE}",
                     fact(difference)
                 );
                 history.fail_permanently(reason, None)

@@ -51,6 +51,11 @@ impl Replica {
         ids.filter(|id| *id != self.shared.member_id).collect()
     }
 
+    /// Returns the peer URLs under which raft knows a member; none if it does not know the member.
+    pub(crate) fn registered_urls(&self, id: u64) -> Option<Vec<String>> {
+        Some(self.membership().get_node(&id)?.peer_urls.to_vec())
+    }
+
     pub(crate) fn other_voters(&self) -> Vec<u64> {
         let membership = self.membership();
         let voters = membership.voter_ids();

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_mvcc::Store;
+use metastore_peer::Sender;
 use metastore_proto::peerpb;
-use metastore_proto::peerpb::SENDER_KEY;
 use metastore_proto::peerpb::peer_server::Peer;
 use openraft::raft::{TransferLeaderRequest, VoteResponse};
 use tonic::{Request, Response, Status, Streaming};
@@ -44,21 +44,61 @@ pub(crate) struct PeerService {
     pub(crate) prober: Arc<PeerProber>,
 }
 
+impl PeerService {
+    /// Rejects a call unless its process counts as the member that it names.
+    async fn admit(&self, sender: Option<Sender>) -> Result<(), Status> {
+        match sender {
+            Some(sender) => self.replica.admit(sender).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Judges what a member says about itself and about this one.
+    fn check_caller(&self, sender: Option<Sender>, request: peerpb::HelloRequest) {
+        let id = request.member_id;
+        let Some(report) = request.history else {
+            return;
+        };
+        // The response lets the caller find the same difference.
+        if let Err(error) = self.replica.check_report(id, None, *report) {
+            self.prober.report_other_cluster(id, &error);
+            return;
+        }
+
+        if let Some(sender) = sender {
+            let process = request.process.unwrap_or_default();
+            self.replica.record_progress(sender, process);
+        }
+        if let Some(stand_in) = &request.stand_in {
+            // The response tells the caller if this member stops.
+            let _ = self.replica.check_stand_in(id, stand_in);
+        }
+    }
+}
+
+fn sender_of<T>(request: &Request<T>) -> Option<Sender> {
+    Sender::of_request(request.metadata().as_ref(), request.extensions())
+}
+
 #[tonic::async_trait]
 impl Peer for PeerService {
     async fn hello(
         &self,
         request: Request<peerpb::HelloRequest>,
     ) -> Result<Response<peerpb::HelloResponse>, Status> {
+        let sender = sender_of(&request);
         let request = request.into_inner();
+        // A request without a history is a query. The call that admits a process has no sender, so
+        // two members that admit each other do not wait for each other.
+        if request.history.is_some() {
+            self.admit(sender).await?;
+        }
+
         let peer_id = request.member_id;
         self.prober.peer_contacted(&request);
-        // The response lets the caller find the same difference.
-        if let Some(report) = request.history
-            && let Err(error) = self.replica.check_report(peer_id, None, *report)
-        {
-            self.prober.report_other_cluster(peer_id, &error);
-        }
+        self.replica.report_calling_twin(&request);
+        self.check_caller(sender, request);
+
         let history = self.replica.history.recorder.report();
         // openraft is not asked, because it waits while a vote is synced.
         let last = self.replica.log.last();
@@ -80,6 +120,8 @@ impl Peer for PeerService {
             last: last.map(wire::log_id),
             origin: history.origin,
             history: Some(history.into()),
+            process: Some(self.replica.describe_process()),
+            stand_in: self.replica.admissions.stand_in(peer_id),
             sync_millis: u64::try_from(sync_time.as_millis()).unwrap_or(u64::MAX),
             ..peerpb::HelloResponse::with_levels(self.prober.levels.refresh())
         }))
@@ -89,6 +131,7 @@ impl Peer for PeerService {
         &self,
         request: Request<peerpb::VoteRequest>,
     ) -> Result<Response<peerpb::VoteResponse>, Status> {
+        self.admit(sender_of(&request)).await?;
         let mut request = request.into_inner();
         let (replica, pre_vote) = (&self.replica, request.pre_vote);
         let evidence = Evidence::new(request.history.take(), request.origin);
@@ -139,6 +182,7 @@ impl Peer for PeerService {
         &self,
         request: Request<peerpb::TransferLeaderRequest>,
     ) -> Result<Response<peerpb::TransferLeaderResponse>, Status> {
+        self.admit(sender_of(&request)).await?;
         let request = request.into_inner();
         let last = request.last.map(wire::from_log_id);
         let from = wire::from_vote(request.from)?;
@@ -155,11 +199,9 @@ impl Peer for PeerService {
         &self,
         request: Request<Streaming<peerpb::SnapshotChunk>>,
     ) -> Result<Response<peerpb::SnapshotResponse>, Status> {
-        let sender = request
-            .metadata()
-            .get(SENDER_KEY)
-            .and_then(|id| id.to_str().ok());
-        let sender = sender.and_then(|id| id.parse().ok());
+        let sender = sender_of(&request);
+        self.admit(sender).await?;
+        let sender = sender.map(|sender| sender.member);
         if let Some(sender) = sender
             && !self.replica.clear(sender).await
         {

@@ -14,6 +14,7 @@ use metastore_proto::peerpb::{HelloRequest, HelloResponse};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout_at;
+use tonic::Code;
 
 use crate::feature_level::LevelTracker;
 use crate::replica::Replica;
@@ -133,6 +134,11 @@ impl PeerProber {
                     self.check_compatibility(id, &response);
                 }
                 self.levels.record_response(id, &response);
+                self.replica.record_responder(id, &response);
+            }
+            Ok(Err(status)) if status.code() == Code::AlreadyExists => {
+                self.replica.check_rejection(&status);
+                self.log_inactive(id, status.message());
             }
             // The failure has already been counted by the client.
             Ok(Err(status)) => match timeout_at(deadline, links.control.rejection_reason()).await {

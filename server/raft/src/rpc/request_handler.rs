@@ -50,7 +50,14 @@ impl PeerRequestHandler {
                 ));
             }
             Kind::Propose => self.propose(decode_request(body)?).await?.encode_to_vec(),
-            Kind::ReadIndex => self.read_index(decode_request(body)?).await.encode_to_vec(),
+            Kind::ReadIndex => {
+                let request: peerpb::ReadIndexRequest = decode_request(body)?;
+                if request.asks_process {
+                    self.identify()?.encode_to_vec()
+                } else {
+                    self.read_index(request).await.encode_to_vec()
+                }
+            }
             Kind::LeaseRenew => self
                 .renew_lease(decode_request(body)?)
                 .await
@@ -164,6 +171,18 @@ impl PeerRequestHandler {
         })
     }
 
+    fn identify(&self) -> Result<peerpb::ReadIndexResponse, Refusal> {
+        let process = self.replica.describe_process();
+        if process.is_stopping {
+            return Err(rejection(Reason::Unavailable, "the member stops"));
+        }
+        Ok(peerpb::ReadIndexResponse {
+            process_id: process.id,
+            synced: process.synced,
+            ..Default::default()
+        })
+    }
+
     async fn read_index(&self, request: peerpb::ReadIndexRequest) -> peerpb::ReadIndexResponse {
         if request.visible {
             return peerpb::ReadIndexResponse {
@@ -176,7 +195,7 @@ impl PeerRequestHandler {
         peerpb::ReadIndexResponse {
             leader: id.is_some(),
             id,
-            visible: None,
+            ..Default::default()
         }
     }
 

@@ -1,5 +1,6 @@
 //! Tests with several members in one process, for moments that killing a process from outside cannot hit.
 
+mod admission;
 mod bootstrap;
 mod joining;
 mod leadership_transfer;

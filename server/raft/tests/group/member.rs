@@ -242,6 +242,7 @@ fn options(id: u64, ids: &[u64], directory: &Path, connect: Connect) -> Options 
         joins: false,
         force_new: None,
         peer_urls: vec![url(id)],
+        configured_urls: Vec::new(),
         settings: metastore_raft::Settings {
             heartbeat: Duration::from_millis(50),
             election: Duration::from_millis(500),

@@ -153,6 +153,11 @@ impl Network {
         self.ports.lock().insert(id, port);
     }
 
+    /// Refuses new connections to a member. Open ones continue.
+    pub(crate) fn close_port(&self, id: u64) {
+        self.ports.lock().remove(&id);
+    }
+
     /// Returns the connector of the member of `network_link`. A member's URL ends with its id.
     pub(crate) fn connect(&self, network_link: NetworkLink) -> Connect {
         let network = self.clone();

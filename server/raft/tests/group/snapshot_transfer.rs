@@ -114,7 +114,12 @@ async fn the_entries_after_a_snapshot_within_the_log_are_applied() {
     let member = group.join(1, &[1, SENDER]).await;
     let connect = group.network.connect(NetworkLink::new(SENDER));
     let times = (Duration::from_secs(60), Duration::from_secs(60));
-    let peers = Peers::new(CLUSTER, SENDER, connect, times, Handle::current());
+    let local = metastore_peer::LocalIds {
+        cluster: CLUSTER,
+        member: SENDER,
+        process: 1,
+    };
+    let peers = Peers::new(local, connect, times, Handle::current());
     let mut links = peers.links(1, &[url(1)]);
     let append = async |request: AppendRequest| {
         let request = AppendRequest {

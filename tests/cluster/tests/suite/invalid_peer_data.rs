@@ -9,7 +9,7 @@ use metastore_harness::requests::{get, put};
 use metastore_harness::{Clients, Cluster, Engine, Spec, Target, connect};
 use metastore_proto::peerpb::peer_client::PeerClient;
 use metastore_proto::peerpb::refusal::Reason;
-use metastore_proto::peerpb::{Refusal, SnapshotChunk};
+use metastore_proto::peerpb::{HelloRequest, Refusal, SnapshotChunk};
 use prost::Message;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -28,21 +28,27 @@ struct PeerPort {
     address: String,
     cluster: u64,
     from: u64,
+    /// The process of the member `from`. The port accepts no other one under that id.
+    process: u64,
     to: u64,
 }
 
 impl PeerPort {
     /// Returns the port of the first member, for connections of the second one.
-    fn of(cluster: &Cluster) -> Self {
+    async fn of(cluster: &Cluster) -> Result<Self> {
         let [first, second, ..] = cluster.members() else {
             unreachable!("there are three")
         };
-        Self {
+        let mut client = PeerClient::new(connect(second.peer_url()).await?);
+        let hello = client.hello(HelloRequest::default()).await?.into_inner();
+
+        Ok(Self {
             address: first.peer_url().trim_start_matches("http://").to_owned(),
             cluster: cluster.id(),
             from: second.id(),
+            process: hello.process.context("a process")?.id,
             to: first.id(),
-        }
+        })
     }
 
     /// Requests a connection. Returns it with the head of the response.
@@ -59,8 +65,9 @@ impl PeerPort {
 
     /// Opens a connection like a member.
     async fn open(&self) -> Result<TcpStream> {
-        let (cluster, from, to) = (self.cluster, self.from, self.to);
-        let (stream, head) = self.request_connection(&headers(cluster, from, to)).await?;
+        let ids = headers(self.cluster, self.from, self.to);
+        let headers = format!("{ids}x-metastore-process: {}\r\n", self.process);
+        let (stream, head) = self.request_connection(&headers).await?;
         ensure!(head.starts_with("HTTP/1.1 101 "), "{head}");
         Ok(stream)
     }
@@ -116,7 +123,7 @@ async fn read_until_closed(mut stream: TcpStream) -> Result<Vec<u8>> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn peer_connections_without_valid_ids_are_rejected_with_a_reason() -> Result<()> {
     let cluster = start_cluster().await?;
-    let port = PeerPort::of(&cluster);
+    let port = PeerPort::of(&cluster).await?;
     let (id, from, to) = (port.cluster, port.from, port.to);
     for (headers, status) in [
         (String::new(), "426"),
@@ -132,6 +139,7 @@ async fn peer_connections_without_valid_ids_are_rejected_with_a_reason() -> Resu
             headers(id, from, to).replace(&from.to_string(), "-1"),
             "400",
         ),
+        (headers(id, from, to), "409"),
         (headers(id ^ 1, from, to), "412"),
         (headers(id, from, to ^ 1), "412"),
     ] {
@@ -148,7 +156,7 @@ async fn peer_connections_without_valid_ids_are_rejected_with_a_reason() -> Resu
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_invalid_frame_closes_the_connection() -> Result<()> {
     let cluster = start_cluster().await?;
-    let port = PeerPort::of(&cluster);
+    let port = PeerPort::of(&cluster).await?;
     let mut random = StdRng::seed_from_u64(9);
     for length in [HEAD_BYTES, 100, 5_000, 200_000] {
         let mut bytes = vec![0; length];
@@ -181,7 +189,7 @@ async fn an_invalid_frame_closes_the_connection() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_invalid_peer_message_is_rejected() -> Result<()> {
     let cluster = start_cluster().await?;
-    let port = PeerPort::of(&cluster);
+    let port = PeerPort::of(&cluster).await?;
     // Requests of each kind with a field that is longer than the body, and an invalid log entry.
     let unfinished = (1..=7).map(|kind| (kind, &b"\x0a\x7f\x01"[..]));
     let bad_entry = (3, &b"\x0a\x03\xff\xff\xff"[..]);
@@ -217,7 +225,7 @@ async fn an_invalid_peer_message_is_rejected() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_response_without_a_request_is_ignored() -> Result<()> {
     let cluster = start_cluster().await?;
-    let mut stream = PeerPort::of(&cluster).open().await?;
+    let mut stream = PeerPort::of(&cluster).await?.open().await?;
     for kind in [RESPONSE, REFUSAL] {
         stream.write_all(&frame(3, kind, b"\x0a\x7f\x01")).await?;
         stream.write_all(&frame(0, PING, b"")).await?;
@@ -232,7 +240,7 @@ async fn a_response_without_a_request_is_ignored() -> Result<()> {
 #[ignore = "limits real time: make soak"]
 async fn soak_timing_of_a_silent_connection() -> Result<()> {
     let cluster = start_with(&[]).await?;
-    let mut stream = PeerPort::of(&cluster).open().await?;
+    let mut stream = PeerPort::of(&cluster).await?.open().await?;
     stream.write_all(&frame(64 << 20, 1, &[0; 1_000])).await?;
     let started = Instant::now();
     read_until_closed(stream).await?;
@@ -248,7 +256,7 @@ async fn soak_timing_of_a_silent_connection() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_incomplete_frame_uses_no_memory_and_closes_the_connection() -> Result<()> {
     let mut cluster = start_with(&[STABLE_LEADER]).await?;
-    let port = PeerPort::of(&cluster);
+    let port = PeerPort::of(&cluster).await?;
     let process = cluster.member(0).process()?.id();
     let resident = || -> Result<u64> {
         let pages = std::fs::read_to_string(format!("/proc/{process}/statm"))?;
@@ -276,7 +284,7 @@ async fn an_incomplete_frame_uses_no_memory_and_closes_the_connection() -> Resul
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_that_is_too_large_is_rejected() -> Result<()> {
     let cluster = start_cluster().await?;
-    let port = PeerPort::of(&cluster);
+    let port = PeerPort::of(&cluster).await?;
     let channel = connect(&format!("http://{}", port.address)).await?;
     let mut client = PeerClient::new(channel).max_encoding_message_size(usize::MAX);
     let chunk = SnapshotChunk {
@@ -287,6 +295,7 @@ async fn a_request_that_is_too_large_is_rejected() -> Result<()> {
     for (name, id) in [
         ("x-metastore-cluster", port.cluster),
         ("x-metastore-from", port.from),
+        ("x-metastore-process", port.process),
         ("x-metastore-to", port.to),
     ] {
         request.metadata_mut().insert(name, id.into());

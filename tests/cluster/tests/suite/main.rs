@@ -18,6 +18,7 @@ mod frozen_leader;
 mod fsync;
 mod hanging_sync;
 mod huge;
+mod identity;
 mod invalid_peer_data;
 mod joining;
 mod large_requests;

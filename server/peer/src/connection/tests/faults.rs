@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::super::*;
 use super::{IDLE_TIMEOUT, index, listen, matched, renewal, request};
 use crate::dial::{Connect, PeerStream};
+use crate::identity::LocalIds;
 use crate::peers::{CHECK_INTERVAL, IncomingPeer, Peers, serve};
 
 const MEMBERS: [u64; 2] = [2, 3];
@@ -82,7 +83,12 @@ impl Network {
             Box::pin(async { Ok(Box::new(client) as Box<dyn PeerStream>) })
         });
         let times = (IDLE_TIMEOUT, FAILOVER_TIMEOUT);
-        Peers::new(1, id, connect, times, Handle::current())
+        let local = LocalIds {
+            cluster: 1,
+            member: id,
+            process: id,
+        };
+        Peers::new(local, connect, times, Handle::current())
     }
 
     fn node(&self, id: u64) -> Arc<Node> {
@@ -137,11 +143,18 @@ impl Node {
     async fn serve(self: Arc<Self>, upgrade: PeerUpgrade) {
         let incoming_peer = IncomingPeer {
             peers: self.peers.clone(),
-            from: upgrade.from,
+            from: upgrade.from.member,
             purpose: upgrade.purpose.filter(|_| !self.is_released),
         };
         let stream = upgrade.into_stream().await.expect("upgraded");
-        serve(stream, self, incoming_peer, IDLE_TIMEOUT).await;
+        serve(
+            stream,
+            self,
+            incoming_peer,
+            IDLE_TIMEOUT,
+            std::future::pending(),
+        )
+        .await;
     }
 
     fn since_heartbeat(&self) -> Duration {

@@ -1,0 +1,76 @@
+//! Decides which of two processes with one member id has the copy that must stop.
+
+use metastore_proto::peerpb::{LogId, Original, Process};
+
+/// What this process has.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Progress {
+    /// The last entry of the log.
+    pub(crate) last: Option<LogId>,
+    /// The index after the last entry that the log or the state includes.
+    pub(crate) end: u64,
+    /// The term of the vote.
+    pub(crate) term: u64,
+}
+
+/// Returns whether this process is a needless copy of the one at its registered peer URLs. If it
+/// has later entries, the member has moved here, and the other process is the older copy.
+pub(crate) fn is_copy(own: Progress, original: &Original) -> bool {
+    let position = |id: LogId| (id.term, id.index);
+    original.last.map(position) >= own.last.map(position)
+}
+
+/// Returns the index of an entry that another process has synced under this member's id, and that
+/// this one has never had.
+pub(crate) fn find_lost_index(own: Progress, stand_in: &Process) -> Option<u64> {
+    let synced = stand_in.synced?;
+    // The other process may be an earlier run with this directory. The leader of a later term can
+    // have truncated its entries.
+    if own.term > synced.term || synced.index < own.end {
+        return None;
+    }
+    Some(synced.index)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OWN: Progress = Progress {
+        last: Some(LogId { term: 3, index: 9 }),
+        end: 10,
+        term: 4,
+    };
+
+    #[test]
+    fn a_process_yields_only_to_an_original_that_lacks_nothing() {
+        let yields = |term, index| {
+            let original = Original {
+                last: Some(LogId { term, index }),
+                ..Original::default()
+            };
+            is_copy(OWN, &original)
+        };
+
+        assert!(yields(3, 9) && yields(3, 10) && yields(4, 8));
+        assert!(!yields(3, 8) && !yields(2, 20));
+        assert!(!is_copy(OWN, &Original::default()), "it has no log");
+    }
+
+    #[test]
+    fn an_entry_is_lost_unless_a_later_leader_can_have_truncated_it() {
+        let find = |term, index| {
+            let stand_in = Process {
+                synced: Some(LogId { term, index }),
+                ..Process::default()
+            };
+            find_lost_index(OWN, &stand_in)
+        };
+
+        assert_eq!(find(4, 10), Some(10));
+        assert_eq!(find(5, 12), Some(12));
+        assert_eq!(find(4, 9), None);
+        assert_eq!(find(3, 12), None);
+        assert_eq!(find_lost_index(OWN, &Process::default()), None);
+    }
+}

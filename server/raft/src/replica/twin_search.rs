@@ -1,0 +1,197 @@
+//! Searches for a twin, which is another process with the cluster id and the member id of this one.
+//!
+//! A member whose flags have other peer URLs than its data calls those in its data: it has moved,
+//! or is a clone. A restored sole member calls the other members in its flags: each of them may
+//! have been restored alone, too. All other members call nobody.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use metastore_peer::{Connect, client_without_identity};
+use metastore_proto::peerpb::{HelloRequest, HelloResponse, Original};
+
+use crate::error::DataState;
+use crate::history::difference;
+use crate::process::table::has_moved;
+use crate::replica::Replica;
+use crate::replica::admission::ANSWER_TIMEOUT;
+use crate::replica::own_process::RESTORED_TWINS;
+
+/// The pause between two searches, which doubles.
+const MIN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(crate) struct TwinSearch {
+    replica: Arc<Replica>,
+    connect: Connect,
+    configured_urls: Vec<String>,
+    has_warned: bool,
+}
+
+/// A process that has answered with the ids of this one.
+struct Found {
+    url: String,
+    response: HelloResponse,
+}
+
+#[derive(PartialEq, Eq)]
+enum Search {
+    Continues,
+    Ended,
+}
+
+impl TwinSearch {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        connect: Connect,
+        configured_urls: Vec<String>,
+    ) -> Self {
+        Self {
+            replica,
+            connect,
+            configured_urls,
+            has_warned: false,
+        }
+    }
+
+    /// Clears this process after the first search, and repeats that while there is a reason.
+    pub(crate) async fn run(mut self) {
+        let mut pause = MIN_RETRY_INTERVAL;
+        while !self.replica.is_stopping() {
+            let search = if self.replica.other_members().is_empty() {
+                self.search_configured_urls().await
+            } else {
+                self.search_registered_urls().await
+            };
+            if self.replica.is_stopping() {
+                return;
+            }
+            self.replica.process.set_cleared();
+
+            if search == Search::Ended {
+                return;
+            }
+            tokio::time::sleep(pause).await;
+            pause = MAX_RETRY_INTERVAL.min(pause * 2);
+        }
+    }
+
+    /// The registered URL of a sole member proves nothing: each restore without member flags has
+    /// the same one, also a restore for a test beside a running member.
+    async fn search_configured_urls(&self) -> Search {
+        let replica = &self.replica;
+        if replica.shared.origin() == 0 || self.configured_urls.is_empty() {
+            return Search::Ended;
+        }
+        if self.has_served() {
+            replica.process.set_cleared();
+        }
+
+        let found = self.call_all(&self.configured_urls).await;
+        let Some(twin) = found.iter().find(|found| !self.is_this_process(found)) else {
+            return Search::Continues;
+        };
+
+        // After a crash, only the log may show that the member has served.
+        if let Some(last_index) = replica.history.initial_length.checked_sub(1) {
+            replica.shared.wait_applied(last_index).await;
+        }
+        if self.has_served() {
+            replica.report_twin(&twin.url);
+        } else {
+            let reason = format!("at {}, {RESTORED_TWINS}", twin.url);
+            // The result only repeats that the process stops.
+            let _ = replica.history.fail(reason, DataState::MayBeOnlyCopy);
+        }
+        Search::Continues
+    }
+
+    async fn search_registered_urls(&mut self) -> Search {
+        let replica = self.replica.clone();
+        let member_id = replica.shared.member_id;
+        let urls = replica.registered_urls(member_id).unwrap_or_default();
+        if urls.is_empty() || !has_moved(&replica.process.peer_urls, &urls) {
+            return Search::Ended;
+        }
+
+        let found = self.call_all(&urls).await;
+        // The URLs are another name of this process, or those of its proxy.
+        if found.iter().any(|found| self.is_this_process(found)) {
+            return Search::Ended;
+        }
+        if let Some(twin) = found.iter().find(|found| self.can_be_original(found)) {
+            replica.check_original(&Original {
+                peer_urls: urls,
+                last: twin.response.last,
+            });
+            return Search::Continues;
+        }
+
+        // Without a leader, the member may not know of an update yet.
+        if !self.has_warned && !replica.is_without_leader() {
+            self.has_warned = true;
+            tracing::warn!(
+                member = format_args!("{member_id:x}"),
+                registered_peer_urls = ?urls,
+                peer_urls = ?replica.process.peer_urls,
+                "this member does not answer at its registered peer URLs; if it has moved, run \
+                 `etcdctl member update`. If this machine is a clone, it has replaced the original"
+            );
+        }
+        Search::Continues
+    }
+
+    /// A member publishes its client URLs just before it serves, and a restore removes them.
+    fn has_served(&self) -> bool {
+        let shared = &self.replica.shared;
+        shared.members().has_published(shared.member_id)
+    }
+
+    fn is_this_process(&self, found: &Found) -> bool {
+        let process = found.response.process.as_ref();
+        process.is_some_and(|process| process.id == self.replica.peers.process_id())
+    }
+
+    /// Returns whether a twin keeps running, and has the history of this process.
+    fn can_be_original(&self, twin: &Found) -> bool {
+        let process = twin.response.process.as_ref();
+        if process.is_some_and(|process| process.is_stopping) {
+            return false;
+        }
+        let Some(history) = &twin.response.history else {
+            return false;
+        };
+        difference::find(&self.replica.history.recorder.report(), history).is_none()
+    }
+
+    async fn call_all(&self, urls: &[String]) -> Vec<Found> {
+        let mut calls = Vec::new();
+        for url in urls {
+            calls.push(self.call(url.clone()));
+        }
+        join_all(calls).await.into_iter().flatten().collect()
+    }
+
+    async fn call(&self, url: String) -> Option<Found> {
+        // Without a history, the request cannot stop the process that gets it.
+        let request = HelloRequest {
+            history: None,
+            ..self.replica.hello_request()
+        };
+        let mut client = client_without_identity(
+            self.connect.clone(),
+            url.clone(),
+            self.replica.timeouts.request_timeout,
+        );
+        let call = tokio::time::timeout(ANSWER_TIMEOUT, client.hello(request));
+        let response = call.await.ok()?.ok()?.into_inner();
+
+        if response.cluster_id != self.replica.peers.cluster_id()
+            || response.member_id != self.replica.shared.member_id
+        {
+            return None;
+        }
+        Some(Found { url, response })
+    }
+}
