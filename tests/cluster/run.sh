@@ -67,6 +67,7 @@ if is_selected privileged::; then
   require_root
   [ -e /dev/fuse ] || die "the privileged cases need FUSE: there is no /dev/fuse"
   command -v mkfs.ext4 >/dev/null || missing+=(e2fsprogs)
+  if is_selected privileged::backups::soak_; then command -v mkfs.btrfs >/dev/null || missing+=(btrfs-progs); fi
   command -v mount >/dev/null || missing+=(mount)
 fi
 if [ ${#missing[@]} -gt 0 ]; then install_packages "the cluster tests" "${missing[@]}"; fi

@@ -8,13 +8,19 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use metastore_change_archive::{ArchiveDirectory, disk_bytes};
-use metastore_data_dir::{BACKUPS_MARKER, Location};
+use metastore_data_dir::BACKUPS_MARKER;
 use metastore_engine::sync_parent;
+use rustix::fs::{Access, AtFlags, CWD, accessat};
+use rustix::io::Errno;
 
+use crate::disk::release_space;
+use crate::hold::DeletionLock;
 use crate::layout::{self, Backup, Name};
-use crate::retention::{Disk, Usage};
+use crate::retention::Usage;
+use crate::retention::marks::Mark;
 
 const PRIVATE_DIR_MODE: u32 = 0o700;
+const MARKS: [Mark; 2] = [Mark::Lost, Mark::Replaced];
 
 pub(crate) struct BackupDirectory {
     path: PathBuf,
@@ -61,8 +67,27 @@ impl BackupDirectory {
             if backup.partial_snapshot().exists() {
                 delete_unfinished(&backup)?;
             }
+            if !backup.snapshot.exists() && !backup.changes.exists() {
+                delete_marks(&backup)?;
+            }
         }
         Ok(directory)
+    }
+
+    /// Returns an error if no file may be created in the directory.
+    pub(crate) fn check_writable(path: &Path) -> anyhow::Result<()> {
+        match accessat(CWD, path, Access::WRITE_OK, AtFlags::EACCESS) {
+            Err(error @ (Errno::ACCESS | Errno::ROFS)) => {
+                Err(io::Error::from(error)).context("the directory is not writable")
+            }
+            // A filter of system calls may reject the question itself.
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns a file that is in the directory as it was opened.
+    pub(crate) fn marker(&self) -> &File {
+        &self.marker
     }
 
     pub(crate) fn device(&self) -> io::Result<u64> {
@@ -105,7 +130,7 @@ impl BackupDirectory {
             let name = Name::of_file(&backup.name).filter(|name| self.backup(*name) == backup);
             if let Some(name) = name {
                 let known = self.backups.get(&name).copied();
-                backups.insert(name, known.map_or_else(|| measure(name, &backup), Ok)?);
+                backups.insert(name, known.map_or_else(|| measure(&backup), Ok)?);
             }
         }
         self.backups = backups;
@@ -131,29 +156,49 @@ impl BackupDirectory {
         Ok((name, file))
     }
 
-    pub(crate) fn delete_oldest(&mut self, count: usize) -> io::Result<()> {
-        for _ in 0..count {
-            if let Some((name, _)) = self.backups.pop_first() {
-                let backup = self.backup(name);
-                // After a crash, the rest is deleted like an unfinished backup.
-                fs::rename(&backup.snapshot, backup.partial_snapshot())?;
-                delete_unfinished(&backup)?;
-                tracing::info!(backup = backup.name, "deleted a backup");
-            }
+    /// Returns whether a command reads a backup.
+    pub(crate) fn is_held(&self, name: Name) -> bool {
+        DeletionLock::try_acquire(&self.backup(name).snapshot).is_none()
+    }
+
+    /// Deletes backups, except those that a command has just begun to read.
+    pub(crate) fn delete(&mut self, names: &[Name]) -> io::Result<()> {
+        for name in names {
+            let backup = self.backup(*name);
+            let Some(lock) = DeletionLock::try_acquire(&backup.snapshot) else {
+                continue;
+            };
+
+            // After a crash, the rest is deleted like an unfinished backup.
+            fs::rename(&backup.snapshot, backup.partial_snapshot())?;
+            drop(lock);
+            self.backups.remove(name);
+            delete_unfinished(&backup)?;
+            delete_marks(&backup)?;
+            tracing::info!(backup = backup.name, "deleted a backup");
+        }
+        if !names.is_empty() {
+            release_space(&self.marker)?;
         }
         Ok(())
     }
 
-    pub(crate) fn disk(&self, member: &Location) -> io::Result<Disk> {
-        let status = rustix::fs::fstatvfs(&self.marker)?;
-        let device = self.device()?;
-        let is_on_it = |path: &PathBuf| path.metadata().is_ok_and(|other| other.dev() == device);
-        let mut others = member.log_directory.iter().chain([&member.directory]);
-        Ok(Disk {
-            bytes: status.f_blocks.saturating_mul(status.f_frsize),
-            free_bytes: status.f_bavail.saturating_mul(status.f_frsize),
-            is_shared: others.any(is_on_it),
-        })
+    /// Marks a backup. After an error the mark lasts only until the directory is opened again.
+    pub(crate) fn set_mark(&mut self, name: Name, mark: Mark) -> io::Result<()> {
+        let backup = self.backup(name);
+        let path = mark_path(&backup, mark);
+        let usage = self.backups.get_mut(&name);
+        let previous = usage.and_then(|usage| usage.mark.replace(mark));
+
+        match previous.map(|previous| mark_path(&backup, previous)) {
+            Some(previous) if previous.exists() => fs::rename(previous, &path)?,
+            _ => {
+                let mut options = File::options();
+                options.write(true).create(true).mode(0o600);
+                options.open(&path)?;
+            }
+        }
+        sync_parent(&path)
     }
 
     /// Returns the names of all backups of which a file exists.
@@ -176,13 +221,79 @@ pub(crate) fn delete_unfinished(backup: &Backup) -> io::Result<()> {
     fs::remove_file(backup.partial_snapshot())
 }
 
-fn measure(name: Name, backup: &Backup) -> io::Result<Usage> {
+/// Returns the empty file that records a mark.
+fn mark_path(backup: &Backup, mark: Mark) -> PathBuf {
+    backup.snapshot.with_extension(match mark {
+        Mark::Lost => "keep",
+        Mark::Replaced => "replaced",
+    })
+}
+
+fn delete_marks(backup: &Backup) -> io::Result<()> {
+    for path in MARKS.map(|mark| mark_path(backup, mark)) {
+        if path.exists() {
+            fs::remove_file(path)?;
+        }
+    }
+    Ok(())
+}
+
+fn measure(backup: &Backup) -> io::Result<Usage> {
+    let archive = ArchiveDirectory::at(&backup.changes);
+    let mut marks = MARKS.into_iter();
     // An archiver may rename a partial file meanwhile.
     let files = fs::read_dir(&backup.changes)?.filter_map(|entry| entry.ok()?.metadata().ok());
     Ok(Usage {
-        unix_time: name.unix_time,
-        revision: ArchiveDirectory::at(&backup.changes).last_revision()?,
+        revision: archive.last_revision()?,
+        mark: marks.find(|mark| mark_path(backup, *mark).exists()),
         snapshot_bytes: disk_bytes(&backup.snapshot.metadata()?),
         changes_bytes: files.map(|file| disk_bytes(&file)).sum(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Hold;
+
+    /// Adds a complete backup whose files are empty.
+    fn add_backup(directory: &mut BackupDirectory) -> Name {
+        let (name, _) = directory.begin(1, 1).unwrap();
+        let backup = directory.backup(name);
+        fs::rename(backup.partial_changes(), &backup.changes).unwrap();
+        fs::rename(backup.partial_snapshot(), &backup.snapshot).unwrap();
+        directory.refresh().unwrap();
+        name
+    }
+
+    #[test]
+    fn a_backup_that_is_held_after_the_decision_is_not_deleted() {
+        let path = tempfile::tempdir().unwrap();
+        let mut directory = BackupDirectory::open(path.path()).unwrap();
+        let name = add_backup(&mut directory);
+        let hold = Hold::acquire(&directory.backup(name).snapshot).unwrap();
+        directory.delete(&[name]).unwrap();
+        assert!(directory.backup(name).is_complete());
+
+        drop(hold);
+        directory.delete(&[name]).unwrap();
+        assert!(directory.names().unwrap().is_empty());
+    }
+
+    #[test]
+    fn a_mark_lasts_as_long_as_its_backup() {
+        let path = tempfile::tempdir().unwrap();
+        let mut directory = BackupDirectory::open(path.path()).unwrap();
+        let name = add_backup(&mut directory);
+        for mark in MARKS {
+            directory.set_mark(name, mark).unwrap();
+            drop(directory);
+            directory = BackupDirectory::open(path.path()).unwrap();
+            directory.refresh().unwrap();
+            assert_eq!(directory.backups[&name].mark, Some(mark));
+        }
+
+        directory.delete(&[name]).unwrap();
+        assert!(directory.names().unwrap().is_empty());
+    }
 }

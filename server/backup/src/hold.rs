@@ -48,3 +48,54 @@ impl Hold {
         })
     }
 }
+
+/// While this exists, no command begins to read the backup.
+pub(crate) struct DeletionLock {
+    _snapshot: Option<File>,
+}
+
+impl DeletionLock {
+    /// Returns none if the backup is held. A snapshot that cannot be opened or locked is not.
+    pub(crate) fn try_acquire(snapshot: &Path) -> Option<Self> {
+        // NFS grants an exclusive lock only for a file that is open for writing.
+        for is_for_writing in [false, true] {
+            let mut options = File::options();
+            let Ok(file) = options.read(true).write(is_for_writing).open(snapshot) else {
+                continue;
+            };
+            match file.try_lock() {
+                Ok(()) => {
+                    return Some(Self {
+                        _snapshot: Some(file),
+                    });
+                }
+                Err(TryLockError::WouldBlock) => return None,
+                Err(TryLockError::Error(_)) => {}
+            }
+        }
+        Some(Self { _snapshot: None })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_is_held_until_its_last_reader_ends() {
+        let snapshot = tempfile::NamedTempFile::new().unwrap();
+        let first = Hold::acquire(snapshot.path()).unwrap();
+        let second = Hold::acquire(snapshot.path()).unwrap();
+        drop(first);
+        assert!(DeletionLock::try_acquire(snapshot.path()).is_none());
+        drop(second);
+        assert!(DeletionLock::try_acquire(snapshot.path()).is_some());
+    }
+
+    #[test]
+    fn a_deleted_backup_cannot_be_held() {
+        let directory = tempfile::tempdir().unwrap();
+        let error = Hold::acquire(&directory.path().join("deleted.db")).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::NotFound);
+    }
+}

@@ -1,33 +1,77 @@
 //! Observes what `retention` needs to know, and deletes the backups that it selects.
 
-use metastore_change_archive::unix_time;
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::time::{Duration, Instant};
 
+use metastore_change_archive::unix_time;
+use metastore_proto::etcdserverpb::AlarmType;
+use metastore_snapshot::{Integrity, SnapshotFile, read_revision};
+
+use crate::catalog;
 use crate::directory::BackupDirectory;
-use crate::layout::Name;
-use crate::retention::{Decision, Situation};
+use crate::disk::FileSystem;
+use crate::errors::SparedLog;
+use crate::layout::{Backup, Name};
+use crate::retention::ages::Ages;
+use crate::retention::free_space::FreeSpace;
+use crate::retention::marks::{self, Mark};
+use crate::retention::{Candidate, Decision, LastCopy, Situation};
 use crate::writer::Context;
+
+/// Timeout until the member has applied all that is committed. The next step tries again.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// In all methods, `continued` is the last backup that was up to date in this process.
 pub(crate) struct Pruner<'c> {
     context: &'c Context,
+    file_system: FileSystem,
+    ages: Ages,
+    free_space: FreeSpace,
+    /// Whether the backups were compared with each other since the directory was opened.
+    is_searched: bool,
+    /// Whether the member was compared with its backups since the directory was opened.
+    is_compared: bool,
+    /// The backup that the member continued then, even if no archiver could run.
+    continued_at_comparison: Option<Name>,
+    /// Whether backups are intact, as far as they were verified since the member reports damage.
+    intact: BTreeMap<Name, bool>,
+    spared_log: SparedLog,
 }
 
 impl<'c> Pruner<'c> {
     pub(crate) fn new(context: &'c Context) -> Self {
-        Self { context }
+        Self {
+            context,
+            file_system: FileSystem::of(&context.options.directory, &context.options.member),
+            ages: Ages::default(),
+            free_space: FreeSpace::default(),
+            is_searched: false,
+            is_compared: false,
+            continued_at_comparison: None,
+            intact: BTreeMap::new(),
+            spared_log: SparedLog::default(),
+        }
     }
 
     /// Decides how to keep the limits. If there is an obstacle, the caller ends its archiver before
     /// it calls [`Self::carry_out`].
     pub(crate) fn plan_for_changes(
         &mut self,
-        directory: &BackupDirectory,
+        directory: &mut BackupDirectory,
         continued: Option<Name>,
     ) -> anyhow::Result<Decision> {
-        let situation = self.situation(directory, continued)?;
-        let metrics = self.context.node.metrics();
-        metrics.set_backup_bytes(situation.bytes());
-        Ok(situation.make_room_for_changes())
+        if !self.is_searched {
+            self.is_searched = true;
+            let read = |name| read_snapshot_revision(&directory.backup(name));
+            if let Some(name) = marks::find_unmarked_loss(&directory.backups, read) {
+                set_mark(directory, name, Mark::Lost);
+            }
+        }
+        if !self.is_compared && self.wait_all_applied() {
+            self.check_for_loss(directory);
+        }
+        self.decide(directory, continued, Situation::make_room_for_changes)
     }
 
     pub(crate) fn carry_out(
@@ -35,7 +79,8 @@ impl<'c> Pruner<'c> {
         directory: &mut BackupDirectory,
         decision: &Decision,
     ) -> anyhow::Result<()> {
-        Ok(directory.delete_oldest(decision.deletions)?)
+        self.spared_log.report(directory, &decision.spared);
+        Ok(directory.delete(&decision.deletions)?)
     }
 
     /// Fails if a snapshot of this size may not be written.
@@ -45,8 +90,9 @@ impl<'c> Pruner<'c> {
         continued: Option<Name>,
         bytes: u64,
     ) -> anyhow::Result<()> {
-        let situation = self.situation(directory, continued)?;
-        let decision = situation.make_room_for_snapshot(bytes);
+        let decision = self.decide(directory, continued, |situation| {
+            situation.make_room_for_snapshot(bytes)
+        })?;
         self.carry_out(directory, &decision)?;
 
         match decision.obstacle {
@@ -57,35 +103,189 @@ impl<'c> Pruner<'c> {
 
     /// Returns whether the newest backup has had its share of the age or of the size.
     pub(crate) fn is_snapshot_due(&mut self, directory: &BackupDirectory) -> anyhow::Result<bool> {
-        Ok(self.situation(directory, None)?.is_snapshot_due())
+        Ok(self.observe(directory, None)?.is_snapshot_due())
     }
 
     /// Compares the member with its backups. The member must have applied all that is committed.
-    pub(crate) fn check_for_loss(&mut self, directory: &BackupDirectory) {
-        let Some((name, newest)) = directory.backups.last_key_value() else {
-            return;
+    pub(crate) fn check_for_loss(&mut self, directory: &mut BackupDirectory) {
+        let store = self.context.node.store();
+        let member = marks::Member {
+            log_id: self.context.log_id,
+            revision: store.revision(),
+            compact_revision: store.compact_revision(),
         };
-        if newest.revision > self.context.node.store().revision() {
-            tracing::warn!(
-                backup = name.to_string(),
-                revision = newest.revision,
-                "this member has a lower revision than its last backup; unless you have restored it, it has lost data"
-            );
+
+        for (name, mark) in marks::find_changes(&directory.backups, member) {
+            let backup = name.to_string();
+            let revision = directory.backups[&name].revision;
+            if revision > member.revision {
+                tracing::warn!(
+                    backup,
+                    revision,
+                    "this member has a lower revision than its last backup; unless you have \
+                     restored it, it has lost data"
+                );
+            }
+            set_mark(directory, name, mark);
         }
+
+        self.continued_at_comparison = marks::find_continued(&directory.backups, member);
+        self.is_compared = true;
     }
 
-    fn situation(
-        &self,
+    /// Returns whether the member has applied all that is committed.
+    fn wait_all_applied(&self) -> bool {
+        let context = self.context;
+        if !context.node.status().has_leader() {
+            return false;
+        }
+        let applied =
+            async { tokio::time::timeout(APPLY_TIMEOUT, context.node.wait_all_applied()).await };
+        let applied = context.stop.run_until_cancelled(applied);
+        matches!(context.runtime.block_on(applied), Some(Ok(Ok(()))))
+    }
+
+    fn decide(
+        &mut self,
+        directory: &BackupDirectory,
+        continued: Option<Name>,
+        rule: impl Fn(&Situation) -> Decision,
+    ) -> anyhow::Result<Decision> {
+        let mut situation = self.observe(directory, continued)?;
+        let metrics = self.context.node.metrics();
+        metrics.set_backup_bytes(situation.bytes());
+
+        let is_damaged = self.is_member_damaged();
+        if !is_damaged {
+            self.intact.clear();
+        }
+
+        // The backups are opened only while they are at a limit.
+        let decision = rule(&situation);
+        let is_below_reserve = situation.disk.free_bytes < situation.reserve();
+        if decision.deletions.is_empty() && decision.obstacle.is_none() && !is_below_reserve {
+            return Ok(decision);
+        }
+        if is_damaged {
+            self.spare_newest_intact(directory, &mut situation.backups)?;
+        }
+        for backup in &mut situation.backups {
+            backup.is_held = directory.is_held(backup.name);
+        }
+        Ok(rule(&situation))
+    }
+
+    /// Returns the situation, as far as it shows without opening a backup.
+    fn observe(
+        &mut self,
         directory: &BackupDirectory,
         continued: Option<Name>,
     ) -> anyhow::Result<Situation> {
-        let options = &self.context.options;
+        let now = Instant::now();
+        let unix_time = unix_time();
+        let names = Vec::from_iter(directory.backups.keys().copied());
+        let ages = self.ages.observe(&names, now, unix_time);
+
+        // A member without a quorum marks nothing, because it may only be behind.
+        let revision = self.context.node.store().revision();
+        let beyond_member = marks::last_beyond(&directory.backups, revision);
+        let newest = directory.newest();
+        let is_newest_continued = newest == continued || newest == self.continued_at_comparison;
+
+        let mut backups = Vec::new();
+        for ((&name, &usage), age) in directory.backups.iter().zip(ages) {
+            let is_newest = Some(name) == newest;
+            let last_copy = match usage.mark {
+                Some(Mark::Lost) => Some(LastCopy::Lost),
+                _ if Some(name) == beyond_member && !is_newest => Some(LastCopy::Lost),
+                Some(Mark::Replaced) => Some(LastCopy::Replaced),
+                None if is_newest && !is_newest_continued => Some(LastCopy::Unconfirmed),
+                None => None,
+            };
+            backups.push(Candidate {
+                name,
+                usage,
+                age,
+                last_copy,
+                is_held: false,
+            });
+        }
+
+        let limits = self.context.options.limits;
+        let disk = self.file_system.measure(directory.marker())?;
+        let backup_bytes = backups.iter().map(|backup| backup.usage.bytes()).sum();
+        let reserve = disk.reserve(&limits);
+        let lasting_free_bytes =
+            self.free_space
+                .observe(now, disk.free_bytes, backup_bytes, reserve);
         Ok(Situation {
-            limits: options.limits,
-            backups: directory.backups.values().copied().collect(),
-            disk: directory.disk(&options.member)?,
-            unix_time: unix_time(),
-            is_newest_continued: continued == directory.newest(),
+            limits,
+            backups,
+            disk,
+            lasting_free_bytes,
+            unix_time,
         })
     }
+
+    fn is_member_damaged(&self) -> bool {
+        let node = &self.context.node;
+        // A member that has stopped by itself may have failed because of its files.
+        node.damage().is_some() || node.view().has_alarm(AlarmType::Corrupt) || node.is_stopped()
+    }
+
+    /// Spares the newest intact backup, and the later ones, of which parts may still be restored.
+    fn spare_newest_intact(
+        &mut self,
+        directory: &BackupDirectory,
+        backups: &mut [Candidate],
+    ) -> anyhow::Result<()> {
+        for backup in backups.iter_mut().rev() {
+            if backup.last_copy != Some(LastCopy::Lost) {
+                backup.last_copy = Some(LastCopy::Damage);
+            }
+            if self.is_intact(directory, backup.name)? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails only if the member stops.
+    fn is_intact(&mut self, directory: &BackupDirectory, name: Name) -> anyhow::Result<bool> {
+        if let Some(is_intact) = self.intact.get(&name) {
+            return Ok(*is_intact);
+        }
+
+        let stop = &self.context.stop;
+        let unless_stopped = |_: &Backup| {
+            if stop.is_cancelled() {
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
+        };
+        let verified = catalog::verify(&directory.backup(name), &unless_stopped)?;
+        let is_intact = verified.describe_damage().is_none();
+        self.intact
+            .retain(|name, _| directory.backups.contains_key(name));
+        self.intact.insert(name, is_intact);
+        Ok(is_intact)
+    }
+}
+
+/// Only logs an error, because a full disk must not keep other backups from giving way.
+fn set_mark(directory: &mut BackupDirectory, name: Name, mark: Mark) {
+    if let Err(error) = directory.set_mark(name, mark) {
+        tracing::warn!(
+            backup = name.to_string(),
+            %error,
+            "failed to mark a backup that the member does not continue; after a restart it may be \
+             deleted like others"
+        );
+    }
+}
+
+fn read_snapshot_revision(backup: &Backup) -> Option<i64> {
+    let never_cancel = |_| ControlFlow::Continue(());
+    let snapshot = SnapshotFile::open(&backup.snapshot, Integrity::Ignored, &never_cancel).ok()?;
+    read_revision(&snapshot).ok()
 }

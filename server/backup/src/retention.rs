@@ -1,37 +1,64 @@
 //! Decides which backups are deleted, and when the next one begins. Does no I/O.
+//!
+//! Guarantees that neither a held backup nor a last copy is deleted for disk space, and that no
+//! backup is deleted for it in vain. `ages`, `free_space` and `marks` turn what the member observes
+//! over time into the facts of a [`Situation`].
 
+pub(crate) mod ages;
+pub(crate) mod free_space;
+pub(crate) mod marks;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
 use std::time::Duration;
+
+use crate::layout::Name;
+use marks::Mark;
 
 /// Maximum time between two snapshots.
 const MAX_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// A backup is deleted as a whole, so it gets only this fraction of the age and of the size.
 const PARTS: u32 = 4;
-/// The share of the disk that stays free. The kubelet evicts pods below a tenth.
-const RESERVE_PERCENT: u64 = 15;
-const MIN_RESERVE_BYTES: u64 = 512 << 20;
-const MAX_RESERVE_BYTES: u64 = 10 << 30;
+/// The share of the disk that stays free by default. The kubelet evicts pods below 15 %.
+const DEFAULT_RESERVE_PERCENT: u64 = 16;
+const MIN_DEFAULT_RESERVE_BYTES: u64 = 512 << 20;
+/// Changes may use this much of the reserve during a recent shortage. The member's own log and
+/// tables cause such shortages all the time, and each pause would leave a gap.
+const MAX_OVERDRAFT_BYTES: u64 = 192 << 20;
+/// No overdraft goes below this share of the disk, which is just above the kubelet's threshold.
+const MIN_OVERDRAWN_PERMILLE: u64 = 155;
+/// Room is made this fraction of the backups' size above the reserve, so that archiving goes on.
+const HEADROOM_PARTS: u64 = 8;
 /// With less disk space, a member is about to reject writes.
 const CRITICAL_FREE_BYTES: u64 = 256 << 20;
+/// With less disk space, a member rejects writes.
+const MIN_WRITABLE_BYTES: u64 = 64 << 20;
+/// Less space than this makes no difference to a member that is about to reject writes.
+const MIN_HELPFUL_BYTES: u64 = 16 << 20;
+/// The backups themselves must not take the member's disk to the critical level.
+const MIN_SHARED_RESERVE_BYTES: u64 = CRITICAL_FREE_BYTES + (64 << 20);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// How far back the state can be restored.
     pub retention: Duration,
     pub max_bytes: u64,
+    /// The disk space that the backups leave free. By default it depends on the size of the disk.
+    pub reserve_bytes: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Usage {
-    /// When the backup began.
-    pub(crate) unix_time: u64,
-    /// Where it ends.
+    /// Where the backup ends.
     pub(crate) revision: i64,
     pub(crate) snapshot_bytes: u64,
     pub(crate) changes_bytes: u64,
+    pub(crate) mark: Option<Mark>,
 }
 
 impl Usage {
-    fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.snapshot_bytes + self.changes_bytes
     }
 }
@@ -44,226 +71,358 @@ pub(crate) struct Disk {
     pub(crate) is_shared: bool,
 }
 
+impl Disk {
+    pub(crate) fn reserve(&self, limits: &Limits) -> u64 {
+        let share = self.bytes / 100 * DEFAULT_RESERVE_PERCENT;
+        match limits.reserve_bytes {
+            None => share.max(MIN_DEFAULT_RESERVE_BYTES),
+            Some(bytes) if self.is_shared => bytes.max(MIN_SHARED_RESERVE_BYTES),
+            Some(bytes) => bytes,
+        }
+    }
+}
+
+/// Returns how far above the reserve backups of this size begin to make room.
+pub(crate) fn headroom(backup_bytes: u64) -> u64 {
+    backup_bytes / HEADROOM_PARTS
+}
+
+/// Why a backup may be the last good copy of some data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum LastCopy {
+    /// The member reports damage, and no newer backup is intact.
+    Damage,
+    /// The member's revision has gone back since this backup.
+    Lost,
+    /// A restore has replaced the member's data since. The limits of age and size still apply.
+    Replaced,
+    /// It is the newest backup, and the member's data is not known to continue it.
+    Unconfirmed,
+}
+
+/// A backup, with all that decides whether it stays.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Candidate {
+    pub(crate) name: Name,
+    pub(crate) usage: Usage,
+    /// The backup has begun at least this long ago.
+    pub(crate) age: Duration,
+    pub(crate) last_copy: Option<LastCopy>,
+    /// Whether a command reads it.
+    pub(crate) is_held: bool,
+}
+
+impl Candidate {
+    fn is_subject_to_age_and_size(&self) -> bool {
+        matches!(self.last_copy, None | Some(LastCopy::Replaced))
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Obstacle {
     #[error("the backups need more space than --backup-max-bytes allows")]
     Size,
-    #[error("backups leave {} MiB of their disk free, and it has no more space", .0 >> 20)]
+    #[error(
+        "backups leave {} MiB of their disk free, and it has no more space; free some, or lower \
+         --backup-reserve-bytes",
+        .0 >> 20
+    )]
     Disk(u64),
 }
 
+/// Why a backup stays beyond a limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Exception {
+    Held,
+    LastCopy(LastCopy),
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Spared {
+    pub(crate) name: Name,
+    pub(crate) exception: Exception,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Decision {
-    /// How many of the oldest backups are deleted.
-    pub(crate) deletions: usize,
+    /// The oldest first.
+    pub(crate) deletions: Vec<Name>,
     /// Why nothing may be written even then.
     pub(crate) obstacle: Option<Obstacle>,
+    /// The backups that are in the way, and stay.
+    pub(crate) spared: Vec<Spared>,
 }
 
 pub(crate) struct Situation {
     pub(crate) limits: Limits,
     /// The oldest first.
-    pub(crate) backups: Vec<Usage>,
+    pub(crate) backups: Vec<Candidate>,
     pub(crate) disk: Disk,
+    /// The free space without what other files have taken only recently.
+    pub(crate) lasting_free_bytes: u64,
     pub(crate) unix_time: u64,
-    /// Whether the member's own data is known to continue the newest backup.
-    pub(crate) is_newest_continued: bool,
 }
+
+/// The backups that are to be deleted. A held one stays for now, and no other goes in its place.
+type Selection = BTreeSet<Name>;
 
 impl Situation {
     pub(crate) fn bytes(&self) -> u64 {
-        self.backups.iter().map(Usage::bytes).sum()
+        total_bytes(self.backups.iter())
     }
 
     /// Decides how to keep the limits while changes are archived.
     pub(crate) fn make_room_for_changes(&self) -> Decision {
-        let decision = self.make_room(0);
-        let older = self.older();
-        let deletions = match decision.obstacle {
-            Some(Obstacle::Size) => older,
-            Some(Obstacle::Disk(_)) if self.disk.is_shared => {
-                let is_critical = self.free_bytes_after(older) < CRITICAL_FREE_BYTES;
-                let gives_up_newest = is_critical && self.is_newest_continued;
-                (older + usize::from(gives_up_newest)).min(self.backups.len())
-            }
-            _ => decision.deletions,
+        let mut selection = self.select_expired();
+        self.select_for_size(&mut selection, 0);
+        self.select_for_reserve(&mut selection, 0, headroom(self.bytes()));
+        self.select_for_writes(&mut selection);
+
+        // The archiver must end before its backup is deleted.
+        let newest = self.backups.last();
+        let deletes_newest = newest.is_some_and(|newest| selection.contains(&newest.name));
+        let has_space =
+            self.free_bytes_after(&selection) >= self.reserve() || self.can_overdraw(&selection);
+        let obstacle = if deletes_newest || !has_space {
+            Some(Obstacle::Disk(self.reserve()))
+        } else if self.counted_bytes_after(&selection) > self.limits.max_bytes {
+            Some(Obstacle::Size)
+        } else {
+            None
         };
-        Decision {
-            deletions,
-            ..decision
-        }
+        self.decide(&selection, obstacle)
     }
 
     /// Decides how to add a snapshot. The newest backup stays until then, even beyond the size.
     pub(crate) fn make_room_for_snapshot(&self, bytes: u64) -> Decision {
-        let (deletions, obstacle) = match self.make_room(bytes) {
-            _ if bytes > self.limits.max_bytes / 2 => (self.expired(), Some(Obstacle::Size)),
-            decision if decision.obstacle == Some(Obstacle::Size) => (self.older(), None),
-            decision => return decision,
-        };
-        Decision {
-            deletions,
-            obstacle,
+        let expired = self.select_expired();
+        if bytes > self.limits.max_bytes / 2 {
+            return self.decide(&expired, Some(Obstacle::Size));
         }
+
+        let mut selection = expired.clone();
+        self.select_for_size(&mut selection, bytes);
+        self.select_for_reserve(&mut selection, bytes, bytes);
+        if self.free_bytes_after(&selection) < self.reserve().saturating_add(bytes) {
+            return self.decide(&expired, Some(Obstacle::Disk(self.reserve())));
+        }
+        self.decide(&selection, None)
     }
 
     /// Returns whether the newest backup has had its share of the age or of the size.
     pub(crate) fn is_snapshot_due(&self) -> bool {
-        let capacity = (self.bytes() + self.disk.free_bytes).saturating_sub(self.reserve());
+        let Some(newest) = self.backups.last() else {
+            return true;
+        };
+        let space = self.lasting_free_bytes.saturating_add(self.bytes());
+        let capacity = space.saturating_sub(self.reserve());
         let share = capacity.min(self.limits.max_bytes) / u64::from(PARTS);
         let interval = MAX_INTERVAL.min(self.limits.retention / PARTS);
-        self.backups.last().is_none_or(|newest| {
-            // A snapshot that is much larger than the changes would only displace history.
-            newest.changes_bytes > share.max(newest.snapshot_bytes / 2)
-                || self.unix_time.abs_diff(newest.unix_time) >= interval.as_secs()
-        })
+
+        // A snapshot that is much larger than the changes would only displace history.
+        newest.usage.changes_bytes > share.max(newest.usage.snapshot_bytes / 2)
+            || self.unix_time.abs_diff(newest.name.unix_time) >= interval.as_secs()
     }
 
-    /// Deletes the fewest older backups that make room; only the expired ones if no number of them does.
-    fn make_room(&self, bytes: u64) -> Decision {
-        let obstacle_after = |deletions| {
-            if self.free_bytes_after(deletions) < self.reserve() + bytes {
-                Some(Obstacle::Disk(self.reserve()))
-            } else {
-                let total = self.bytes() - self.oldest_bytes(deletions) + bytes;
-                (total > self.limits.max_bytes).then_some(Obstacle::Size)
+    /// Returns the backups whose successor covers the whole retention. So the last one before an
+    /// outage is kept for that long after it.
+    fn expired(&self) -> impl Iterator<Item = &Candidate> {
+        let pairs = self.backups.windows(2);
+        let old = pairs.filter(|pair| pair[1].age >= self.limits.retention);
+        old.map(|pair| &pair[0])
+    }
+
+    fn select_expired(&self) -> Selection {
+        self.expired()
+            .filter(|backup| backup.is_subject_to_age_and_size())
+            .map(|backup| backup.name)
+            .collect()
+    }
+
+    /// Selects the oldest backups until the others and `added_bytes` fit into the size.
+    fn select_for_size(&self, selection: &mut Selection, added_bytes: u64) {
+        for backup in self.older() {
+            if self.counted_bytes_after(selection) + added_bytes <= self.limits.max_bytes {
+                return;
             }
-        };
-        let mut choices = self.expired()..=self.older();
-        let enough = choices.find(|deletions| obstacle_after(*deletions).is_none());
-        Decision {
-            deletions: enough.unwrap_or(self.expired()),
-            obstacle: obstacle_after(enough.unwrap_or(self.older())),
+            if backup.is_subject_to_age_and_size() {
+                selection.insert(backup.name);
+            }
         }
     }
 
-    /// Counts the backups whose successor covers the whole retention. So the last one before an outage is kept for that long
-    /// after it.
-    fn expired(&self) -> usize {
-        let retention = self.limits.retention.as_secs();
-        let is_old = |next: &&Usage| self.unix_time.saturating_sub(next.unix_time) >= retention;
-        let old = self.backups.iter().skip(1).take_while(is_old).count();
-        old.min(self.last_before_loss().unwrap_or(old))
+    /// Selects older backups if less than `wanted_bytes` have long been free above the reserve.
+    /// Selects none unless that makes room for `added_bytes`.
+    fn select_for_reserve(&self, selection: &mut Selection, added_bytes: u64, wanted_bytes: u64) {
+        let reserve = self.reserve();
+        if self.is_recent_shortage() {
+            return;
+        }
+        let selected_bytes = total_bytes(self.selected(selection));
+        let lasting_free_bytes = self.lasting_free_bytes.saturating_add(selected_bytes);
+        if lasting_free_bytes >= reserve.saturating_add(wanted_bytes) {
+            return;
+        }
+
+        let available = self.available_for_reserve(selection);
+        let free_bytes = self.disk.free_bytes + selected_bytes;
+        let reachable_bytes = free_bytes + total_bytes(available.iter().copied());
+        let needed_bytes = reserve.saturating_add(added_bytes);
+        let ample_bytes = needed_bytes.saturating_add(headroom(self.bytes()));
+        if reachable_bytes >= ample_bytes {
+            select_oldest(
+                selection,
+                &available,
+                ample_bytes.saturating_sub(free_bytes),
+            );
+        } else if reachable_bytes >= needed_bytes {
+            select_oldest(
+                selection,
+                &available,
+                needed_bytes.saturating_sub(free_bytes),
+            );
+        }
     }
 
-    /// Finds the last backup with a higher revision than the newest. The member may have lost its data after it.
-    fn last_before_loss(&self) -> Option<usize> {
-        let newest = self.backups.last()?.revision;
-        self.backups
+    /// Returns whether changes are archived below the reserve, while older backups that could end
+    /// the shortage wait whether it lasts.
+    fn can_overdraw(&self, selection: &Selection) -> bool {
+        let floor_bytes = self
+            .reserve()
+            .saturating_sub(MAX_OVERDRAFT_BYTES)
+            .max(self.disk.bytes / 1000 * MIN_OVERDRAWN_PERMILLE)
+            .max(MIN_SHARED_RESERVE_BYTES);
+        let free_bytes = self.free_bytes_after(selection);
+        let available_bytes = total_bytes(self.available_for_reserve(selection).into_iter());
+        self.is_recent_shortage()
+            && free_bytes >= floor_bytes
+            && free_bytes + available_bytes >= self.reserve()
+    }
+
+    fn is_recent_shortage(&self) -> bool {
+        self.disk.free_bytes < self.reserve() && self.lasting_free_bytes >= self.reserve()
+    }
+
+    fn available_for_reserve(&self, selection: &Selection) -> Vec<&Candidate> {
+        self.older()
             .iter()
-            .rposition(|backup| backup.revision > newest)
+            .filter(|backup| backup.last_copy.is_none() && !selection.contains(&backup.name))
+            .collect()
     }
 
-    fn older(&self) -> usize {
-        self.backups.len().saturating_sub(1)
+    /// Selects backups, even the newest, if the member is about to reject writes and that helps.
+    fn select_for_writes(&self, selection: &mut Selection) {
+        let free_bytes = self.free_bytes_after(selection);
+        if !self.are_writes_in_danger(free_bytes) {
+            return;
+        }
+
+        let available: Vec<&Candidate> = self
+            .backups
+            .iter()
+            .filter(|backup| backup.last_copy.is_none() && !backup.is_held)
+            .filter(|backup| !selection.contains(&backup.name))
+            .collect();
+        let available_bytes = total_bytes(available.iter().copied());
+        let is_helpful = available_bytes >= MIN_HELPFUL_BYTES
+            && free_bytes + available_bytes >= MIN_WRITABLE_BYTES;
+        if is_helpful {
+            select_oldest(selection, &available, CRITICAL_FREE_BYTES - free_bytes);
+        }
     }
 
-    fn oldest_bytes(&self, count: usize) -> u64 {
-        self.backups[..count].iter().map(Usage::bytes).sum()
+    fn decide(&self, selection: &Selection, obstacle: Option<Obstacle>) -> Decision {
+        let deleted = self.selected(selection).filter(|backup| !backup.is_held);
+        let spare = |backup: &Candidate| {
+            let exception = self.find_exception(backup, selection, obstacle)?;
+            let name = backup.name;
+            Some(Spared { name, exception })
+        };
+        Decision {
+            deletions: deleted.map(|backup| backup.name).collect(),
+            obstacle,
+            spared: self.backups.iter().filter_map(spare).collect(),
+        }
     }
 
-    fn free_bytes_after(&self, deletions: usize) -> u64 {
-        self.disk.free_bytes + self.oldest_bytes(deletions)
+    /// Returns why a backup stays, if it is in the way.
+    fn find_exception(
+        &self,
+        backup: &Candidate,
+        selection: &Selection,
+        obstacle: Option<Obstacle>,
+    ) -> Option<Exception> {
+        if selection.contains(&backup.name) {
+            if backup.is_held {
+                return Some(Exception::Held);
+            }
+            return None;
+        }
+
+        let lacks_space = matches!(obstacle, Some(Obstacle::Disk(_)))
+            || self.free_bytes_after(selection) < self.reserve();
+        let last_copy = match backup.last_copy {
+            Some(last_copy) => last_copy,
+            None if backup.is_held && lacks_space => return Some(Exception::Held),
+            None => return None,
+        };
+        let is_in_the_way = match last_copy {
+            LastCopy::Unconfirmed => self.are_writes_in_danger(self.free_bytes_after(selection)),
+            LastCopy::Replaced => lacks_space,
+            LastCopy::Damage | LastCopy::Lost => {
+                let remaining_bytes = self.bytes() - total_bytes(self.selected(selection));
+                lacks_space
+                    || remaining_bytes > self.limits.max_bytes
+                    || self.expired().any(|expired| expired.name == backup.name)
+            }
+        };
+        is_in_the_way.then_some(Exception::LastCopy(last_copy))
     }
 
-    fn reserve(&self) -> u64 {
-        (self.disk.bytes / 100 * RESERVE_PERCENT).clamp(MIN_RESERVE_BYTES, MAX_RESERVE_BYTES)
+    fn are_writes_in_danger(&self, free_bytes: u64) -> bool {
+        self.disk.is_shared && free_bytes < CRITICAL_FREE_BYTES
+    }
+
+    fn older(&self) -> &[Candidate] {
+        self.backups.split_last().map_or(&[], |(_, older)| older)
+    }
+
+    fn selected(&self, selection: &Selection) -> impl Iterator<Item = &Candidate> {
+        let backups = self.backups.iter();
+        backups.filter(|backup| selection.contains(&backup.name))
+    }
+
+    /// Returns the size that is compared with the limit. Older last copies do not count, or one of
+    /// them could prevent all further backups.
+    fn counted_bytes_after(&self, selection: &Selection) -> u64 {
+        let older = self.older().iter();
+        let older = older.filter(|backup| backup.is_subject_to_age_and_size());
+        let counted = older.chain(self.backups.last());
+        total_bytes(counted.filter(|backup| !selection.contains(&backup.name)))
+    }
+
+    fn free_bytes_after(&self, selection: &Selection) -> u64 {
+        let deleted = self.selected(selection).filter(|backup| !backup.is_held);
+        self.disk.free_bytes + total_bytes(deleted)
+    }
+
+    pub(crate) fn reserve(&self) -> u64 {
+        self.disk.reserve(&self.limits)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn total_bytes<'c>(backups: impl Iterator<Item = &'c Candidate>) -> u64 {
+    backups.map(|backup| backup.usage.bytes()).sum()
+}
 
-    const MIB: u64 = 1 << 20;
-    const HOUR: u64 = 3600;
-    const FULL: Option<Obstacle> = Some(Obstacle::Disk(MIN_RESERVE_BYTES));
-
-    /// Each backup has its age in hours, a snapshot of 10 MiB, and these MiB of changes. The limits are 40 hours and 400 MiB.
-    fn situation(backups: &[(u64, u64)], free_mib: u64) -> Situation {
-        let unix_time = 10_000 * HOUR;
-        let usage = |(age, mib): &(u64, u64)| Usage {
-            unix_time: unix_time - age * HOUR,
-            revision: 1,
-            snapshot_bytes: 10 * MIB,
-            changes_bytes: mib * MIB,
-        };
-        Situation {
-            limits: Limits {
-                retention: Duration::from_secs(40 * HOUR),
-                max_bytes: 400 * MIB,
-            },
-            backups: backups.iter().map(usage).collect(),
-            disk: Disk {
-                bytes: 2000 * MIB,
-                free_bytes: free_mib * MIB,
-                is_shared: true,
-            },
-            unix_time,
-            is_newest_continued: true,
+/// Selects the fewest of the oldest backups that have this size together, or else all.
+fn select_oldest(selection: &mut Selection, available: &[&Candidate], bytes: u64) {
+    let mut selected_bytes = 0;
+    for backup in available {
+        if selected_bytes >= bytes {
+            return;
         }
-    }
-
-    fn outcome(decision: Decision) -> (usize, Option<Obstacle>) {
-        (decision.deletions, decision.obstacle)
-    }
-
-    #[test]
-    fn the_oldest_backups_give_way_to_the_age_the_size_and_the_disk() {
-        let three = [(3, 90), (2, 90), (1, 90)];
-        for (backups, free_mib, expected) in [
-            (&[(60, 0), (41, 0), (39, 0)][..], 1000, (1, None)),
-            (&[(900, 0), (0, 0)], 1000, (0, None)),
-            (&[(900, 0)], 1000, (0, None)),
-            (&[(3, 90), (2, 90), (1, 200)], 1000, (1, None)),
-            (&[(2, 0), (1, 400)], 1000, (1, Some(Obstacle::Size))),
-            (&three, 500, (1, None)),
-            (&three, 100, (2, FULL)),
-            (&three, 10, (3, FULL)),
-            (&[], 10, (0, FULL)),
-        ] {
-            let decision = situation(backups, free_mib).make_room_for_changes();
-            assert_eq!(outcome(decision), expected, "{backups:?}, {free_mib}");
-        }
-    }
-
-    #[test]
-    fn no_backup_is_deleted_in_vain_or_if_it_may_be_the_last_copy() {
-        let mut full = situation(&[(3, 90), (2, 90), (1, 90)], 10);
-        assert_eq!(outcome(full.make_room_for_snapshot(MIB)), (0, FULL));
-        full.is_newest_continued = false;
-        assert_eq!(outcome(full.make_room_for_changes()), (2, FULL));
-        full.disk.is_shared = false;
-        assert_eq!(outcome(full.make_room_for_changes()), (0, FULL));
-    }
-
-    #[test]
-    fn the_last_backup_before_a_loss_of_data_does_not_expire() {
-        let mut emptied = situation(&[(80, 0), (70, 0), (60, 0), (50, 0)], 1000);
-        (emptied.backups[0].revision, emptied.backups[1].revision) = (800, 900);
-        assert_eq!(outcome(emptied.make_room_for_changes()), (1, None));
-    }
-
-    #[test]
-    fn a_snapshot_may_have_half_of_the_size_beside_any_newest_backup() {
-        let situation = situation(&[(2, 0), (1, 380)], 1500);
-        let room = |mib| outcome(situation.make_room_for_snapshot(mib * MIB));
-        assert_eq!(room(10), (1, None));
-        assert_eq!(room(200), (1, None));
-        assert_eq!(room(201), (0, Some(Obstacle::Size)));
-    }
-
-    #[test]
-    fn a_backup_ends_at_a_quarter_of_the_age_the_size_or_the_disk() {
-        for (backups, free_mib, expected) in [
-            (&[(9, 100)][..], 1000, false),
-            (&[(10, 0)], 1000, true),
-            (&[(0, 101)], 1000, true),
-            (&[(0, 50)], 600, true),
-            (&[], 1000, true),
-        ] {
-            let is_due = situation(backups, free_mib).is_snapshot_due();
-            assert_eq!(is_due, expected, "{backups:?}, {free_mib}");
-        }
+        selection.insert(backup.name);
+        selected_bytes += backup.usage.bytes();
     }
 }

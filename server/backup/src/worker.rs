@@ -12,7 +12,8 @@ pub(crate) fn run(context: &Context) {
     let (mut errors, mut device) = (ErrorLog::default(), None);
     loop {
         if let Err(error) = use_directory(context, &mut device, &mut errors) {
-            errors.report(&context.node, &format!("{error:#}"));
+            let directory = &context.options.directory;
+            errors.report_unusable(&context.node, directory, &format!("{error:#}"));
         }
         if !pause(context, CHECK_INTERVAL) {
             return;
@@ -39,6 +40,9 @@ fn use_directory(
     let can_resume = device.replace(directory.device()?).is_none();
     let mut writer = BackupWriter::new(context, directory, can_resume);
     while writer.directory.is_in_place() {
+        if let Err(error) = BackupDirectory::check_writable(path) {
+            errors.report_unusable(&context.node, path, &format!("{error:#}"));
+        }
         if let Err(error) = writer.step()
             && !context.stop.is_cancelled()
         {

@@ -154,7 +154,7 @@ impl<'c> BackupWriter<'c> {
         }
         let decision = self
             .pruner
-            .plan_for_changes(&self.directory, self.continued)?;
+            .plan_for_changes(&mut self.directory, self.continued)?;
         if decision.obstacle.is_some() {
             self.can_resume |= self.current.is_some();
             self.end_current();
@@ -210,7 +210,7 @@ impl<'c> BackupWriter<'c> {
         let applied = self.context.runtime.block_on(applied);
         applied.context("the member stops")??;
 
-        self.pruner.check_for_loss(&self.directory);
+        self.pruner.check_for_loss(&mut self.directory);
         let (name, file) = self.directory.begin(unix_time(), self.context.log_id)?;
         let backup = self.directory.backup(name);
         match self.write_backup(&backup, file, after) {

@@ -37,22 +37,29 @@ pub(super) fn options(
         return Err(invalid("backup-retention", &retention, reason));
     }
     let of_quota = quota.unwrap_or_default().saturating_mul(STORES_BY_DEFAULT);
-    let max_bytes = match values.unsigned("backup-max-bytes") {
-        0 => of_quota.max(MIN_DEFAULT_BYTES),
-        bytes @ ..MIN_BYTES => {
-            let reason = "it is less than 1 MiB; add a unit, as in 20Gi";
-            return Err(invalid("backup-max-bytes", &bytes, reason));
-        }
-        bytes => bytes,
-    };
+    let max_bytes = size(values, "backup-max-bytes")?.unwrap_or(of_quota.max(MIN_DEFAULT_BYTES));
     Ok(Some(Options {
         directory,
         limits: Limits {
             retention: retention.positive().unwrap_or(Duration::MAX),
             max_bytes,
+            reserve_bytes: size(values, "backup-reserve-bytes")?,
         },
         member: data.clone(),
     }))
+}
+
+/// Returns the value of a flag for which 0 means the default.
+fn size(values: &Values, flag: &'static str) -> Result<Option<u64>, ConfigError> {
+    match values.unsigned(flag) {
+        0 => Ok(None),
+        bytes @ ..MIN_BYTES => Err(ConfigError::InvalidValue {
+            flag,
+            value: bytes.to_string(),
+            reason: "it is less than 1 MiB; add a unit, as in 20Gi",
+        }),
+        bytes => Ok(Some(bytes)),
+    }
 }
 
 fn check_place(backups: &Path, data: &Location) -> Result<(), &'static str> {

@@ -324,7 +324,9 @@ mod tests {
                 "--discovery-user=a",
                 "--discovery-password=a",
             ],
-            "backup-retention" | "backup-max-bytes" => &["--backup-dir=backups"],
+            "backup-retention" | "backup-max-bytes" | "backup-reserve-bytes" => {
+                &["--backup-dir=backups"]
+            }
             _ if name.starts_with("distributed-tracing-") => &["--enable-distributed-tracing"],
             _ => &[],
         }
@@ -343,7 +345,7 @@ mod tests {
             ("auth-token", _) => "jwt,sign-method=HS256",
             ("metrics", _) => "extensive",
             ("prefix-quota-bytes" | "prefix-quota-keys", _) => "/a/=7",
-            ("backup-max-bytes", _) => "7Gi",
+            ("backup-max-bytes" | "backup-reserve-bytes", _) => "7Gi",
             ("log-level", _) => "debug",
             ("log-format", _) => "console",
             ("log-rotation-config-json", _) => "{\"maxsize\":7}",

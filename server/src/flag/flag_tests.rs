@@ -58,6 +58,7 @@ const FLAG_TESTS: &[FlagTest] = &[
     ("backup-dir", "tests/cluster/tests/suite/backups.rs", "a_stopped_member_is_restored_from_the_backups_beside_it"),
     ("backup-retention", "tests/cluster/tests/suite/backups.rs", "old_backups_are_deleted"),
     ("backup-max-bytes", "tests/cluster/tests/suite/backups.rs", "old_backups_are_deleted"),
+    ("backup-reserve-bytes", "tests/cluster/tests/suite/backups/retention.rs", "a_shortage_below_the_reserve_pauses_the_backups_and_deletes_none"),
     ("force-new-cluster-bump-amount", "tests/cluster/tests/suite/revision_bump.rs", "the_flag_sets_the_amount_for_any_store"),
     ("client-cert-allowed-cn", OUR_TLS, "a_client_needs_an_allowed_common_name"),
     ("initial-advertise-peer-urls", FLAGS, "the_ids_follow_the_peer_urls_and_the_token"),

@@ -116,6 +116,7 @@ pub const FLAGS: &[Flag] = {
         flag(MetaStore, "backup-dir", Kind::Text, "", Config, Effective, "Directory in which this member keeps snapshots and all changes between them. It may be a folder in the data directory."),
         flag(MetaStore, "backup-retention", Kind::Duration, "72h0m0s", Config, Effective, "How far back the backups of --backup-dir reach; 0 means as far as their size allows."),
         flag(MetaStore, "backup-max-bytes", Kind::Bytes, "0", Config, Effective, "Size of the backups of --backup-dir; 0 means four times the quota, and at least 8 GiB."),
+        flag(MetaStore, "backup-reserve-bytes", Kind::Bytes, "0", Config, Effective, "Disk space that the backups of --backup-dir leave free; 0 means 16 % of the disk, and at least 512 MiB."),
         flag(MetaStore, "force-new-cluster-bump-amount", UINT64, "1000000000", Config, Effective, "Number that --force-new-cluster adds to the revision if it removes voters; 0 keeps the revision and the history. If it is not set, it applies only to a store of Kubernetes."),
         flag(MetaStore, "client-cert-allowed-cn", Kind::List, "", ClientSecurity("allowed-cn"), Effective, "Common names, separated by commas, one of which a client's certificate must have. In etcd it exists in the configuration file only."),
         //

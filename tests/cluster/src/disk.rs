@@ -1,4 +1,4 @@
-//! A small ext4 file system on a loop device, which tests can fill.
+//! A small file system on a loop device, which tests can fill.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -18,14 +18,23 @@ pub struct SmallDisk {
 impl SmallDisk {
     /// Creates and mounts an ext4 file system of this size. Requires root.
     pub fn new(mebibytes: u64) -> Result<Self> {
+        // No blocks are reserved for root, because the members of these tests run as root.
+        Self::format(mebibytes, "mkfs.ext4", &["-q", "-F", "-m", "0"])
+    }
+
+    /// Creates and mounts a btrfs file system of this size. Requires root.
+    pub fn btrfs(mebibytes: u64) -> Result<Self> {
+        Self::format(mebibytes, "mkfs.btrfs", &["-q"])
+    }
+
+    fn format(mebibytes: u64, binary: &str, options: &[&str]) -> Result<Self> {
         crate::ensure_root()?;
         let directory = tempfile::Builder::new()
             .prefix("metastore-disk-")
             .tempdir()?;
         let image = directory.path().join("image");
         fs::File::create(&image)?.set_len(mebibytes << 20)?;
-        // No blocks are reserved for root, because the members of these tests run as root.
-        run("mkfs.ext4", &["-q", "-F", "-m", "0"], &[&image])?;
+        run(binary, options, &[&image])?;
         let disk = Self { directory };
         fs::create_dir(disk.path())?;
         run("mount", &["-o", "loop"], &[&image, &disk.path()])?;
@@ -91,7 +100,7 @@ fn run(binary: &str, options: &[&str], paths: &[&Path]) -> Result<()> {
     let output = Command::new(binary)
         .args(arguments)
         .output()
-        .with_context(|| format!("{binary} (it is in Debian's e2fsprogs and mount)"))?;
+        .with_context(|| format!("{binary} (it is in Debian's e2fsprogs, btrfs-progs or mount)"))?;
     ensure!(
         output.status.success(),
         "{binary}: {}",

@@ -1,5 +1,7 @@
 //! Members with `--backup-dir`.
 
+mod retention;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -32,12 +34,31 @@ async fn start(engine: Engine, members: usize, flags: &[&str]) -> Result<Cluster
     for index in 0..members {
         let member = cluster.member(index);
         member.add_flag(format!("--backup-dir={}", directory(member).display()));
+        // The default would need a share of the test machine's disk.
+        set_reserve(member, "512Mi");
     }
     cluster.start_members(0..members).await?;
     for member in cluster.members() {
         wait_for_snapshot(&directory(member), 1).await?;
     }
     Ok(cluster)
+}
+
+fn set_reserve(member: &mut Member, size: &str) {
+    let variable = ("ETCD_BACKUP_RESERVE_BYTES".to_owned(), size.to_owned());
+    member.environment_mut().push(variable);
+}
+
+/// Returns the path of a backup's snapshot.
+pub(crate) fn snapshot_path(directory: &Path, number: u64) -> Result<PathBuf> {
+    let prefix = format!("{number:08}-");
+    for entry in fs::read_dir(directory)? {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        if name.starts_with(&prefix) && name.ends_with(".db") {
+            return Ok(directory.join(name));
+        }
+    }
+    anyhow::bail!("no snapshot {number}")
 }
 
 /// Returns the numbers of the complete snapshots.

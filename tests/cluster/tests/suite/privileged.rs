@@ -1,5 +1,6 @@
 //! The cases that need root, for loop devices, FUSE or control groups. `run.sh --unprivileged` leaves them out.
 
+mod backups;
 mod disk;
 mod many_lists;
 mod memory_limit;

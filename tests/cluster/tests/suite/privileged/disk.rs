@@ -16,7 +16,6 @@ use metastore_harness::requests::{compaction, put};
 use metastore_harness::{Cluster, Engine, Exit, Metrics, Spec, Target, eventually};
 use tonic::Code;
 
-use crate::backups::{snapshots, wait_for_snapshot};
 use crate::offline::{fill, run, save};
 use crate::snapshot::{self, SENT, newest_segment, wait_for_purge};
 
@@ -322,29 +321,4 @@ async fn a_migration_does_not_start_without_enough_disk_space() -> Result<()> {
         disk.free_space()?;
     }
     Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn backups_give_way_before_the_disk_is_full() -> Result<()> {
-    let disk = SmallDisk::new(1500)?;
-    let backups = disk.path().join("backups");
-    let spec = Spec::new(Target::MetaStore(Engine::Memory), 1)
-        .with_flags([format!("--backup-dir={}", backups.display())]);
-    let mut cluster = Cluster::prepare(&spec)?;
-    place_on_disk(&mut cluster, 0, SmallDiskContent::All, &disk.path());
-    cluster.start_members([0]).await?;
-    wait_for_snapshot(&backups, 1).await?;
-    disk.fill(240)?;
-    eventually("a backup is kept", async || {
-        Ok(snapshots(&backups).is_empty())
-    })
-    .await?;
-    cluster
-        .clients(0)
-        .await?
-        .kv
-        .put(put("key", "value"))
-        .await?;
-    disk.free_space()?;
-    wait_for_snapshot(&backups, 1).await
 }

@@ -1,0 +1,106 @@
+//! Backups that stay beyond their limits. The cases with a full disk are in `privileged::backups`.
+
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use metastore_cluster_tests::client::write;
+use metastore_harness::{Cluster, Engine, Spec, Target, eventually};
+
+use super::{
+    WAIT, directory, set_reserve, snapshot, snapshot_path, snapshots, start, wait_for_snapshot,
+};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shortage_below_the_reserve_pauses_the_backups_and_deletes_none() -> Result<()> {
+    let mut cluster = start(Engine::Memory, 1, &["--backup-retention=1s"]).await?;
+    let member = cluster.member(0);
+    let backups = directory(member);
+    wait_for_snapshot(&backups, 2).await?;
+    member.stop().await?;
+    let before = snapshots(&backups);
+
+    member.add_flag("--backup-retention=1h");
+    set_reserve(member, "1024Ti");
+    member.start().await?;
+    let text = "backups leave 1073741824 MiB of their disk free";
+    member.process()?.wait_for_text(text, WAIT).await?;
+    write(member.client_url(), "key", "value").await?;
+    member.stop().await?;
+    ensure!(snapshots(&backups) == before, "{before:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_with_lost_changes_stays_although_the_member_writes_past_it() -> Result<()> {
+    let mut cluster = start(Engine::Memory, 1, &[]).await?;
+    let older = cluster.directory().join("older");
+    let member = cluster.member(0);
+    let backups = directory(member);
+    let files = member.data_dir().join("member");
+    member.stop().await?;
+    let copied = Command::new("cp")
+        .arg("-a")
+        .args([&files, &older])
+        .status()?;
+    ensure!(copied.success());
+    member.start().await?;
+    write(member.client_url(), "lost", "value").await?;
+    eventually("the change is not archived", async || {
+        let status = snapshot(&backups, "status DIR")?;
+        Ok(status.trim_end().ends_with(", 2"))
+    })
+    .await?;
+    member.stop().await?;
+
+    let lost = *snapshots(&backups).last().context("a backup")?;
+    fs::remove_dir_all(&files)?;
+    fs::rename(&older, &files)?;
+    member.start().await?;
+    wait_for_snapshot(&backups, lost + 1).await?;
+    for _ in 0..3 {
+        write(member.client_url(), "later", "value").await?;
+    }
+    member.stop().await?;
+
+    member.add_flag("--backup-retention=1s");
+    member.start().await?;
+    eventually("the next backup does not expire", async || {
+        Ok(!snapshots(&backups).contains(&(lost + 1)))
+    })
+    .await?;
+    ensure!(
+        snapshots(&backups).contains(&lost),
+        "the last copy is deleted"
+    );
+    let line = member
+        .process()?
+        .wait_for_text("this member has lost", WAIT)
+        .await?;
+    let files = snapshot_path(&backups, lost)?.with_extension("*");
+    ensure!(line.contains(&*files.to_string_lossy()), "{line}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_directory_that_cannot_be_written_is_an_error_with_its_path() -> Result<()> {
+    let mut cluster = Cluster::prepare(&Spec::new(Target::MetaStore(Engine::Memory), 1))?;
+    // Permissions would not stop root.
+    let file = cluster.directory().join("file");
+    fs::write(&file, "")?;
+    let backups = file.join("backups");
+    let member = cluster.member(0);
+    member.add_flag(format!("--backup-dir={}", backups.display()));
+    set_reserve(member, "512Mi");
+    member.start().await?;
+
+    let line = member
+        .process()?
+        .wait_for_text("takes no backups", WAIT)
+        .await?;
+    ensure!(line.contains(r#""level":"error""#), "{line}");
+    ensure!(line.contains(&*backups.to_string_lossy()), "{line}");
+
+    fs::remove_file(&file)?;
+    wait_for_snapshot(&backups, 1).await
+}
