@@ -7,6 +7,7 @@
 
 mod archiver;
 pub mod catalog;
+mod context;
 mod directory;
 mod disk;
 mod errors;
@@ -21,7 +22,7 @@ mod task;
 mod worker;
 mod writer;
 
+pub use context::Options;
 pub use hold::Hold;
 pub use retention::Limits;
 pub use task::Backups;
-pub use writer::Options;

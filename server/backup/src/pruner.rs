@@ -9,6 +9,7 @@ use metastore_proto::etcdserverpb::AlarmType;
 use metastore_snapshot::{Integrity, SnapshotFile, read_revision};
 
 use crate::catalog;
+use crate::context::Context;
 use crate::directory::BackupDirectory;
 use crate::disk::FileSystem;
 use crate::errors::SparedLog;
@@ -17,7 +18,6 @@ use crate::retention::ages::Ages;
 use crate::retention::free_space::FreeSpace;
 use crate::retention::marks::{self, Mark};
 use crate::retention::{Candidate, Decision, LastCopy, Situation};
-use crate::writer::Context;
 
 /// Timeout until the member has applied all that is committed. The next step tries again.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);

@@ -13,8 +13,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::archiver::new_runtime;
+use crate::context::{Context, Options};
 use crate::worker;
-use crate::writer::{Context, Options};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a member that stops waits for the last file.

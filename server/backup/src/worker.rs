@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 
+use crate::context::Context;
 use crate::directory::BackupDirectory;
 use crate::errors::ErrorLog;
-use crate::writer::{BackupWriter, CHECK_INTERVAL, Context};
+use crate::writer::{BackupWriter, CHECK_INTERVAL};
 
 pub(crate) fn run(context: &Context) {
     let (mut errors, mut device) = (ErrorLog::default(), None);

@@ -5,26 +5,21 @@
 use std::fs::{self, File};
 use std::io::Write;
 use std::ops::ControlFlow;
-use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use metastore_change_archive::unix_time;
-use metastore_data_dir::Location;
 use metastore_engine::sync_parent;
 use metastore_node::Node;
 use metastore_snapshot::{Integrity, SnapshotFile, read_auth};
-use parking_lot::Mutex;
-use tokio::runtime::Runtime;
-use tokio_util::sync::CancellationToken;
 
 use crate::archiver::Archiver;
 use crate::catalog;
+use crate::context::Context;
 use crate::directory::{BackupDirectory, delete_unfinished};
 use crate::layout::{Backup, Name};
 use crate::pruner::Pruner;
-use crate::retention::{Limits, Obstacle};
+use crate::retention::Obstacle;
 use crate::snapshot::{Part, SnapshotReader};
 
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,23 +35,6 @@ const USERS_INTERVAL: Duration = Duration::from_secs(600);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 /// A snapshot is synced in steps, because a sync of the log can wait for other files of its disk.
 const SYNC_BYTES: usize = 8 << 20;
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Options {
-    pub directory: PathBuf,
-    pub limits: Limits,
-    pub member: Location,
-}
-
-pub(crate) struct Context {
-    pub(crate) node: Node,
-    pub(crate) options: Options,
-    pub(crate) log_id: u32,
-    pub(crate) runtime: Runtime,
-    pub(crate) stop: CancellationToken,
-    /// When the newest backup last had all changes.
-    pub(crate) up_to_date: Arc<Mutex<Instant>>,
-}
 
 /// The newest backup, while its changes are archived.
 struct Current {

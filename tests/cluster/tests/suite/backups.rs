@@ -174,6 +174,13 @@ async fn a_stopped_member_is_restored_from_the_backups_beside_it() -> Result<()>
 
     // The backup of a member that has started without its data is the newest one.
     fs::remove_dir_all(cluster.member(0).data_dir().join("member"))?;
+    let away = cluster.directory().join("away");
+    fs::rename(&backups, &away)?;
+    cluster.member(0).start().await?;
+    wait_for_snapshot(&backups, 1).await?;
+    cluster.member(0).stop().await?;
+    fs::remove_dir_all(&backups)?;
+    fs::rename(&away, &backups)?;
     cluster.member(0).start().await?;
     wait_for_snapshot(&backups, 4).await?;
     cluster.member(0).stop().await?;
