@@ -1,15 +1,53 @@
 //! Backups that stay beyond their limits. The cases with a full disk are in `privileged::backups`.
 
-use std::fs;
+use std::fs::{self, File};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::client::write;
-use metastore_harness::{Cluster, Engine, Spec, Target, eventually};
+use metastore_harness::{Cluster, Engine, Process, Spec, Target, eventually, metastore_binary};
 
 use super::{
     WAIT, directory, set_reserve, snapshot, snapshot_path, snapshots, start, wait_for_snapshot,
 };
+use crate::damage_while_running::{etcdctl, files_in};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_stays_until_the_command_that_reads_it_ends() -> Result<()> {
+    let mut cluster = start(Engine::Memory, 1, &[]).await?;
+    let saved = cluster.directory().join("saved.db");
+    let member = cluster.member(0);
+    let backups = directory(member);
+    etcdctl(member, &["user", "add", "root", "--no-password"])?;
+    etcdctl(member, &["user", "grant-role", "root", "root"])?;
+    etcdctl(member, &["auth", "enable"])?;
+    wait_for_snapshot(&backups, 2).await?;
+    member.stop().await?;
+
+    // The command never gets past a pipe without a writer.
+    let first = snapshot_path(&backups, 1)?;
+    let changes = files_in(&first.with_extension("changes"))?;
+    fs::remove_file(&changes[0])?;
+    ensure!(Command::new("mkfifo").arg(&changes[0]).status()?.success());
+    let mut command = Command::new(metastore_binary()?);
+    command.args(["snapshot", "save", "--backup-dir"]);
+    command.args([&backups, &saved]);
+    let mut reader = Process::spawn("save", &mut command, &saved.with_extension("log"))?;
+    eventually("the command holds nothing", async || {
+        Ok(File::open(&first)?.try_lock().is_err())
+    })
+    .await?;
+
+    member.add_flag("--backup-retention=1s");
+    member.start().await?;
+    let text = "while a command reads it";
+    member.process()?.wait_for_text(text, WAIT).await?;
+    wait_for_snapshot(&backups, 4).await?;
+    ensure!(first.exists(), "the held backup is deleted");
+
+    reader.kill()?;
+    eventually("the backup is still held", async || Ok(!first.exists())).await
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shortage_below_the_reserve_pauses_the_backups_and_deletes_none() -> Result<()> {
