@@ -40,20 +40,27 @@ impl Segment {
 
     fn continues(&self, previous: &Self) -> bool {
         let is_same_log = self.log_id() == previous.log_id();
-
-        // A member archives into both backups until the newer one is complete.
-        let is_handed_over = previous.changed_ms >= self.begin_ms()
-            || self.times.iter().any(|own| own.contains(&previous.end_ms));
-        if previous.last_revision > self.snapshot && !(is_same_log && is_handed_over) {
-            return false;
-        }
-
-        // Numbers keep the order if the clock goes back, but only while the member keeps its disk.
         let is_next = match (previous.name, self.name) {
             (Some(previous), Some(own)) => own.number.checked_sub(previous.number) == Some(1),
             _ => false,
         };
-        self.end_ms >= previous.end_ms || is_same_log && is_next
+
+        // A member archives into both backups until the newer one is complete.
+        let begin_ms = self.begin_ms();
+        let has_stepped_back = self.times.iter().any(|own| *own.start() < begin_ms);
+        let is_handed_over = previous.changed_ms >= begin_ms
+            || self.times.iter().any(|own| own.contains(&previous.end_ms))
+            || is_next && has_stepped_back;
+        if previous.last_revision > self.snapshot && !(is_same_log && is_handed_over) {
+            return false;
+        }
+
+        if self.end_ms >= previous.end_ms {
+            return true;
+        }
+        // Numbers keep the order if the clock steps, but only while the member keeps its disk. The
+        // backups of an earlier disk have ended before those of the next one begin.
+        is_next && (is_same_log || self.end_ms.max(begin_ms) >= previous.begin_ms())
     }
 }
 
@@ -158,10 +165,16 @@ mod tests {
             backup(1, 2, 10..=11, 200..=201),
             // The clock is ahead, and is corrected while the member is down.
             backup(1, 3, 20..=30, 9000..=9100),
-            backup(1, 4, 40..=50, 400..=500),
-            backup(2, 5, 1_000_000_050..=1_000_000_060, 600..=700),
+            backup(1, 4, 40..=52, 400..=500),
+            // It is ahead while a snapshot begins, and again before a restore.
+            Segment {
+                times: vec![501_000..=550_000, 9_000_000..=9_001_000],
+                ..backup(1, 5, 50..=60, 8000..=9001)
+            },
+            backup(1, 6, 60..=70, 560..=9500),
+            backup(2, 7, 1_000_000_070..=1_000_000_080, 600..=700),
         ];
-        assert_eq!(histories(&segments), [[0, 1, 2, 3, 4]]);
+        assert_eq!(histories(&segments), [[0, 1, 2, 3, 4, 5, 6]]);
     }
 
     #[test]

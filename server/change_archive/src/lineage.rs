@@ -99,7 +99,8 @@ impl Lineage {
             marks: Vec::new(),
             last_change: piece.newest.as_ref().map(checksum),
             timeline: Timeline::after(self.snapshot),
-            spans: Vec::new(),
+            // Most files have one span, and a day has many thousands of files.
+            spans: Vec::with_capacity(1),
         };
         if let Some(parent) = file.parent.map(|parent| &self.files[parent]) {
             file.is_same_observation = parent.timeline.observed_since_ms == piece.observed_since_ms;
@@ -127,9 +128,12 @@ impl Lineage {
         let mut earlier = candidates.clone().filter(|position| {
             piece.written_ms == 0 || self.files[*position].written_ms < piece.written_ms
         });
-        let own = earlier.clone().find(|position| {
-            self.files[*position].timeline.observed_since_ms == piece.observed_since_ms
-        });
+        let mut own = None;
+        if piece.observed_since_ms > 0 {
+            own = earlier.clone().find(|position| {
+                self.files[*position].timeline.observed_since_ms == piece.observed_since_ms
+            });
+        }
         if let Some(parent) = own.or_else(|| earlier.next()) {
             return Ok(Some(parent));
         }

@@ -56,6 +56,18 @@ pub struct Window<'c> {
     span: usize,
 }
 
+impl Window<'_> {
+    /// Returns its first whole second if it has one, because Kubernetes drops the fraction of a
+    /// time, and so would move its very beginning into the gap.
+    fn first_named_ms(&self) -> i64 {
+        let second_ms = self.from_ms.saturating_add(999) / 1000 * 1000;
+        if (self.from_ms..=self.until_ms).contains(&second_ms) {
+            return second_ms;
+        }
+        self.from_ms
+    }
+}
+
 /// Branches of which each continues the one before it.
 #[derive(Debug)]
 pub struct History<'c> {
@@ -213,11 +225,8 @@ fn explain_missing_time(histories: &[&History<'_>], time_ms: i64) -> anyhow::Err
     let windows = Vec::from_iter(histories.iter().flat_map(|history| history.windows()));
     let ends = windows.iter().map(|window| window.until_ms);
     let before = ends.filter(|end| *end < time_ms).max().map(format_time);
-    let starts = windows.iter().map(|window| window.from_ms);
-    let after = starts
-        .filter(|start| *start > time_ms)
-        .min()
-        .map(format_time);
+    let later = windows.iter().filter(|window| window.from_ms > time_ms);
+    let after = later.map(Window::first_named_ms).min().map(format_time);
 
     let advice = match (before, after) {
         (Some(before), Some(after)) => format!(

@@ -34,7 +34,9 @@ fn only_times_that_a_running_archiver_has_confirmed_are_restored() {
     archive.receive(150, 6);
     archive.wait_until(400);
     // The cluster seems to have been idle while no archiver ran.
+    archive.offset_ms = 250;
     archive.restart(402, 6);
+    archive.offset_ms = 0;
     archive.receive(410, 7);
     // It was not idle.
     archive.restart(412, 8);
@@ -60,7 +62,7 @@ fn only_times_that_a_running_archiver_has_confirmed_are_restored() {
     );
     for (time, message) in [
         (99_999, "is 1970-01-01T00:01:40Z, and an earlier"),
-        (401_000, "are 1970-01-01T00:06:40Z and 1970-01-01T00:06:42Z"),
+        (401_000, "are 1970-01-01T00:06:40Z and 1970-01-01T00:06:43Z"),
         (430_001, "no archiver has confirmed"),
         (490_001, "is 1970-01-01T00:08:10Z, and an archiver"),
     ] {
