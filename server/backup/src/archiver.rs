@@ -7,11 +7,11 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use metastore_change_archive::{ArchiveDirectory, ArchiveProgress, archive_changes};
-use metastore_node::Node;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::CancellationToken;
 
+use crate::context::Context;
 use crate::errors::ErrorLog;
 use crate::source::MemberSource;
 
@@ -31,17 +31,19 @@ pub(crate) struct Archiver {
     pub(crate) archive: ArchiveDirectory,
     progress: Arc<Mutex<Progress>>,
     stop: CancellationToken,
-    thread: Option<JoinHandle<()>>,
+    thread: Option<JoinHandle<anyhow::Result<()>>>,
 }
 
 impl Archiver {
-    /// Archives the changes after a revision, or after the existing files, until the member `stop`s or the history is lost.
-    pub(crate) fn start(
-        node: &Node,
-        path: &Path,
-        after: i64,
-        stop: &CancellationToken,
-    ) -> io::Result<Self> {
+    /// Archives the changes after a revision, or after the existing files, until the member stops
+    /// or the history is lost.
+    pub(crate) fn start(context: &Context, path: &Path, after: i64) -> io::Result<Self> {
+        // The archiver of the last snapshot begins when the others have been told to stop.
+        let stop = if context.finish.is_cancelled() {
+            &context.stop
+        } else {
+            &context.finish
+        };
         let mut archiver = Self {
             archive: ArchiveDirectory::at(path),
             progress: Arc::default(),
@@ -49,19 +51,22 @@ impl Archiver {
             thread: None,
         };
         let source = MemberSource {
-            node: node.clone(),
+            node: context.node.clone(),
             stop: archiver.stop.clone(),
+            last_fragment: context.last_fragment.clone(),
         };
         let (archive, progress) = (archiver.archive.clone(), archiver.progress.clone());
         let runtime = new_runtime()?;
         let thread = thread::Builder::new().name("backup-changes".into());
         archiver.thread = Some(thread.spawn(move || {
-            if let Err(error) = runtime.block_on(run(source, &archive, after, &progress)) {
+            let result = runtime.block_on(run(source, &archive, after, &progress));
+            if let Err(error) = &result {
                 let reason = format!("{error:#}");
                 tracing::info!(reason, "the changes of a backup cannot be continued");
             }
             // The hash of all keys may still be running.
             runtime.shutdown_background();
+            result
         })?);
         Ok(archiver)
     }
@@ -73,13 +78,18 @@ impl Archiver {
     pub(crate) fn has_ended(&self) -> bool {
         self.thread.as_ref().is_none_or(JoinHandle::is_finished)
     }
+
+    /// Writes the last file. Returns whether the archive could be continued until then.
+    pub(crate) fn finish(&mut self) -> bool {
+        self.stop.cancel();
+        // An error or a panic has been reported already.
+        matches!(self.thread.take().map(JoinHandle::join), Some(Ok(Ok(()))))
+    }
 }
 
 impl Drop for Archiver {
     fn drop(&mut self) {
-        self.stop.cancel();
-        // A panic has been reported already.
-        let _ = self.thread.take().map(JoinHandle::join);
+        self.finish();
     }
 }
 

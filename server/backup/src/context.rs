@@ -24,7 +24,12 @@ pub(crate) struct Context {
     pub(crate) options: Options,
     pub(crate) log_id: u32,
     pub(crate) runtime: Runtime,
+    /// Cancelled when the member begins to stop, and the last changes are to be saved.
+    pub(crate) finish: CancellationToken,
+    /// Cancelled a moment later, when the member waits for no snapshot any more.
     pub(crate) stop: CancellationToken,
+    /// When an archiver last got a part of a large transaction.
+    pub(crate) last_fragment: Arc<Mutex<Instant>>,
     /// When the newest backup last had all changes.
     pub(crate) up_to_date: Arc<Mutex<Instant>>,
 }

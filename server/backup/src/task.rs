@@ -17,14 +17,18 @@ use crate::context::{Context, Options};
 use crate::worker;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a member that stops waits for the last file.
+/// How long a member that stops waits for a snapshot.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long it waits for the last file, or for the next part of a large transaction.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The lag at which the first warning is logged. Each further one needs twice as much.
 const WARNING_LAG: Duration = Duration::from_secs(60);
 
 /// The backups of a running member. They end when this is dropped.
 pub struct Backups {
+    finish: CancellationToken,
     stop: DropGuard,
+    last_fragment: Arc<Mutex<Instant>>,
     ended: oneshot::Receiver<()>,
     _reporter: AbortOnDropHandle<()>,
 }
@@ -36,14 +40,17 @@ impl Backups {
     /// No thread can be started.
     pub fn start(node: Node, options: Options, log: &Path) -> io::Result<Self> {
         let log_id = metastore_wal::log_id(log).unwrap_or_default() as u32;
-        let (stop, up_to_date) = (
-            CancellationToken::new(),
-            Arc::new(Mutex::new(Instant::now())),
-        );
+        let stop = CancellationToken::new();
+        let finish = stop.child_token();
+        let up_to_date = Arc::new(Mutex::new(Instant::now()));
+        let last_fragment = Arc::new(Mutex::new(Instant::now()));
+
         let reporter = tokio::spawn(report_lag(node.clone(), up_to_date.clone()));
         let (sender, ended) = oneshot::channel();
         let backups = Self {
+            finish: finish.clone(),
             stop: stop.clone().drop_guard(),
+            last_fragment: last_fragment.clone(),
             ended,
             _reporter: AbortOnDropHandle::new(reporter),
         };
@@ -56,7 +63,9 @@ impl Backups {
                     options,
                     log_id,
                     runtime,
+                    finish,
                     stop,
+                    last_fragment,
                     up_to_date,
                 }),
                 Err(error) => tracing::error!(%error, "failed to start the backups"),
@@ -66,10 +75,20 @@ impl Backups {
     }
 
     /// Archives the last changes. To be called while raft still runs.
-    pub async fn stop(self) {
+    pub async fn stop(mut self) {
+        let since = Instant::now();
+        self.finish.cancel();
+        if timeout(SNAPSHOT_TIMEOUT, &mut self.ended).await.is_ok() {
+            return;
+        }
+
         drop(self.stop);
-        if timeout(STOP_TIMEOUT, self.ended).await.is_err() {
-            tracing::warn!("--backup-dir does not respond; it may lack the last changes");
+        while timeout(POLL_INTERVAL, &mut self.ended).await.is_err() {
+            let last_progress = since.max(*self.last_fragment.lock());
+            if last_progress.elapsed() >= STOP_TIMEOUT {
+                tracing::warn!("--backup-dir does not respond; it may lack the last changes");
+                return;
+            }
         }
     }
 }

@@ -45,11 +45,15 @@ fn use_directory(
             errors.report_unusable(&context.node, path, &format!("{error:#}"));
         }
         if let Err(error) = writer.step()
-            && !context.stop.is_cancelled()
+            && !context.finish.is_cancelled()
         {
             errors.report(&context.node, &format!("{error:#}"));
         }
         if !pause(context, CHECK_INTERVAL) {
+            if let Err(error) = writer.finish() {
+                let error = format!("{error:#}");
+                tracing::warn!(error, "--backup-dir may lack the last changes");
+            }
             return Ok(());
         }
     }
@@ -58,6 +62,6 @@ fn use_directory(
 
 /// Returns whether the member still runs afterwards.
 fn pause(context: &Context, duration: Duration) -> bool {
-    let stopped = async { tokio::time::timeout(duration, context.stop.cancelled()).await };
+    let stopped = async { tokio::time::timeout(duration, context.finish.cancelled()).await };
     context.runtime.block_on(stopped).is_err()
 }

@@ -33,6 +33,8 @@ const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(600);
 const USERS_INTERVAL: Duration = Duration::from_secs(600);
 /// Timeout until a new archive has the changes up to its snapshot.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
+/// A larger snapshot would not be finished during a stop, but could displace older backups.
+const MAX_LAST_SNAPSHOT_BYTES: u64 = 128 << 20;
 /// A snapshot is synced in steps, because a sync of the log can wait for other files of its disk.
 const SYNC_BYTES: usize = 8 << 20;
 
@@ -57,14 +59,15 @@ impl Current {
         })
     }
 
-    /// Returns whether users have changed, which only a snapshot records.
-    fn lacks_users(&self, node: &Node) -> bool {
+    /// Returns whether users have changed, which only a snapshot records. Apart from enabling and
+    /// disabling authentication, that counts only if the snapshot has this age.
+    fn lacks_users(&self, node: &Node, min_age: Duration) -> bool {
         let (is_enabled, revision) = self.auth;
         let age = Duration::from_secs(unix_time().abs_diff(self.name.unix_time));
         // A member that has just started may be behind its backup.
         self.archiver.progress().up_to_date.is_some()
             && (is_enabled != node.view().is_auth_enabled()
-                || revision != node.view().auth().revision() && age >= USERS_INTERVAL)
+                || revision != node.view().auth().revision() && age >= min_age)
     }
 }
 
@@ -102,13 +105,34 @@ impl<'c> BackupWriter<'c> {
             self.resume()?;
         }
         let node = &self.context.node;
-        let lacks_data = |current: &Current| current.lacks_users(node);
+        let lacks_data = |current: &Current| current.lacks_users(node, USERS_INTERVAL);
         let is_due = self.current.as_ref().is_none_or(lacks_data)
             || self.pruner.is_snapshot_due(&self.directory)?;
         if is_due && Instant::now() >= self.next_snapshot && node.status().has_leader() {
             return self.add_backup();
         }
         obstacle.map_or(Ok(()), |obstacle| Err(obstacle.into()))
+    }
+
+    /// Saves the last changes of a member that stops. That needs a snapshot if no archive has
+    /// them, or if users have changed.
+    pub(crate) fn finish(&mut self) -> anyhow::Result<()> {
+        let node = &self.context.node;
+        if let Some(current) = &mut self.current
+            && current.archiver.finish()
+            && !current.lacks_users(node, Duration::ZERO)
+        {
+            return Ok(());
+        }
+
+        ensure!(!self.context.stop.is_cancelled(), "the member stops");
+        ensure!(node.status().has_leader(), "the member has no leader");
+        ensure!(
+            node.store().logical_bytes() <= MAX_LAST_SNAPSHOT_BYTES,
+            "they need a snapshot, which takes too long for a stop"
+        );
+        self.maintain()?;
+        self.add_backup()
     }
 
     /// Keeps the limits, and publishes the progress. Returns why no changes are archived, if space is the reason.
@@ -126,7 +150,8 @@ impl<'c> BackupWriter<'c> {
                     self.continued = Some(current.name);
                 }
             }
-            if is_lost {
+            // An archiver also ends when the member stops, and `finish` then needs its result.
+            if is_lost && !self.context.finish.is_cancelled() {
                 self.end_current();
             }
         }
@@ -152,7 +177,7 @@ impl<'c> BackupWriter<'c> {
             return Ok(());
         };
         let (backup, stop) = (self.directory.backup(name), &self.context.stop);
-        let archiver = Archiver::start(&self.context.node, &backup.changes, 0, stop)?;
+        let archiver = Archiver::start(self.context, &backup.changes, 0)?;
         let unless_stopped = |_: &Backup| {
             if stop.is_cancelled() {
                 return ControlFlow::Break(());
@@ -223,9 +248,8 @@ impl<'c> BackupWriter<'c> {
         file: File,
         after: i64,
     ) -> anyhow::Result<Archiver> {
-        let context = self.context;
         let changes = backup.partial_changes();
-        let archiver = Archiver::start(&context.node, &changes, after, &context.stop)?;
+        let archiver = Archiver::start(self.context, &changes, after)?;
         let revision = self.write_snapshot(file)?;
         let since = Instant::now();
         loop {

@@ -39,7 +39,7 @@ const LEASE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time for which an archiver that stops waits for the next change that the cluster already has.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time after which it gives up even if changes still arrive.
-const MAX_STOP_DURATION: Duration = Duration::from_secs(10);
+const MAX_STOP_DURATION: Duration = Duration::from_secs(20);
 /// The revision of an empty store, which has no change.
 const FIRST_REVISION: i64 = 1;
 /// Interval between two hashes, for which a member has to read all its keys.

@@ -7,11 +7,14 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::client::write;
 use metastore_harness::requests::{delete_range, put};
-use metastore_harness::{Cluster, Engine, Member, Spec, Target, metastore_binary, released_binary};
+use metastore_harness::{
+    Cluster, Engine, Member, Signal, Spec, Target, metastore_binary, released_binary,
+};
 use metastore_proto::requests::{IntoOp, txn};
 
-use super::now;
+use super::{WAIT, now};
 use crate::backups::{snapshots, wait_for_snapshot};
+use crate::damage_while_running::etcdctl;
 use crate::offline::run;
 
 fn backups(member: &Member) -> PathBuf {
@@ -149,6 +152,21 @@ async fn a_stop_after_a_large_deletion_loses_nothing() -> Result<()> {
 
     ensure!(restore(&backups(member), &[])? == revision);
     ensure!(snapshots(&backups(member)) == [1], "the archive has ended");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_saves_what_only_a_snapshot_records() -> Result<()> {
+    let mut cluster = start(&[]).await?;
+    let member = cluster.member(0);
+    etcdctl(member, &["user", "add", "last", "--no-password"])?;
+    let process = member.process()?;
+    process.signal(Signal::TERM)?;
+    process.wait(WAIT).await?;
+
+    // A machine that is too busy for the snapshot must say so.
+    let warning = process.wait_for_text("may lack the last", WAIT).await;
+    ensure!(snapshots(&backups(member)) == [1, 2] || warning.is_ok());
     Ok(())
 }
 
