@@ -12,13 +12,13 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use metastore_api::{AccessControl, ClientApi, ConnectionOptions, TokenProvider, serve_stream};
-use metastore_data_dir::{DataDirectory, Identity, Location};
+use metastore_data_dir::{DataDirectory, Identity, IdentityError, Location};
 use metastore_engine::Kind;
 use metastore_node::{
-    ConsistencyChecks, InitialMember, Limits, MemberRules, Node, Options, PeerStream, StartError,
-    Versions,
+    Connect, ConsistencyChecks, DataState, Failure, InitialMember, Limits, MemberRules, Node,
+    Options, PeerStream, StartError, Versions,
 };
-use metastore_repair::{Cause, Outcome, Repairer};
+use metastore_repair::{Cause, Flags, Outcome, Repairer};
 use parking_lot::Mutex;
 use prometheus::Registry;
 use tokio::runtime::Handle;
@@ -153,8 +153,8 @@ impl Member {
     ) -> Result<MemberFailure> {
         let repairer = Repairer::open(metastore_repair::Options {
             location: location.clone(),
-            peer_urls: vec![peer_url(self.address)],
-            is_founder: !config.joins,
+            flags: repair_flags(self.address, config),
+            connect: connector(network, self.address),
             has_peer_certificates: false,
         })?;
         let member = async {
@@ -166,10 +166,9 @@ impl Member {
             }
             ended
         };
-        let cause_of = |ended: &Result<_>| {
-            ended
-                .as_ref()
-                .map_or_else(Cause::of, |_| Some(Cause::Rejected))
+        let cause_of = |ended: &Result<_>| match ended {
+            Ok(_) => Some(Cause::Rejected),
+            Err(error) => Cause::of(data_state(error)?),
         };
         let serve = |routes| async move {
             let _connections = serve_members(network, self.address, routes, Handle::current());
@@ -244,6 +243,30 @@ pub(crate) fn peer_url(address: Address) -> String {
     format!("http://member{address}:2380")
 }
 
+fn repair_flags(address: Address, config: &MemberConfig) -> Flags {
+    let others = config.members.keys().filter(|other| **other != address);
+    Flags {
+        name: format!("member{address}"),
+        peer_urls: vec![peer_url(address)],
+        founded_cluster: if config.joins { None } else { Some(CLUSTER_ID) },
+        initial_peers: others.map(|other| peer_url(*other)).collect(),
+    }
+}
+
+/// Returns what the error that has ended a member proves about its data, if it is about that.
+fn data_state(error: &anyhow::Error) -> Option<DataState> {
+    if let Some(error) = error.downcast_ref::<StartError>() {
+        return Some(error.data_state());
+    }
+    if let Some(error) = error.downcast_ref::<metastore_data_dir::Error>() {
+        return Some(error.data_state());
+    }
+    if let Some(error) = error.downcast_ref::<IdentityError>() {
+        return Some(error.data_state());
+    }
+    Some(error.downcast_ref::<Failure>()?.data)
+}
+
 /// Lets the stored identity override the flags, or stores theirs.
 fn use_stored_identity(options: &mut Options, directory: &Path) -> Result<()> {
     if let Some(stored) = Identity::load(directory)? {
@@ -295,6 +318,11 @@ fn serve_clients(network: &Network, address: Address, api: Arc<ClientApi>) {
     network.listen(&client_url(address), address, Arc::new(accept));
 }
 
+fn connector(network: &Network, from: Address) -> Connect {
+    let network = network.clone();
+    Arc::new(move |url| Box::pin(connect(network.clone(), from, url)))
+}
+
 async fn connect(network: Network, from: Address, url: String) -> io::Result<Box<dyn PeerStream>> {
     Ok(Box::new(network.connect(from, &url).await?))
 }
@@ -331,7 +359,6 @@ fn options(
     config: &MemberConfig,
     directory: &DataDirectory,
 ) -> Options {
-    let network = network.clone();
     let member = |(&at, &id): (&Address, &u64)| InitialMember {
         id,
         name: format!("member{at}"),
@@ -385,6 +412,6 @@ fn options(
             server: "3.7.5".to_owned(),
             metastore: "0.1.0".to_owned(),
         },
-        connect: Arc::new(move |url| Box::pin(connect(network.clone(), address, url))),
+        connect: connector(network, address),
     }
 }
