@@ -63,7 +63,9 @@ step_switch() {
 
 # Turns on repairs and backups. The manual does this with `kubectl edit`.
 step_set_variables() {
-  local variables='[{ name: ETCD_AUTO_REPAIR, value: "true" }, { name: ETCD_BACKUP_DIR, value: /var/lib/etcd/backups }]'
+  local variables='[{ name: ETCD_AUTO_REPAIR, value: "true" }, { name: ETCD_BACKUP_DIR, value: /var/lib/etcd/backups }'
+  # The default would need a share of the test machine's disk.
+  variables+=', { name: ETCD_BACKUP_RESERVE_BYTES, value: 1Gi }]'
   kubectl get configmap kubeadm-config --namespace=kube-system --output=yaml |
     sed -E "s|^( {6})local:|&\n\1  extraEnvs: $variables|" | kubectl replace --filename=-
   upgrade_nodes

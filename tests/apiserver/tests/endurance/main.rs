@@ -44,6 +44,7 @@ async fn members_under_a_control_plane_show_no_trend() -> Result<()> {
     for index in 0..3 {
         let member = cluster.member(index);
         member.add_flag(format!("--backup-dir={}", backups(member).display()));
+        member.add_flag("--backup-reserve-bytes=1Gi");
     }
     cluster.start_members(0..3).await?;
     let result = run(&mut cluster, Duration::from_secs(minutes * 60)).await;

@@ -61,6 +61,8 @@ async fn take_backup(member: &mut Member) -> Result<PathBuf> {
     let backups = member.data_dir().join("backups");
     member.stop().await?;
     member.add_flag(format!("--backup-dir={}", backups.display()));
+    let reserve = ("ETCD_BACKUP_RESERVE_BYTES".to_owned(), "512Mi".to_owned());
+    member.environment_mut().push(reserve);
     member.start().await?;
 
     let path = backups.display().to_string();
