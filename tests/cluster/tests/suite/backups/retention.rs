@@ -59,7 +59,9 @@ async fn a_shortage_below_the_reserve_pauses_the_backups_and_deletes_none() -> R
     let before = snapshots(&backups);
 
     member.add_flag("--backup-retention=1h");
-    set_reserve(member, "1024Ti");
+    // A flag conflicts with its variable.
+    member.environment_mut().clear();
+    member.add_flag("--backup-reserve-bytes=1024Ti");
     member.start().await?;
     let text = "backups leave 1073741824 MiB of their disk free";
     member.process()?.wait_for_text(text, WAIT).await?;
