@@ -1,4 +1,4 @@
-//! A small file system on a loop device, which tests can fill.
+//! File systems that tests can fill: a small one on a loop device, and one in memory.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -89,6 +89,55 @@ impl SmallDisk {
 impl Drop for SmallDisk {
     fn drop(&mut self) {
         if let Err(error) = run("umount", &[], &[&self.path()]) {
+            eprintln!("{} is still mounted: {error:#}", self.path().display());
+        }
+    }
+}
+
+/// A file system in memory whose size can change. It is unmounted when it is dropped.
+pub struct MemoryDisk {
+    directory: TempDir,
+}
+
+impl MemoryDisk {
+    const SIZE: &str = "size=4g";
+
+    /// Mounts a file system with plenty of free space. Requires root.
+    pub fn new() -> Result<Self> {
+        crate::ensure_root()?;
+        let directory = tempfile::Builder::new()
+            .prefix("metastore-disk-")
+            .tempdir()?;
+        let options = ["-t", "tmpfs", "-o", Self::SIZE, "tmpfs"];
+        run("mount", &options, &[directory.path()])?;
+        Ok(Self { directory })
+    }
+
+    /// Returns the mount point.
+    pub fn path(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// Shrinks the file system until only this much is free. Unlike a file, this needs no memory.
+    pub fn shrink(&self, free_mebibytes: u64) -> Result<()> {
+        let stat = statvfs(self.path())?;
+        let used_bytes = (stat.f_blocks - stat.f_bfree) * stat.f_frsize;
+        self.remount(&format!("size={}", used_bytes + (free_mebibytes << 20)))
+    }
+
+    /// Undoes [`Self::shrink`].
+    pub fn grow(&self) -> Result<()> {
+        self.remount(Self::SIZE)
+    }
+
+    fn remount(&self, size: &str) -> Result<()> {
+        run("mount", &["-o", &format!("remount,{size}")], &[self.path()])
+    }
+}
+
+impl Drop for MemoryDisk {
+    fn drop(&mut self) {
+        if let Err(error) = run("umount", &["--lazy"], &[self.path()]) {
             eprintln!("{} is still mounted: {error:#}", self.path().display());
         }
     }

@@ -3,9 +3,12 @@
 //! A seed gives a `plan`, which a `sequence` performs and the `checker` judges. The seed decides the steps, but not the
 //! timing of the processes.
 
+#[cfg(test)]
+mod assumptions;
 mod checker;
 mod files;
 mod motif;
+mod past;
 mod plan;
 mod sequence;
 mod statistics;
@@ -13,39 +16,58 @@ mod step;
 mod verdict;
 mod writes;
 
+use std::path::PathBuf;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
-pub use motif::Motif;
+use metastore_harness::released_binary;
+pub use motif::{MachineMotif, Motif};
 use plan::Plan;
+pub use plan::Scope;
 use sequence::Sequence;
 use statistics::Statistics;
 
 use crate::soak;
 
-/// Returns the situations that the sequence of a seed aims at.
-pub fn motifs(seed: u64) -> Vec<Motif> {
-    Plan::generate(seed).motifs
+/// How sequences are run.
+#[derive(Clone, Copy)]
+pub struct Options {
+    pub scope: Scope,
+    /// The maximum number of sequences at a time.
+    pub parallel: usize,
+    /// Returns the binary that the sequences start as the previous release.
+    pub previous_binary: fn() -> Result<PathBuf>,
 }
 
-/// Runs the sequences of all seeds, at most `parallel` at a time. Prints each failure, and then the statistics.
-/// With `has_automation`, the members repair themselves and keep backups.
-pub fn run(seeds: &[u64], parallel: usize, has_automation: bool) -> Result<()> {
+impl Options {
+    pub fn new(scope: Scope, parallel: usize) -> Self {
+        Self {
+            scope,
+            parallel,
+            previous_binary: released_binary,
+        }
+    }
+}
+
+/// Returns the situations that the sequence of a seed aims at.
+pub fn motifs(seed: u64, scope: Scope) -> Vec<Motif> {
+    Plan::generate(seed, scope).motifs
+}
+
+/// Runs the sequences of all seeds. Prints each failure, and then the statistics.
+pub fn run(seeds: &[u64], options: Options) -> Result<()> {
     let (mut total, mut failed) = (Statistics::default(), Vec::new());
     let mut waiting = seeds.iter().copied();
     let mut running: Vec<(u64, JoinHandle<_>)> = Vec::new();
     while waiting.len() + running.len() > 0 {
-        let has_room = has_spare_cpu() && running.len() < parallel || running.is_empty();
+        let has_room = has_spare_cpu() && running.len() < options.parallel || running.is_empty();
         if has_room && let Some(seed) = waiting.next() {
             running.push((
                 seed,
                 thread::spawn(move || {
                     let mut statistics = Statistics::default();
-                    (
-                        run_sequence(seed, has_automation, &mut statistics),
-                        statistics,
-                    )
+                    (run_sequence(seed, options, &mut statistics), statistics)
                 }),
             ));
         }
@@ -82,24 +104,20 @@ fn has_spare_cpu() -> bool {
 }
 
 /// Each sequence has its own thread and runtime, because it blocks while it copies and searches files.
-fn run_sequence(seed: u64, has_automation: bool, statistics: &mut Statistics) -> Result<()> {
-    let Plan {
-        setup,
-        motifs,
-        steps,
-    } = Plan::generate(seed);
+fn run_sequence(seed: u64, options: Options, statistics: &mut Statistics) -> Result<()> {
+    let plan = Plan::generate(seed, options.scope);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let mut sequence = Sequence::prepare(setup)?;
-    if has_automation {
-        sequence.enable_automation();
-    }
-    let result = runtime.block_on(sequence.run(&steps));
+    let mut sequence = Sequence::prepare(&plan, options.previous_binary)?;
+
+    let result = runtime.block_on(sequence.run(&plan.steps));
     *statistics = std::mem::take(&mut sequence.statistics);
     result.or_else(|error| {
         Err(anyhow!(
-            "{error:#}\n{motifs:?} {setup:?}\n{}",
+            "{error:#}\n{:?} {:?}\n{}",
+            plan.motifs,
+            plan.setup,
             sequence.preserve(seed)?
         ))
     })

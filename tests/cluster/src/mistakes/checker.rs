@@ -47,6 +47,8 @@ struct Run {
     is_listening: bool,
     /// The writes of which its directory had a copy at the start, and that it has not served since.
     entrusted: Writes,
+    /// Whether it would found a cluster alone, although its backups have writes.
+    is_beside_backups: bool,
 }
 
 /// A cluster since its bootstrap, restore or `--force-new-cluster`.
@@ -121,6 +123,8 @@ enum Mark {
     Foreign,
     ZeroedEnd,
     Damaged,
+    /// Its state and its log are from different times.
+    Mixed,
     /// A founder has exited because its former cluster has reached it.
     Contacted,
 }
@@ -132,6 +136,10 @@ impl Lineage {
 }
 
 impl Disk {
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.has(Mark::Damaged)
+    }
+
     fn has(&self, mark: Mark) -> bool {
         self.marks.contains(&mark)
     }
@@ -192,6 +200,11 @@ impl Checker {
         } else {
             "harmless"
         }
+    }
+
+    /// Returns a number that is equal for the members of one cluster.
+    pub(super) fn cluster_of(&self, node: Node) -> usize {
+        self.disks[node].lineage
     }
 
     fn lineage(&self, node: Node) -> &Lineage {

@@ -8,6 +8,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use memchr::memmem;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::checker::Damaged;
 use super::step::{Damage, Fault, Files};
@@ -69,6 +70,31 @@ pub(super) fn copy(from: &Path, to: &Path) -> Result<()> {
     let output = command.output()?;
     ensure!(output.status.success(), "{command:?}: {output:?}");
     Ok(())
+}
+
+/// Adds the finished files of one directory to another, and deletes nothing.
+pub(super) fn merge_finished(from: &Path, to: &Path) -> Result<()> {
+    for file in list(from) {
+        let name = file.strip_prefix(from)?;
+        if name.ancestors().any(|part| has_extension(part, "part")) {
+            continue;
+        }
+        let target = to.join(name);
+        fs::create_dir_all(target.parent().unwrap_or(to))?;
+        fs::copy(&file, target)?;
+    }
+    Ok(())
+}
+
+/// Swaps two directories at once. Open files stay where they are, as when a disk is mounted.
+pub(super) fn exchange(first: &Path, second: &Path) -> Result<()> {
+    Ok(renameat_with(
+        CWD,
+        first,
+        CWD,
+        second,
+        RenameFlags::EXCHANGE,
+    )?)
 }
 
 /// Damages a file of a stopped or paused member. Returns `None` if the directory has no such file.

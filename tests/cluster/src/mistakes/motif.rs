@@ -1,10 +1,14 @@
 //! Random steps, and short series of steps for the situations that single random steps rarely reach.
 
+mod machines;
+
 use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
-use super::plan::Setup;
+pub use machines::MachineMotif;
+
+use super::plan::{Scope, Setup};
 use super::step::Binary::{self, Etcd, Previous, Tested};
 use super::step::Step::{self, *};
 use super::step::{self, Changes, Fault, Files, Node};
@@ -28,6 +32,7 @@ pub enum Motif {
     EtcdAfterSwitch,
     SwitchWithoutData,
     QuorumLostInSwitch,
+    Machines(MachineMotif),
 }
 
 /// The random choices for one cluster.
@@ -41,7 +46,9 @@ impl Dice {
         use Motif::*;
         let has_peers = self.setup.size > 1;
         // Each has its weight, whether it follows the manual, and whether the cluster allows it.
-        let table: &[(Motif, usize, bool, bool)] = if runs_etcd {
+        let table: &[(Motif, usize, bool, bool)] = if self.setup.scope == Scope::Machines {
+            &self.machine_motifs()
+        } else if runs_etcd {
             &[
                 (RandomSteps, 1, false, true),
                 (SwitchAndRevert, 2, true, true),
@@ -132,10 +139,15 @@ impl Dice {
             ],
             Motif::SwitchWithoutData => vec![Empty(a), start(a), Empty(b), start(b), Write(a), start(c), Write(c)],
             Motif::QuorumLostInSwitch => vec![start(a), Write(a), Empty(b), RecoverQuorum, Write(a)],
+            Motif::Machines(motif) => self.steps_on_machines(motif),
         }
     }
 
     pub(super) fn step(&mut self) -> Step {
+        if self.setup.scope == Scope::Machines {
+            return self.step_on_machines();
+        }
+
         let [a, b, _] = self.roles();
         let nodes = self.nodes();
         match self.random.random_range(0..28) {
@@ -169,14 +181,20 @@ impl Dice {
     }
 
     /// Returns the nodes in a random order; the only one three times.
-    fn roles(&mut self) -> [Node; 3] {
-        let mut nodes = [0, 1, 2].map(|node| node % self.setup.size);
+    fn shuffled_nodes(&mut self) -> Vec<Node> {
+        let size = self.setup.size;
+        let mut nodes: Vec<_> = (0..size.max(3)).map(|node| node % size).collect();
         nodes.shuffle(&mut self.random);
         nodes
     }
 
+    fn roles(&mut self) -> [Node; 3] {
+        let nodes = self.shuffled_nodes();
+        [nodes[0], nodes[1], nodes[2]]
+    }
+
     fn nodes(&mut self) -> Vec<Node> {
-        self.roles()[..=self.node()].to_vec()
+        self.shuffled_nodes()[..=self.node()].to_vec()
     }
 
     fn release(&mut self) -> Binary {
@@ -211,6 +229,10 @@ impl Dice {
     }
 
     fn damage(&mut self, node: Node) -> Step {
+        Damage(node, self.draw_damage())
+    }
+
+    fn draw_damage(&mut self) -> step::Damage {
         use Fault::*;
         let files = self.pick(&[
             Files::Any,
@@ -230,15 +252,12 @@ impl Dice {
             Files::Current => &[FlipBit, Delete],
         });
         let [choice, position] = [(); 2].map(|()| self.random.random_range(0..1000));
-        Damage(
-            node,
-            step::Damage {
-                files,
-                choice,
-                fault,
-                position,
-            },
-        )
+        step::Damage {
+            files,
+            choice,
+            fault,
+            position,
+        }
     }
 
     fn bad_changes(&mut self) -> Changes {

@@ -1,11 +1,15 @@
 //! Performs the steps of a plan on real processes, and tells the checker what happens.
 
+mod addresses;
 mod automation;
 mod backups;
 mod clients;
 mod directories;
+mod machines;
 mod membership;
+mod own_backups;
 mod processes;
+mod strays;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -15,13 +19,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use metastore_harness::{Clients, Cluster, Signal, Spec, Target};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
 
 use super::checker::{Checker, Disk};
-use super::plan::Setup;
+use super::files;
+use super::past::Past;
+use super::plan::{Plan, Scope, Setup};
 use super::statistics::Statistics;
-use super::step::{Binary, Node, Step};
+use super::step::{Binary, Changes, Node, Step};
 use super::writes::Workload;
 use crate::client::lazy_clients;
+use crate::clock::SteppedClock;
+use crate::disk::MemoryDisk;
 
 /// For what must happen. It only detects a hang, so it is long enough for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -41,8 +51,22 @@ pub(super) struct Sequence {
     copies: BTreeMap<Node, Disk>,
     snapshot: Option<backups::Snapshot>,
     archive: Option<backups::Archive>,
-    /// Whether the members repair themselves and keep backups.
-    has_automation: bool,
+    previous_binary: fn() -> Result<PathBuf>,
+    addresses: Vec<addresses::Address>,
+    /// Addresses that members may still call, so that no other test gets them.
+    former_addresses: Vec<addresses::Address>,
+    /// The ids of the members after the bootstrap.
+    first_ids: Vec<u64>,
+    clocks: Vec<SteppedClock>,
+    past: Past,
+    own_backups: Vec<own_backups::OwnBackups>,
+    clone: Option<strays::RunningClone>,
+    /// The member that is paused, and so is not asked.
+    frozen: Option<Node>,
+    /// The file system of the cluster, if the plan lets it fill up. It is dropped after the members.
+    disk: Option<MemoryDisk>,
+    /// Selects the times that are restored.
+    random: StdRng,
     /// Whether the checker cannot follow any further.
     is_over: bool,
     began: Instant,
@@ -51,17 +75,32 @@ pub(super) struct Sequence {
 }
 
 impl Sequence {
-    pub(super) fn prepare(setup: Setup) -> Result<Self> {
-        let founders = if setup.has_founder { 1 } else { setup.size };
-        let mut cluster = Cluster::prepare(
-            &Spec::new(Target::MetaStore(setup.engine), founders).with_flags(FLAGS),
-        )?;
+    pub(super) fn prepare(plan: &Plan, previous_binary: fn() -> Result<PathBuf>) -> Result<Self> {
+        let setup = plan.setup;
+        let founders = setup.founders();
+        let mut spec = Spec::new(Target::MetaStore(setup.engine), founders).with_flags(FLAGS);
+        let mut disk = None;
+        if plan
+            .steps
+            .iter()
+            .any(|step| matches!(step, Step::LowDiskSpace(_)))
+        {
+            spec.parent_directory = disk.insert(MemoryDisk::new()?).path().to_owned();
+        }
+
+        let mut cluster = Cluster::prepare(&spec)?;
         for node in founders..setup.size {
             cluster.prepare_member()?;
             cluster.set_initial_cluster(node, &Vec::from_iter(0..node));
         }
-        Ok(Self {
+
+        let mut sequence = Self {
             setup,
+            addresses: cluster
+                .members()
+                .iter()
+                .map(addresses::Address::of)
+                .collect(),
             original_flags: (0..setup.size)
                 .map(|node| cluster.member(node).flags_mut().clone())
                 .collect(),
@@ -71,16 +110,36 @@ impl Sequence {
             copies: BTreeMap::new(),
             snapshot: None,
             archive: None,
-            has_automation: false,
+            previous_binary,
+            former_addresses: Vec::new(),
+            first_ids: Vec::new(),
+            clocks: Vec::new(),
+            past: Past::default(),
+            own_backups: vec![Default::default(); setup.size],
+            clone: None,
+            frozen: None,
+            disk,
+            random: StdRng::seed_from_u64(plan.seed),
             is_over: false,
             began: Instant::now(),
             trace: Vec::new(),
             statistics: Statistics::default(),
-        })
+        };
+        if setup.scope != Scope::Directories {
+            sequence.enable_automation();
+        }
+        if setup.scope == Scope::Machines {
+            sequence.prepare_machines()?;
+        }
+        Ok(sequence)
     }
 
     pub(super) async fn run(&mut self, steps: &[Step]) -> Result<()> {
         self.bootstrap().await?;
+        if self.setup.scope == Scope::Machines {
+            self.wait_for_first_backups().await?;
+        }
+
         for step in steps {
             self.reap().await?;
             self.trace.push(format!(
@@ -88,16 +147,26 @@ impl Sequence {
                 self.began.elapsed().as_secs_f32()
             ));
             let length = self.trace.len();
+            self.end_clone_before(step);
             self.perform(step).await?;
             if self.trace.len() > length {
                 self.statistics.count("steps with an effect", step.name());
+            }
+            self.check_retention()?;
+            if let Some(founders) = self.checker.refounding_minority() {
+                self.check_emptied_founders(&founders).await?;
+                self.is_over = true;
             }
             if self.is_over {
                 break;
             }
         }
-        if self.has_automation && !self.is_over {
-            self.check_automation().await?;
+
+        self.clone = None;
+        match self.setup.scope {
+            Scope::Automation if !self.is_over => self.check_automation().await?,
+            Scope::Machines if !self.is_over => self.check_machines().await?,
+            _ => {}
         }
         self.end(&self.checker.running_nodes(), Signal::KILL)
             .await?;
@@ -133,16 +202,42 @@ impl Sequence {
             Step::Save(node) => self.save(node).await,
             Step::SaveOffline(node) => self.save_offline(node).await,
             Step::Archive => self.archive_changes().await,
-            Step::Restore(ref nodes, changes) => self.restore(nodes, changes).await,
+            Step::Restore(ref nodes, changes) => self.restore(nodes, changes, &[]).await,
             Step::Force(node) => self.force(node, &Default::default()).await,
             Step::RecoverQuorum => self.recover_quorum().await,
             Step::Revert(ref nodes) => self.revert(nodes).await,
             Step::Finish(node) => self.finish(node).await,
+            Step::Wait => self.wait().await,
+            Step::Freeze(node) => self.freeze(node).await,
+            Step::SetClock(node, seconds) => self.set_clock(node, seconds),
+            Step::LowDiskSpace(mebibytes) => self.lower_disk_space(mebibytes).await,
+            Step::NewDisk(node) => {
+                self.empty(node).await?;
+                self.move_backups_away(node).await
+            }
+            Step::RollBackMachine(node) => self.roll_back_machine(node).await,
+            Step::RollBackLog(node) => self.roll_back_log(node).await,
+            Step::MountLogLate(ref nodes) => self.mount_log_late(nodes).await,
+            Step::BootClone(node) => self.boot_clone(node).await,
+            Step::Move(node) => self.move_machine(node).await,
+            Step::FoundOtherCluster(node, name) => self.found_other_cluster(node, name).await,
+            Step::MoveBackupsAway(node) => self.move_backups_away(node).await,
+            Step::CopyBackups(node) => self.copy_backups(node),
+            Step::DamageBackups(node, damage) => self.damage_backups(node, damage),
+            Step::CheckBackups(node) => self.check_offered_times(node).await,
+            Step::SaveFromBackups(node, position) => self.save_from_backups(node, position).await,
+            Step::SaveCopy(node) => self.save_copy(node).await,
+            Step::RestoreWithBump(ref nodes) => {
+                let flags = ["--bump-revision=1000000000", "--mark-compacted"];
+                self.restore(nodes, Changes::None, &flags).await
+            }
+            Step::RestoreAsSoleMembers => self.restore_as_sole_members().await,
         }
     }
 
     /// Kills the members and keeps their files. Returns the steps so far, and the last warnings of each member.
     pub(super) fn preserve(&mut self, seed: u64) -> Result<String> {
+        self.clone = None;
         let mut lines = self.trace.clone();
         for node in 0..self.setup.size {
             if self.cluster.member(node).process_id().is_some() {
@@ -165,7 +260,10 @@ impl Sequence {
             .prefix(&format!("metastore-mistakes-{seed}-"))
             .tempdir()?
             .keep();
-        fs::rename(self.cluster.directory(), &kept)?;
+        match self.disk {
+            Some(_) => files::copy(self.cluster.directory(), &kept)?,
+            None => fs::rename(self.cluster.directory(), &kept)?,
+        }
         lines.push(format!("data and logs are kept in {}", kept.display()));
         Ok(lines.join("\n"))
     }
@@ -180,11 +278,12 @@ impl Sequence {
         self.cluster.directory().join(name)
     }
 
+    /// Returns the data directory, or the directory that has it beside the disk of a separate log.
     fn data_dir(&self, node: Node) -> PathBuf {
         self.cluster.members()[node].data_dir().to_owned()
     }
 
     fn clients(&self, node: Node) -> Result<Clients> {
-        lazy_clients(self.cluster.members()[node].client_url())
+        lazy_clients(&self.addresses[node].client_url)
     }
 }

@@ -55,6 +55,49 @@ pub(crate) enum Step {
     Revert(Vec<Node>),
     /// `import finish`, also while the member runs.
     Finish(Node),
+    /// Lets so much time pass that backups must tell the writes before from those after it.
+    Wait,
+    /// Pauses a member while the others accept writes and time passes.
+    Freeze(Node),
+    /// Sets how many seconds the wall clock is ahead, also while the member runs.
+    SetClock(Node, i64),
+    /// Leaves only this many MiB free on all machines, for a few seconds.
+    LowDiskSpace(u64),
+    /// Empties the data directory, the log and the backups.
+    NewDisk(Node),
+    /// Replaces the data directory, the log and the backups with the copy.
+    RollBackMachine(Node),
+    /// Replaces only the disk of `--wal-dir` with the copy.
+    RollBackLog(Node),
+    /// Restarts members under a supervisor, some seconds before the disks of `--wal-dir` appear.
+    MountLogLate(Vec<Node>),
+    /// Starts a copy of the machine at another address, beside the member if that runs.
+    BootClone(Node),
+    /// Gives the machine another address, with `member update`.
+    Move(Node),
+    /// Lets a founder of an unrelated cluster run at the address of this member for a while.
+    FoundOtherCluster(Node, Name),
+    MoveBackupsAway(Node),
+    /// Merges the backups into their copy, like the manual's `rsync`.
+    CopyBackups(Node),
+    DamageBackups(Node, Damage),
+    /// Restores some of the times that the backups and their copy offer.
+    CheckBackups(Node),
+    /// `snapshot save --backup-dir`, for the offered time at this many thousandths of all.
+    SaveFromBackups(Node, usize),
+    /// `snapshot save --data-dir` on the copy of the directory.
+    SaveCopy(Node),
+    /// Restores the newest snapshot with a raised revision.
+    RestoreWithBump(Vec<Node>),
+    /// Restores the newest snapshot on two machines with the same flags, and tries both out.
+    RestoreAsSoleMembers,
+}
+
+/// The name of a process, compared with that of the member whose address it has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Name {
+    Same,
+    Other,
 }
 
 /// What a restore gets of the newest change archive, which can belong to another snapshot and history.

@@ -40,6 +40,30 @@ pub(crate) enum Violation {
     NotRepaired(Node),
     /// Its own backups are damaged, or restore a state that has never existed.
     WrongBackup(Node),
+    /// A restore has given another state than the cluster had at the requested time.
+    WrongTime(Node),
+    /// The backups offer a time at which their member did not run.
+    UnobservedTime(Node),
+    /// The backups lack a time at which their member served, and its clock was steady.
+    TimeNotOffered(Node),
+    /// A restore has selected one of several histories without a warning.
+    SilentChoice(Node),
+    /// The backups lack these writes after a normal stop.
+    IncompleteBackup(Node, Writes),
+    /// A member has deleted a backup. All are young, and too small to free any disk space.
+    BackupDeleted(Node),
+    /// A member that has lost its data serves an empty store, although its backups have the data.
+    ServesBesideBackups(Node),
+    /// The snapshot of a copy has writes that are not in the copy.
+    SnapshotOfOtherFiles(Node, Writes),
+    /// A clone serves, is advertised or has changed the members, although the original runs.
+    CloneAccepted(Node),
+    /// The founder of an unrelated cluster serves the keys of this one.
+    StrangerAdopted(Node),
+    /// Two machines that were restored as the same sole member both serve.
+    TwinServes(Node),
+    /// A member with intact files does not return after its log was mounted.
+    StuckAfterMount(Node),
     /// A member or a command has refused intact data.
     FalseAlarm(Node),
     /// A panic, a signal, an unknown exit code, or an exit without a message.

@@ -42,7 +42,7 @@ impl Checker {
             || self.is_one_cluster() && (0..self.setup.size).all(|other| self.is_intact(other))
     }
 
-    /// Returns whether the two other members run MetaStore as an intact quorum.
+    /// Returns whether all other members run MetaStore as an intact quorum.
     pub(crate) fn can_replace(&self, node: Node) -> bool {
         let others = (0..self.setup.size).filter(|other| {
             *other != node
@@ -50,7 +50,30 @@ impl Checker {
                 && !self.runs_etcd(*other)
                 && self.lineage(*other).voters > 1
         });
-        others.count() == 2
+        self.setup.size > 1 && others.count() == self.setup.size - 1
+    }
+
+    /// Returns whether all nodes run as intact members of one cluster.
+    pub(crate) fn is_healthy(&self) -> bool {
+        self.is_one_cluster() && (0..self.setup.size).all(|node| self.must_serve(node))
+    }
+
+    /// Returns the running, emptied founders of a grown cluster, if they are a quorum of founders.
+    pub(crate) fn refounding_minority(&self) -> Option<Vec<Node>> {
+        let founders = self.setup.founders();
+        let mut nodes = self.running_nodes();
+        nodes.retain(|node| *node < founders && self.disks[*node].has(Mark::Emptied));
+        if self.setup.has_grown && nodes.len() > founders / 2 {
+            Some(nodes)
+        } else {
+            None
+        }
+    }
+
+    /// Returns whether an administrator has chosen a history with a restore.
+    pub(crate) fn has_restore(&self) -> bool {
+        let mut lineages = self.lineages.iter();
+        lineages.any(|lineage| matches!(lineage.birth, Birth::Restore(_)))
     }
 
     /// Returns whether `--auto-repair` must let a member serve after a mistake: it has no write of its own, and the others have the flag.
@@ -71,6 +94,7 @@ impl Checker {
             && (0..self.setup.size).all(|other| other == node || can_help(other))
             && !disk.has(Mark::Foreign)
             && !disk.has(Mark::Reset)
+            && !disk.has(Mark::Mixed)
     }
 
     /// Returns whether the directory has the identity of this node.

@@ -47,6 +47,14 @@ impl Checker {
         }
     }
 
+    /// Records that only the log is that of the copy.
+    pub(crate) fn record_log_rollback(&mut self, node: Node, copy: &Disk) {
+        let disk = &mut self.disks[node];
+        disk.writes.retain(|write| copy.holds(*write));
+        self.mark(node, Mark::RolledBack);
+        self.mark(node, Mark::Mixed);
+    }
+
     pub(crate) fn record_swap(&mut self, first: Node, second: Node) {
         self.disks.swap(first, second);
     }

@@ -42,6 +42,7 @@ impl Checker {
                 binary,
                 is_listening: false,
                 entrusted,
+                is_beside_backups: false,
             },
         );
         if binary == Binary::Etcd && self.disks[node].has(Mark::Emptied) {
@@ -59,6 +60,23 @@ impl Checker {
             }
         }
         self.update_excuses();
+    }
+
+    /// Returns whether a member has lost its data, and its flags let it found a cluster alone.
+    pub(crate) fn would_found_alone(&self, node: Node) -> bool {
+        node == 0 && self.setup.founders() == 1 && self.disks[node].has(Mark::Emptied)
+    }
+
+    /// Records that such a member has started while its backups have writes.
+    pub(crate) fn record_beside_backups(&mut self, node: Node) {
+        if let Some(run) = self.running.get_mut(&node) {
+            run.is_beside_backups = true;
+        }
+    }
+
+    /// Records that a member has another address, from which its flags compute other ids.
+    pub(crate) fn record_move(&mut self, node: Node) {
+        self.has_replaced_founder |= node == 0;
     }
 
     /// Records that the peer port of a member responds.

@@ -41,6 +41,10 @@ impl Checker {
             self.update_excuses();
         }
         self.disks[node].lineage = self.serving_lineage(node, &writes);
+        require(
+            !self.serves_beside_backups(node),
+            Violation::ServesBesideBackups(node),
+        )?;
         let verdict = require(!view.has_wrong_data, Violation::WrongData(node))
             .and_then(|()| self.check_completeness(node, &writes))
             .and_then(|excuse| self.check_history(node, view).map(|()| excuse));
@@ -71,6 +75,11 @@ impl Checker {
         let mut predecessors = known.filter_map(|write| write.predecessor.flatten());
         let is_complete = predecessors.all(|write| found.contains(&write));
         require(is_complete || self.is_tainted, Violation::WrongBackup(node))
+    }
+
+    fn serves_beside_backups(&self, node: Node) -> bool {
+        let run = self.running.get(&node);
+        run.is_some_and(|run| run.is_beside_backups) && self.lineage(node).voters == 1
     }
 
     /// Returns the cluster whose quorum has confirmed a read: the member's own, unless it has joined another.

@@ -1,6 +1,7 @@
 use metastore_harness::{Engine, Exit};
 
 use super::*;
+use crate::mistakes::plan::Scope;
 use crate::mistakes::step::Binary::{Etcd, Previous, Tested};
 use crate::mistakes::verdict::{Exception, Violation};
 use crate::mistakes::writes::View;
@@ -10,12 +11,16 @@ type Outcome = Result<Option<Excuse>, Violation>;
 /// Returns a running cluster whose members have write 0.
 fn cluster(size: usize, first_binary: Binary) -> Checker {
     let mut checker = Checker::new(Setup {
+        scope: Scope::Directories,
         size,
         engine: Engine::Memory,
         first_binary,
         has_founder: size > 1,
         is_kubernetes: true,
         uses_previous_release: true,
+        has_grown: false,
+        has_separate_log: false,
+        has_auto_repair: false,
     });
     checker.start(&Vec::from_iter(0..size), first_binary);
     checker.write(&[0]);
@@ -248,4 +253,21 @@ fn only_the_damaged_member_may_refuse_and_only_with_a_reason() {
         Exit::Code(1),
         &["thread 'raft' panicked".to_owned()]
     ));
+}
+
+#[test]
+fn an_emptied_sole_member_may_serve_only_without_its_backups() {
+    let mut checker = cluster(1, Tested);
+    checker.stop(&[0]);
+    checker.record_emptied(0);
+    checker.start(&[0], Tested);
+    assert!(checker.would_found_alone(0));
+
+    checker.record_beside_backups(0);
+    let outcome = checker.check_read(0, &View::default());
+    assert_eq!(outcome, Err(Violation::ServesBesideBackups(0)));
+
+    checker.start(&[0], Tested);
+    let outcome = checker.check_read(0, &View::default());
+    assert_eq!(outcome, excused(Exception::EmptiedMajority));
 }

@@ -7,7 +7,6 @@ use anyhow::{Context, Result};
 use metastore_harness::Exit;
 use metastore_proto::etcdserverpb::HashKvRequest;
 
-use super::processes::path_flag;
 use super::{Sequence, TIMEOUT};
 use crate::mistakes::files;
 use crate::mistakes::step::Node;
@@ -15,19 +14,19 @@ use crate::mistakes::verdict::{Violation, require};
 
 impl Sequence {
     /// Sets the variables for all binaries, because a rollback keeps them.
-    pub(crate) fn enable_automation(&mut self) {
-        self.has_automation = true;
+    pub(super) fn enable_automation(&mut self) {
+        let has_auto_repair = self.setup.has_auto_repair;
         for node in 0..self.setup.size {
             let backups = self.backup_dir(node).display().to_string();
             self.cluster.member(node).environment_mut().extend([
-                ("ETCD_AUTO_REPAIR".to_owned(), "true".to_owned()),
+                ("ETCD_AUTO_REPAIR".to_owned(), has_auto_repair.to_string()),
                 ("ETCD_BACKUP_DIR".to_owned(), backups),
             ]);
         }
     }
 
     /// It is outside the data directory, where it would pass for a copy of each write.
-    fn backup_dir(&self, node: Node) -> PathBuf {
+    pub(super) fn backup_dir(&self, node: Node) -> PathBuf {
         self.path(&format!("m{}.backups", node + 1))
     }
 
@@ -41,7 +40,7 @@ impl Sequence {
         Ok(())
     }
 
-    async fn wait_repaired(&mut self, node: Node) -> Result<()> {
+    pub(super) async fn wait_repaired(&mut self, node: Node) -> Result<()> {
         let began = Instant::now();
         while self.checker.must_be_repaired(node) {
             if self.read(vec![node]).await?.contains_key(&node) {
@@ -63,15 +62,14 @@ impl Sequence {
         let (lines, is_intact) = self.output("snapshot status", &directory).await?;
         let has_no_backup = was_empty || lines.concat().contains("no complete backup");
         require(is_intact || has_no_backup, Violation::WrongBackup(node))?;
-        let windows = lines.iter().filter(|_| is_intact);
-        for time in windows.flat_map(|line| line.split(", ").skip(1).take(2)) {
+        if !is_intact {
+            return Ok(());
+        }
+
+        for target in self.parse_offer(node, &lines).ends_of_windows {
             let file = self.path("restored.db");
-            let arguments = [
-                path_flag("backup-dir", &directory),
-                format!("--until-time={time}"),
-                "--bump-revision=0".to_owned(),
-                file.display().to_string(),
-            ];
+            let mut arguments = target.flags(&directory)?;
+            arguments.extend(["--bump-revision=0".to_owned(), file.display().to_string()]);
             self.run_command(node, "snapshot save", &arguments, true)
                 .await?;
             self.checker
@@ -97,7 +95,7 @@ impl Sequence {
     }
 
     /// Returns the lines of a command, and whether it has succeeded.
-    async fn output(&self, name: &str, path: &Path) -> Result<(Vec<String>, bool)> {
+    pub(super) async fn output(&self, name: &str, path: &Path) -> Result<(Vec<String>, bool)> {
         let mut process = self.spawn_command(name, &[path.display().to_string()])?;
         let exit = process.wait(TIMEOUT).await?;
         // The last lines can still be in the pipe.

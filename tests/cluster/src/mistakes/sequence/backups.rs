@@ -1,7 +1,7 @@
 //! Snapshots, change archives and restores.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use metastore_harness::{Engine, Signal, TOKEN};
@@ -20,9 +20,9 @@ use crate::mistakes::writes::{View, Writes};
 
 #[derive(Clone)]
 pub(super) struct Snapshot {
-    file: PathBuf,
-    revision: i64,
-    writes: Writes,
+    pub(super) file: PathBuf,
+    pub(super) revision: i64,
+    pub(super) writes: Writes,
 }
 
 #[derive(Clone)]
@@ -81,10 +81,8 @@ impl Sequence {
     pub(super) async fn save_offline(&mut self, node: Node) -> Result<()> {
         self.end(&[node], Signal::KILL).await?;
         let file = self.new_snapshot_path();
-        let arguments = [
-            path_flag("data-dir", &self.data_dir(node)),
-            file.display().to_string(),
-        ];
+        let mut arguments = self.location_flags(&self.data_dir(node));
+        arguments.push(file.display().to_string());
         if self
             .run_command(
                 node,
@@ -99,17 +97,44 @@ impl Sequence {
         Ok(())
     }
 
-    fn new_snapshot_path(&self) -> PathBuf {
+    /// The command must save the state of the copy or fail, although the copy names the live log.
+    pub(super) async fn save_copy(&mut self, node: Node) -> Result<()> {
+        let copy = self.copy_path(node);
+        let file = self.new_snapshot_path();
+        let data_dir_flag = self.location_flags(&copy).remove(0);
+        let arguments = [data_dir_flag, file.display().to_string()];
+        if !self
+            .run_command(node, "snapshot save", &arguments, false)
+            .await?
+        {
+            return Ok(());
+        }
+
+        let foreign = &self.workload.find_in(&file) - &self.workload.find_in(&copy);
+        // Damage can hide a value from the search.
+        let is_searchable = !self.copies[&node].is_damaged();
+        let is_own = foreign.is_empty() || !is_searchable;
+        Ok(require(
+            is_own,
+            Violation::SnapshotOfOtherFiles(node, foreign),
+        )?)
+    }
+
+    /// Returns the revision of a snapshot, or `None` if the file is rejected.
+    pub(super) async fn snapshot_revision(&self, file: &Path) -> Result<Option<i64>> {
+        let (lines, _) = self.output("snapshot status", file).await?;
+        let field = lines.last().and_then(|line| line.split(", ").nth(1));
+        Ok(field.and_then(|field| field.parse().ok()))
+    }
+
+    pub(super) fn new_snapshot_path(&self) -> PathBuf {
         self.path(&format!("snapshot-{}.db", self.trace.len()))
     }
 
     async fn keep_snapshot(&mut self, node: Node, file: PathBuf) -> Result<()> {
         let writes = self.workload.find_in(&file);
-        let mut status = self.spawn_command("snapshot status", &[file.display().to_string()])?;
-        status.wait(TIMEOUT).await?;
-        let line = status.tail(1);
-        self.note(node, format!("is saved with {writes:?}: {line}"));
-        let revision = line.split(", ").nth(1).and_then(|field| field.parse().ok());
+        let revision = self.snapshot_revision(&file).await?;
+        self.note(node, format!("is saved with {writes:?} at {revision:?}"));
         self.checker
             .check_snapshot(node, revision.map_or(&Writes::new(), |_| &writes))?;
         self.snapshot = revision.map(|revision| Snapshot {
@@ -127,7 +152,7 @@ impl Sequence {
         };
         let (directory, gap) = (snapshot.archive_directory(), OffsetDateTime::now_utc());
         let arguments = [
-            format!("--from={}", self.cluster.member(node).client_url()),
+            format!("--from={}", self.addresses[node].client_url),
             format!("--after={}", snapshot.revision),
             path_flag("into", &directory),
             "--every=1".to_owned(),
@@ -158,21 +183,24 @@ impl Sequence {
         Ok(())
     }
 
-    /// Restores beside the data directories, and replaces them if that succeeds.
-    pub(super) async fn restore(&mut self, nodes: &[Node], changes: Changes) -> Result<()> {
+    /// Restores beside the data directories, and replaces them if that succeeds. With a separate
+    /// log, whose path a directory records, it restores in their place.
+    pub(super) async fn restore(
+        &mut self,
+        nodes: &[Node],
+        changes: Changes,
+        flags: &[&str],
+    ) -> Result<()> {
         let Some(snapshot) = self.snapshot.clone() else {
             return Ok(());
-        };
-        let engine = match self.setup.engine {
-            Engine::RocksDb => "rocksdb",
-            Engine::Memory => "memory",
         };
         let mut common = vec![
             snapshot.file.display().to_string(),
             self.initial_cluster_flag(),
             format!("--initial-cluster-token={TOKEN}"),
-            format!("--storage-engine={engine}"),
+            self.engine_flag(),
         ];
+        common.extend(flags.iter().map(ToString::to_string));
         let (mut writes, mut must_succeed) = (snapshot.writes.clone(), true);
         if let Some(archive) = self.archive.as_ref().filter(|_| changes != Changes::None) {
             common.extend(self.prepare_changes(archive, changes)?);
@@ -181,13 +209,27 @@ impl Sequence {
                 && archive.directory == snapshot.archive_directory()
                 && self.checker.has_one_history();
         }
+
+        let is_in_place = self.setup.has_separate_log;
+        if is_in_place {
+            self.end(nodes, Signal::KILL).await?;
+        }
         for &node in nodes {
+            let mut target = self.data_dir(node);
+            if is_in_place {
+                files::empty(&target)?;
+            } else {
+                target.set_extension("restored");
+            }
             let member = &self.cluster.members()[node];
             let mut arguments = common.clone();
+            arguments.extend(self.location_flags(&target));
             arguments.extend([
-                path_flag("data-dir", &member.data_dir().with_extension("restored")),
                 format!("--name={}", member.name()),
-                format!("--initial-advertise-peer-urls={}", member.peer_url()),
+                format!(
+                    "--initial-advertise-peer-urls={}",
+                    self.addresses[node].peer_url
+                ),
             ]);
             if !self
                 .run_command(node, "snapshot restore", &arguments, must_succeed)
@@ -197,13 +239,23 @@ impl Sequence {
             }
             must_succeed = true;
         }
-        self.end(nodes, Signal::KILL).await?;
-        for directory in nodes.iter().map(|node| self.data_dir(*node)) {
-            files::remove(&directory)?;
-            fs::rename(directory.with_extension("restored"), directory)?;
+
+        if !is_in_place {
+            self.end(nodes, Signal::KILL).await?;
+            for directory in nodes.iter().map(|node| self.data_dir(*node)) {
+                files::remove(&directory)?;
+                fs::rename(directory.with_extension("restored"), directory)?;
+            }
         }
         self.checker.record_restore(nodes, &writes);
         Ok(())
+    }
+
+    pub(super) fn engine_flag(&self) -> String {
+        match self.setup.engine {
+            Engine::RocksDb => "--storage-engine=rocksdb".to_owned(),
+            Engine::Memory => "--storage-engine=memory".to_owned(),
+        }
     }
 
     /// Concatenates the files of an archive, and returns the flags that restore them.

@@ -9,7 +9,10 @@ use metastore_harness::requests::put;
 use metastore_proto::etcdserverpb::PutRequest;
 use tokio::time::{sleep, timeout};
 
+use super::addresses::Address;
+use super::machines::now;
 use super::{POLL_INTERVAL, Sequence, TIMEOUT};
+use crate::client::lazy_clients;
 use crate::mistakes::step::Node;
 use crate::mistakes::verdict::{Violation, require};
 use crate::mistakes::writes::View;
@@ -22,7 +25,9 @@ pub(super) const NOTICE_TIMEOUT: Duration = Duration::from_secs(30);
 impl Sequence {
     /// Reads from all running members, and returns the responses.
     pub(super) async fn read_all(&mut self) -> Result<BTreeMap<Node, View>> {
-        let mut views = self.read(self.checker.running_nodes()).await?;
+        let mut nodes = self.checker.running_nodes();
+        nodes.retain(|node| self.frozen != Some(*node));
+        let mut views = self.read(nodes).await?;
         let began = Instant::now();
         while views.contains_key(&0) && self.checker.is_founder_in_contact(0) {
             require(
@@ -91,17 +96,22 @@ impl Sequence {
     }
 
     async fn request_view(&self, node: Node) -> Result<View> {
-        let mut kv = self.clients(node)?.kv;
-        let response = timeout(
-            self.response_timeout(node),
-            kv.range(self.workload.read_request()),
-        )
-        .await??;
+        self.request_view_at(&self.addresses[node], self.response_timeout(node))
+            .await
+    }
+
+    /// Reads from any process, and tells the checker nothing.
+    pub(super) async fn request_view_at(&self, address: &Address, limit: Duration) -> Result<View> {
+        let mut kv = lazy_clients(&address.client_url)?.kv;
+        let response = timeout(limit, kv.range(self.workload.read_request())).await??;
         Ok(self.workload.decode(response.get_ref()))
     }
 
     fn check_read(&mut self, node: Node, view: &View) -> Result<()> {
         let verdict = self.checker.check_read(node, view);
+        let cluster = self.checker.cluster_of(node);
+        self.past.record_read(node, now(), cluster, view.writes());
+
         let outcome = match &verdict {
             Ok(None) => "complete".to_owned(),
             Ok(Some(excuse)) => format!("{excuse:?}"),
@@ -131,6 +141,7 @@ impl Sequence {
         let mut remaining = 2;
         while remaining > 0 {
             let (id, request) = self.workload.next_write();
+            self.past.record_sent(id, now());
             match self.put(node, request).await {
                 Ok(revision) => {
                     self.note(node, format!("acknowledges {id} at revision {revision}"));
@@ -153,7 +164,8 @@ impl Sequence {
                 }
             }
         }
-        self.read(serving).await.map(drop)
+        self.read(serving).await?;
+        self.check_clone().await
     }
 
     pub(super) async fn fill_log(&mut self) -> Result<()> {

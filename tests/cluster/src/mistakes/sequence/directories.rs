@@ -53,7 +53,16 @@ impl Sequence {
     pub(super) fn keep_copy(&mut self, node: Node) -> Result<()> {
         let (directory, copy) = (self.data_dir(node), self.copy_path(node));
         files::remove(&copy)?;
-        self.while_paused(node, || files::copy(&directory, &copy))?;
+        let backups = self.backup_dir(node);
+        let backups_copy = self.backups_in_copy(node);
+        files::remove(&backups_copy)?;
+        self.while_paused(node, || {
+            if backups.exists() {
+                files::copy(&backups, &backups_copy)?;
+            }
+            files::copy(&directory, &copy)
+        })?;
+
         let found = self.workload.find_in(&copy);
         self.note(node, format!("is copied with {found:?}"));
         self.copies
@@ -131,7 +140,12 @@ impl Sequence {
             .await
     }
 
-    fn copy_path(&self, node: Node) -> PathBuf {
+    /// Returns the place of the backups that belong to the copy of a directory.
+    pub(super) fn backups_in_copy(&self, node: Node) -> PathBuf {
+        self.path(&format!("m{}.copy.backups", node + 1))
+    }
+
+    pub(super) fn copy_path(&self, node: Node) -> PathBuf {
         self.path(&format!("m{}.copy", node + 1))
     }
 }

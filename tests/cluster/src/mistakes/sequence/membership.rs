@@ -6,15 +6,17 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use metastore_harness::Signal;
 use metastore_proto::etcdserverpb::{
-    HashRequest, MemberAddRequest, MemberListRequest, MemberRemoveRequest,
+    HashRequest, Member, MemberAddRequest, MemberListRequest, MemberRemoveRequest,
 };
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
+use super::addresses::Address;
 use super::clients::{NOTICE_TIMEOUT, RESPONSE_TIMEOUT};
-use super::{Sequence, TIMEOUT};
+use super::{POLL_INTERVAL, Sequence, TIMEOUT};
 use crate::client::{retry, write};
 use crate::mistakes::files;
 use crate::mistakes::step::{Binary, Node};
+use crate::mistakes::verdict::{Violation, require};
 use crate::mistakes::writes::Writes;
 
 impl Sequence {
@@ -22,7 +24,7 @@ impl Sequence {
     pub(super) async fn bootstrap(&mut self) -> Result<()> {
         let binary = self.setup.first_binary;
         for node in 0..self.setup.size {
-            if self.setup.has_founder && node > 0 {
+            if node >= self.setup.founders() {
                 self.cluster.member(node - 1).ready().await?;
                 self.add_member(node, &Vec::from_iter(0..node)).await?;
             }
@@ -36,10 +38,11 @@ impl Sequence {
                 write(self.cluster.member(0).client_url(), key, "1").await?;
             }
         }
-        if binary != Binary::Etcd && self.setup.has_founder {
+        if binary != Binary::Etcd && self.setup.founders() < self.setup.size {
             self.wait_for_votes().await?;
         }
         self.write(0).await?;
+        self.first_ids = self.member_ids(0).await?;
         for node in (0..self.setup.size).filter(|_| binary == Binary::Etcd) {
             // This commits etcd's database. An import refuses one that lacks several changes of the members.
             self.clients(node)?.maintenance.hash(HashRequest {}).await?;
@@ -76,7 +79,7 @@ impl Sequence {
     /// Returns when all `peers` list the member.
     async fn add_member(&self, node: Node, peers: &[Node]) -> Result<()> {
         let request = MemberAddRequest {
-            peer_urls: vec![self.cluster.members()[node].peer_url().to_owned()],
+            peer_urls: vec![self.addresses[node].peer_url.clone()],
             is_learner: false,
         };
         retry("adding a member", TIMEOUT, async || {
@@ -97,15 +100,24 @@ impl Sequence {
         .await
     }
 
+    pub(super) async fn list_members(&self, node: Node) -> Result<Vec<Member>> {
+        let mut cluster = self.clients(node)?.cluster;
+        let list = cluster.member_list(MemberListRequest { linearizable: true });
+        Ok(list.await?.into_inner().members)
+    }
+
+    /// Returns the sorted ids that a serving member lists.
+    pub(super) async fn member_ids(&self, node: Node) -> Result<Vec<u64>> {
+        let members = retry("the members", TIMEOUT, || self.list_members(node)).await?;
+        let mut ids: Vec<_> = members.iter().map(|member| member.id).collect();
+        ids.sort_unstable();
+        Ok(ids)
+    }
+
     /// Returns the id that `peer` lists for the address of `node`.
-    async fn find_member(&self, node: Node, peer: Node) -> Result<Option<u64>> {
-        let url = self.cluster.members()[node].peer_url();
-        let list = self
-            .clients(peer)?
-            .cluster
-            .member_list(MemberListRequest { linearizable: true })
-            .await?;
-        let mut members = list.get_ref().members.iter();
+    pub(super) async fn find_member(&self, node: Node, peer: Node) -> Result<Option<u64>> {
+        let url = self.addresses[node].peer_url.as_str();
+        let mut members = self.list_members(peer).await?.into_iter();
         Ok(members
             .find(|member| member.peer_urls == [url])
             .map(|member| member.id))
@@ -113,14 +125,11 @@ impl Sequence {
 
     /// Waits until the votes of added members count.
     async fn wait_for_votes(&self) -> Result<()> {
-        for member in self.cluster.members() {
-            retry("three voters", TIMEOUT, async || {
-                let metrics = metastore_harness::get(member.client_url(), "/metrics").await?;
-                ensure!(
-                    metrics.body.contains("\nmetastore_raft_voters 3"),
-                    "{} has fewer",
-                    member.name()
-                );
+        let expected = format!("\nmetastore_raft_voters {}", self.setup.size);
+        for Address { client_url, .. } in &self.addresses {
+            retry("all voters", TIMEOUT, async || {
+                let metrics = metastore_harness::get(client_url, "/metrics").await?;
+                ensure!(metrics.body.contains(&expected), "{client_url} has fewer");
                 Ok(())
             })
             .await?;
@@ -129,9 +138,9 @@ impl Sequence {
     }
 
     pub(super) fn initial_cluster_flag(&self) -> String {
-        let members = self.cluster.members().iter();
+        let members = self.cluster.members().iter().zip(&self.addresses);
         let members: Vec<_> = members
-            .map(|member| format!("{}={}", member.name(), member.peer_url()))
+            .map(|(member, address)| format!("{}={}", member.name(), address.peer_url))
             .collect();
         format!("--initial-cluster={}", members.join(","))
     }
@@ -141,6 +150,59 @@ impl Sequence {
             self.initial_cluster_flag(),
             "--initial-cluster-state=existing".to_owned(),
         ]
+    }
+
+    /// Lets emptied founders begin a cluster of their own, and then starts the other members. If
+    /// those have a quorum, the founders must stop. The checker cannot follow this split.
+    pub(super) async fn check_emptied_founders(&mut self, founders: &[Node]) -> Result<()> {
+        let first = founders[0];
+        let (id, request) = self.workload.next_write();
+        let mut is_acknowledged = false;
+        let began = Instant::now();
+        while self.checker.binary(first).is_some() && began.elapsed() < NOTICE_TIMEOUT / 2 {
+            is_acknowledged = self.put(first, request.clone()).await.is_ok();
+            if is_acknowledged {
+                self.note(first, format!("acknowledges {id} in a cluster of founders"));
+                break;
+            }
+            sleep(POLL_INTERVAL * 10).await;
+            self.reap().await?;
+        }
+
+        let mut others = Vec::from_iter(0..self.setup.size);
+        others.retain(|node| !founders.contains(node));
+        self.start(&others, Binary::Tested, &[]).await?;
+        others.retain(|node| self.checker.must_serve(*node));
+        let Some((witness, expected)) = self.read(others).await?.pop_first() else {
+            return Ok(());
+        };
+        if self.member_ids(witness).await? != self.first_ids {
+            return Ok(());
+        }
+
+        let began = Instant::now();
+        for &node in founders {
+            while let Ok(view) = self
+                .request_view_at(&self.addresses[node], RESPONSE_TIMEOUT)
+                .await
+                && !view.writes().is_superset(&expected.writes())
+            {
+                require(
+                    began.elapsed() < TIMEOUT,
+                    Violation::FounderServesAfterContact(node),
+                )?;
+                sleep(POLL_INTERVAL * 10).await;
+            }
+        }
+        self.statistics.count("emptied founders", "stopped");
+
+        let mut copies =
+            (0..self.setup.size).map(|node| self.workload.find_in(&self.data_dir(node)));
+        let is_kept = !is_acknowledged || copies.any(|found| found.contains(&id));
+        Ok(require(
+            is_kept,
+            Violation::LastCopyDestroyed(first, [id].into()),
+        )?)
     }
 
     pub(super) async fn recover_quorum(&mut self) -> Result<()> {

@@ -5,9 +5,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use metastore_harness::{Exit, Process, Signal, Target, get, metastore_binary, released_binary};
+use metastore_harness::{Exit, Process, Signal, Target, get, metastore_binary};
 use tokio::time::{sleep, timeout};
 
+use super::machines::now;
 use super::{POLL_INTERVAL, Sequence, TIMEOUT};
 use crate::mistakes::checker::has_reason;
 use crate::mistakes::step::{Binary, Node};
@@ -39,6 +40,12 @@ impl Sequence {
             }
             let found = self.workload.find_in(&self.data_dir(node));
             self.checker.record_start(node, binary, &found);
+            if flags.is_empty()
+                && self.checker.would_found_alone(node)
+                && self.has_backed_up_writes(node)
+            {
+                self.checker.record_beside_backups(node);
+            }
             self.launch(node, binary, flags)?;
         }
         for node in nodes {
@@ -47,15 +54,18 @@ impl Sequence {
         Ok(())
     }
 
-    fn launch(&mut self, node: Node, binary: Binary, flags: &[String]) -> Result<()> {
+    pub(super) fn launch(&mut self, node: Node, binary: Binary, flags: &[String]) -> Result<()> {
         self.note(node, format!("starts {binary:?}"));
         self.statistics.count("starts", format!("{binary:?}"));
+        self.past.record_start(node, now());
+        self.own_backups[node].has_stopped_normally = false;
+
         let member = self.cluster.member(node);
         member.flags_mut().clone_from(&self.original_flags[node]);
         member.flags_mut().extend(flags.iter().map(Into::into));
         member.set_binary(
             (binary == Binary::Previous)
-                .then(released_binary)
+                .then(self.previous_binary)
                 .transpose()?,
         );
         if binary == Binary::Etcd {
@@ -68,7 +78,7 @@ impl Sequence {
     }
 
     async fn wait_listening(&mut self, node: Node) -> Result<()> {
-        let url = self.cluster.member(node).peer_url().to_owned();
+        let url = self.addresses[node].peer_url.clone();
         let began = Instant::now();
         while self.checker.binary(node).is_some() {
             if let Ok(Ok(_)) = timeout(LISTEN_TIMEOUT, get(&url, "/version")).await {
@@ -95,6 +105,9 @@ impl Sequence {
         self.reap().await?;
         let mut running = self.checker.running_nodes();
         running.retain(|node| nodes.contains(node));
+        let mut undisturbed = running.clone();
+        undisturbed.retain(|node| self.checker.has_one_history() && self.checker.must_serve(*node));
+
         for &node in &running {
             self.cluster.member(node).process()?.signal(signal)?;
         }
@@ -110,6 +123,9 @@ impl Sequence {
                 self.checker.check_refusal(node, false)?;
             }
             self.check_end(node)?;
+            if exit == Exit::Signal(15) && undisturbed.contains(&node) {
+                self.record_normal_stop(node);
+            }
         }
         Ok(())
     }
@@ -148,6 +164,7 @@ impl Sequence {
     }
 
     fn check_end(&mut self, node: Node) -> Result<()> {
+        self.past.record_end(node, now());
         let find = |node: Node| {
             self.workload
                 .find_in(self.cluster.members()[node].data_dir())
