@@ -19,6 +19,15 @@ pub(super) const PRECISION_MS: Time = 3500;
 /// No change gets a time before it was sent, apart from rounding.
 const ROUNDING_MS: Time = 100;
 
+/// How a directory of backups ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ending {
+    /// With the normal stop of the last process.
+    Stop,
+    /// It may lack the last seconds, as after a kill or in a copy.
+    Unknown,
+}
+
 #[derive(Default)]
 pub(super) struct Past {
     runs: Vec<Run>,
@@ -145,16 +154,25 @@ impl Past {
     }
 
     /// Judges the writes that the backups of a node restore for a time of its clock.
-    pub(super) fn check_restore(&self, node: Node, shown: Time, found: &Writes) -> Verdict {
+    pub(super) fn check_restore(
+        &self,
+        node: Node,
+        shown: Time,
+        found: &Writes,
+        ending: Ending,
+    ) -> Verdict {
         let exact = self.find_moments(node, shown, 0);
         let near = self.find_moments(node, shown, PRECISION_MS);
         let moments = if exact.is_empty() { &near } else { &exact };
         require(!moments.is_empty(), Violation::UnobservedTime(node))?;
 
-        // A process sees its clock repeat a time. But it may have no record of an earlier process.
+        // A process sees its clock repeat a time. But it may have no record of an earlier process,
+        // and its last seconds may be missing from the files.
         let is_right = moments.iter().any(|moment| {
             let mut repetitions = exact.iter().filter(|other| {
-                other.run.from == moment.run.from && self.had_served(other.run, other.time)
+                other.run.from == moment.run.from
+                    && self.had_served(other.run, other.time)
+                    && (other.time < moment.time || self.is_recorded(other, ending))
             });
             self.is_state_at(moment, found)
                 && repetitions.all(|other| self.is_state_at(other, found))
@@ -178,6 +196,13 @@ impl Past {
             }
         }
         moments
+    }
+
+    /// Returns whether the backups certainly go on beyond a moment.
+    fn is_recorded(&self, moment: &Moment<'_>, ending: Ending) -> bool {
+        let run = moment.run;
+        let is_last = self.runs_of(run.node).all(|other| other.from <= run.from);
+        ending == Ending::Stop && is_last && moment.time + PRECISION_MS <= run.until
     }
 
     fn is_state_at(&self, moment: &Moment<'_>, found: &Writes) -> bool {

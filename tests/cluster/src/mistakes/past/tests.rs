@@ -17,7 +17,7 @@ fn with_writes(count: usize) -> Past {
 
 /// Judges a restore with the first `count` writes.
 fn restore(past: &Past, second: Time, count: usize) -> Verdict {
-    past.check_restore(0, second * 1000, &(0..count).collect())
+    past.check_restore(0, second * 1000, &(0..count).collect(), Ending::Stop)
 }
 
 #[test]
@@ -72,6 +72,9 @@ fn no_state_is_right_for_a_time_that_the_clock_has_shown_with_two() {
     assert_eq!(restore(&past, 15, 2), WRONG);
     assert_eq!(restore(&past, 15, 3), WRONG);
     assert_eq!(restore(&past, 5, 1), Ok(()));
+
+    let from_copy = past.check_restore(0, 15_000, &[0, 1].into(), Ending::Unknown);
+    assert_eq!(from_copy, Ok(()));
 }
 
 #[test]

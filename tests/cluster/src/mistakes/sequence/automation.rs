@@ -21,6 +21,8 @@ impl Sequence {
             self.cluster.member(node).environment_mut().extend([
                 ("ETCD_AUTO_REPAIR".to_owned(), has_auto_repair.to_string()),
                 ("ETCD_BACKUP_DIR".to_owned(), backups),
+                // The default follows the disk, which may be fuller than that.
+                ("ETCD_BACKUP_RESERVE_BYTES".to_owned(), "512Mi".to_owned()),
             ]);
         }
     }

@@ -15,7 +15,7 @@ use super::{Sequence, TIMEOUT};
 use crate::client::retry;
 use crate::mistakes::checker::has_reason;
 use crate::mistakes::files;
-use crate::mistakes::past::Time;
+use crate::mistakes::past::{Ending, Time};
 use crate::mistakes::plan::Scope;
 use crate::mistakes::step::{Damage, Node};
 use crate::mistakes::verdict::{Violation, require};
@@ -35,6 +35,16 @@ pub(super) struct OwnBackups {
     pub(super) was_interrupted: bool,
     /// Whether the member was stopped while nothing had gone wrong, and has not started since.
     pub(super) has_stopped_normally: bool,
+}
+
+impl OwnBackups {
+    fn ending(&self) -> Ending {
+        if self.has_stopped_normally && !self.was_damaged && !self.was_interrupted {
+            Ending::Stop
+        } else {
+            Ending::Unknown
+        }
+    }
 }
 
 /// A row of `snapshot status`. Its times are those of the member's clock.
@@ -174,8 +184,7 @@ impl Sequence {
     /// After a normal stop, demands the times and the writes that the member has served.
     /// Otherwise backups that offer nothing would pass.
     async fn check_normal_stop(&mut self, node: Node, offer: &Offer) -> Result<()> {
-        let backups = &self.own_backups[node];
-        if !backups.has_stopped_normally || backups.was_damaged || backups.was_interrupted {
+        if self.own_backups[node].ending() != Ending::Stop {
             return Ok(());
         }
         for time in self.past.confirmable_times(node) {
@@ -271,7 +280,12 @@ impl Sequence {
         let found = self.workload.find_in(&file);
         self.note(node, format!("restores {found:?} for {text}"));
         self.checker.check_backup(node, &found)?;
-        self.past.check_restore(node, target.time, &found)?;
+        let ending = if directory == self.backup_dir(node) {
+            self.own_backups[node].ending()
+        } else {
+            Ending::Unknown
+        };
+        self.past.check_restore(node, target.time, &found, ending)?;
         self.statistics
             .count("restored times", "with the state at that time");
         Ok(file)
