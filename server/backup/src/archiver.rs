@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use anyhow::ensure;
 use metastore_change_archive::{ArchiveDirectory, ArchiveProgress, archive_changes};
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
@@ -53,13 +54,13 @@ impl Archiver {
         let source = MemberSource {
             node: context.node.clone(),
             stop: archiver.stop.clone(),
-            last_fragment: context.last_fragment.clone(),
         };
         let (archive, progress) = (archiver.archive.clone(), archiver.progress.clone());
+        let last_active = context.last_active.clone();
         let runtime = new_runtime()?;
         let thread = thread::Builder::new().name("backup-changes".into());
         archiver.thread = Some(thread.spawn(move || {
-            let result = runtime.block_on(run(source, &archive, after, &progress));
+            let result = runtime.block_on(run(source, &archive, after, &progress, &last_active));
             if let Err(error) = &result {
                 let reason = format!("{error:#}");
                 tracing::info!(reason, "the changes of a backup cannot be continued");
@@ -79,7 +80,7 @@ impl Archiver {
         self.thread.as_ref().is_none_or(JoinHandle::is_finished)
     }
 
-    /// Writes the last file. Returns whether the archive could be continued until then.
+    /// Writes the last file. Returns whether the archive has all changes up to the stop.
     pub(crate) fn finish(&mut self) -> bool {
         self.stop.cancel();
         // An error or a panic has been reported already.
@@ -103,10 +104,13 @@ async fn run(
     archive: &ArchiveDirectory,
     after: i64,
     progress: &Mutex<Progress>,
+    last_active: &Mutex<Instant>,
 ) -> anyhow::Result<()> {
     let (node, stop) = (source.node.clone(), source.stop.clone());
     let mut errors = ErrorLog::default();
+    let mut revision_at_stop = None;
     let mut observe = |update| {
+        *last_active.lock() = Instant::now();
         match update {
             ArchiveProgress::UpToDate(revision) => {
                 let up_to_date = Some(Instant::now());
@@ -121,7 +125,17 @@ async fn run(
             }
             ArchiveProgress::Retrying(_) | ArchiveProgress::Idle => {}
         }
-        !stop.is_cancelled()
+        if stop.is_cancelled() && revision_at_stop.is_none() {
+            revision_at_stop = Some(node.store().revision());
+        }
+        revision_at_stop.is_none()
     };
-    archive_changes(&mut source, archive, after, WRITE_INTERVAL, &mut observe).await
+    archive_changes(&mut source, archive, after, WRITE_INTERVAL, &mut observe).await?;
+
+    let archived = archive.last_revision()?;
+    ensure!(
+        revision_at_stop <= Some(archived),
+        "the archiver has stopped at revision {archived}, before the member's last change"
+    );
+    Ok(())
 }

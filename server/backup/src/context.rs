@@ -28,8 +28,8 @@ pub(crate) struct Context {
     pub(crate) finish: CancellationToken,
     /// Cancelled a moment later, when the member waits for no snapshot any more.
     pub(crate) stop: CancellationToken,
-    /// When an archiver last got a part of a large transaction.
-    pub(crate) last_fragment: Arc<Mutex<Instant>>,
+    /// When an archiver last showed that it does not hang in the directory.
+    pub(crate) last_active: Arc<Mutex<Instant>>,
     /// When the newest backup last had all changes.
     pub(crate) up_to_date: Arc<Mutex<Instant>>,
 }

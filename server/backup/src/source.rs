@@ -1,7 +1,6 @@
 //! The member itself as the source of an archive, which therefore needs neither a port nor credentials.
 
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use metastore_change_archive::{ChangeSource, ChangeWatch};
@@ -9,9 +8,8 @@ use metastore_node::Node;
 use metastore_proto::etcdserverpb::{HashKvResponse, WatchCreateRequest, WatchResponse};
 use metastore_state_machine::Lease;
 use metastore_watch::{self as watch, StreamOptions, WatchStream};
-use parking_lot::Mutex;
 use prost::Message;
-use tokio::time::{sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 const ALL_KEYS: Bytes = Bytes::from_static(b"\0");
@@ -27,7 +25,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct MemberSource {
     pub(crate) node: Node,
     pub(crate) stop: CancellationToken,
-    pub(crate) last_fragment: Arc<Mutex<Instant>>,
 }
 
 impl ChangeSource for MemberSource {
@@ -45,11 +42,8 @@ impl ChangeSource for MemberSource {
             fragment: true,
             ..WatchCreateRequest::default()
         })?;
-        Ok(MemberWatch {
-            stream,
-            next_read: Instant::now(),
-            last_fragment: self.last_fragment.clone(),
-        })
+        let next_read = Instant::now();
+        Ok(MemberWatch { stream, next_read })
     }
 
     /// Waits for a quorum instead of failing, because an archiver ends its watch after an error, and so leaves a gap.
@@ -90,13 +84,12 @@ impl ChangeSource for MemberSource {
 pub(crate) struct MemberWatch {
     stream: WatchStream,
     next_read: Instant,
-    last_fragment: Arc<Mutex<Instant>>,
 }
 
 impl ChangeWatch for MemberWatch {
     async fn next(&mut self) -> anyhow::Result<WatchResponse> {
         if self.next_read > Instant::now() {
-            sleep_until(self.next_read.into()).await;
+            sleep_until(self.next_read).await;
         }
         let mut response = WatchResponse::default();
         match self.stream.next().await {
@@ -106,9 +99,7 @@ impl ChangeWatch for MemberWatch {
                 fragment,
                 ..
             } => {
-                if fragment {
-                    *self.last_fragment.lock() = Instant::now();
-                } else if self.stream.revision() - revision < MAX_REVISIONS_BEHIND {
+                if !fragment && self.stream.revision() - revision < MAX_REVISIONS_BEHIND {
                     self.next_read = Instant::now() + BATCH_INTERVAL;
                 }
                 response.merge(Bytes::from(events.to_vec()))?;

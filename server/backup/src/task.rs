@@ -19,7 +19,7 @@ use crate::worker;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a member that stops waits for a snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long it waits for the last file, or for the next part of a large transaction.
+/// How long it waits for a directory that hangs. An archiver that works limits its own time.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The lag at which the first warning is logged. Each further one needs twice as much.
 const WARNING_LAG: Duration = Duration::from_secs(60);
@@ -28,7 +28,7 @@ const WARNING_LAG: Duration = Duration::from_secs(60);
 pub struct Backups {
     finish: CancellationToken,
     stop: DropGuard,
-    last_fragment: Arc<Mutex<Instant>>,
+    last_active: Arc<Mutex<Instant>>,
     ended: oneshot::Receiver<()>,
     _reporter: AbortOnDropHandle<()>,
 }
@@ -43,14 +43,14 @@ impl Backups {
         let stop = CancellationToken::new();
         let finish = stop.child_token();
         let up_to_date = Arc::new(Mutex::new(Instant::now()));
-        let last_fragment = Arc::new(Mutex::new(Instant::now()));
+        let last_active = Arc::new(Mutex::new(Instant::now()));
 
         let reporter = tokio::spawn(report_lag(node.clone(), up_to_date.clone()));
         let (sender, ended) = oneshot::channel();
         let backups = Self {
             finish: finish.clone(),
             stop: stop.clone().drop_guard(),
-            last_fragment: last_fragment.clone(),
+            last_active: last_active.clone(),
             ended,
             _reporter: AbortOnDropHandle::new(reporter),
         };
@@ -65,7 +65,7 @@ impl Backups {
                     runtime,
                     finish,
                     stop,
-                    last_fragment,
+                    last_active,
                     up_to_date,
                 }),
                 Err(error) => tracing::error!(%error, "failed to start the backups"),
@@ -84,7 +84,7 @@ impl Backups {
 
         drop(self.stop);
         while timeout(POLL_INTERVAL, &mut self.ended).await.is_err() {
-            let last_progress = since.max(*self.last_fragment.lock());
+            let last_progress = since.max(*self.last_active.lock());
             if last_progress.elapsed() >= STOP_TIMEOUT {
                 tracing::warn!("--backup-dir does not respond; it may lack the last changes");
                 return;

@@ -36,9 +36,10 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which the next file waits for the TTLs of leases that no probe has requested.
 const LEASE_TIMEOUT: Duration = Duration::from_millis(500);
-/// Time for which an archiver that stops waits for the next change that the cluster already has.
+/// Time for which an archiver that stops waits for a cluster that does not respond.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time after which it gives up even if changes still arrive.
+/// Time for which it waits for changes that the cluster is known to have. The watch needs seconds
+/// for a deletion of many keys.
 const MAX_STOP_DURATION: Duration = Duration::from_secs(20);
 /// The revision of an empty store, which has no change.
 const FIRST_REVISION: i64 = 1;
@@ -88,7 +89,6 @@ pub async fn archive_changes<S: ChangeSource>(
         every,
         recorder: Recorder::after(end.unwrap_or(start)),
         last_hashed: None,
-        last_received: Instant::now(),
     };
     loop {
         let followed = archiver.follow(source, observe).await;
@@ -112,7 +112,6 @@ struct ChangeArchiver<'k> {
     every: Duration,
     recorder: Recorder,
     last_hashed: Option<Instant>,
-    last_received: Instant,
 }
 
 impl ChangeArchiver<'_> {
@@ -185,7 +184,8 @@ impl ChangeArchiver<'_> {
             }
             let archived = self.recorder.end().file.revision;
             let is_complete = is_due && final_revision.is_some_and(|last| archived >= last);
-            if stopping.is_some_and(|since| is_complete || self.has_waited_enough(since)) {
+            let limit = self.stop_timeout(reported);
+            if stopping.is_some_and(|since| is_complete || since.elapsed() >= limit) {
                 return Ok(());
             }
         }
@@ -194,9 +194,6 @@ impl ChangeArchiver<'_> {
     async fn receive(&mut self, watch: &mut impl ChangeWatch) -> anyhow::Result<()> {
         let response = watch.next().await?;
         check_watch_response(&response)?;
-        if !response.events.is_empty() {
-            self.last_received = Instant::now();
-        }
         self.recorder.add_changes(response, now());
         Ok(())
     }
@@ -220,10 +217,12 @@ impl ChangeArchiver<'_> {
         Ok(())
     }
 
-    /// Returns whether an archiver that was told to stop at this time gives up.
-    fn has_waited_enough(&self, since: Instant) -> bool {
-        let last_progress = since.max(self.last_received);
-        last_progress.elapsed() >= STOP_TIMEOUT || since.elapsed() >= MAX_STOP_DURATION
+    /// Returns how long a stop may take if the cluster has last `reported` this revision.
+    fn stop_timeout(&self, reported: i64) -> Duration {
+        if reported > self.recorder.end().file.revision || self.recorder.is_incomplete() {
+            return MAX_STOP_DURATION;
+        }
+        STOP_TIMEOUT
     }
 
     /// Writes pending changes that wait for the end of a large transaction.
@@ -234,8 +233,6 @@ impl ChangeArchiver<'_> {
                 let append = |name, pieces| self.writer.append(name, pieces);
                 self.recorder.write_beginning(now().wall_ms, append)?;
             }
-            // A slow disk is no reason to give up during a stop.
-            self.last_received = Instant::now();
         }
         Ok(())
     }
