@@ -142,11 +142,9 @@ impl Past {
         for &time in &self.quiet_times {
             let shown = time + self.offset_at(node, time);
             let has_served = self.had_served(run, time) && self.is_undisturbed(run, time);
-            let mut steps = self.clock_steps.iter().filter(|step| step.node == node);
-            let is_steady = steps.all(|step| (step.time - time).abs() > PRECISION_MS);
             let moments = self.find_moments(node, shown, PRECISION_MS);
             let is_unique = moments.iter().all(|moment| moment.time == time);
-            if has_served && is_steady && is_unique {
+            if has_served && self.is_steady(node, time) && is_unique {
                 times.push(shown);
             }
         }
@@ -172,6 +170,7 @@ impl Past {
             let mut repetitions = exact.iter().filter(|other| {
                 other.run.from == moment.run.from
                     && self.had_served(other.run, other.time)
+                    && self.is_steady(node, other.time)
                     && (other.time < moment.time || self.is_recorded(other, ending))
             });
             self.is_state_at(moment, found)
@@ -260,6 +259,12 @@ impl Past {
         let mut starts_and_ends = self.runs.iter().flat_map(|run| [run.from, run.until]);
         let may_lack_quorum = starts_and_ends.any(|at| (earlier.time..later.time).contains(&at));
         !has_missed_write && !may_lack_quorum
+    }
+
+    /// Returns whether no step of the clock is nearer to a time than the precision.
+    fn is_steady(&self, node: Node, time: Time) -> bool {
+        let mut steps = self.clock_steps.iter().filter(|step| step.node == node);
+        steps.all(|step| (step.time - time).abs() > PRECISION_MS)
     }
 
     fn offset_at(&self, node: Node, time: Time) -> Time {

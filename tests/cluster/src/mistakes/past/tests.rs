@@ -69,11 +69,11 @@ fn a_time_is_that_of_the_members_clock() {
 fn no_state_is_right_for_a_time_that_the_clock_has_shown_with_two() {
     let mut past = with_writes(3);
     past.record_clock_step(0, 18_000, -10_000);
-    assert_eq!(restore(&past, 15, 2), WRONG);
-    assert_eq!(restore(&past, 15, 3), WRONG);
+    assert_eq!(restore(&past, 14, 2), WRONG);
+    assert_eq!(restore(&past, 14, 3), WRONG);
     assert_eq!(restore(&past, 5, 1), Ok(()));
 
-    let from_copy = past.check_restore(0, 15_000, &[0, 1].into(), Ending::Unknown);
+    let from_copy = past.check_restore(0, 14_000, &[0, 1].into(), Ending::Unknown);
     assert_eq!(from_copy, Ok(()));
 }
 
