@@ -126,6 +126,7 @@ async fn run_member(
     let peers =
         listen::bind_all(&config.listen.peer, config.listen.reuse_port).map_err(Error::other)?;
     let clients = BoundPorts::open(&config).map_err(Error::other)?;
+
     let imported = etcd_import::use_etcd_data(&mut config, signals).await;
     let mut etcd = match imported.map_err(Error::Conversion)? {
         ControlFlow::Continue(directory) => directory,
@@ -137,7 +138,11 @@ async fn run_member(
         return Ok(ExitReason::Signal(signal));
     }
     let data = lost_data::check(&config, data).await?;
+    if etcd.is_none() {
+        complete_origin(&config, &data);
+    }
     config.log_start(Identity::exists(&config.data.location.directory));
+
     let tls = |port, options: &TlsOptions, urls: &[Url]| {
         let of_import = etcd.as_ref().map(|etcd| etcd.fixtures(port));
         let fixtures = of_import.unwrap_or_else(|| data.fixtures(port));
@@ -146,6 +151,7 @@ async fn run_member(
     let peer_tls = tls("peer", &config.peer_tls, &config.listen.peer)?;
     let client_tls = tls("client", &config.client_tls, &client_urls(&config))?;
     let tokens = tokens(&config).map_err(Error::other)?;
+
     if let Some(directory) = etcd.as_mut().filter(|etcd| etcd.wait_record().is_some()) {
         // `metastore import revert` finds the log by this record.
         data.record_log_path()?;
@@ -163,6 +169,7 @@ async fn run_member(
             return Ok(reason);
         }
     }
+
     let dialer = node_options::dialer(&config).map_err(Error::Other)?;
     match &mut etcd {
         Some(directory) => etcd_import::start(directory).map_err(Error::Conversion)?,
@@ -175,22 +182,29 @@ async fn run_member(
         Err(error) => return Err(switch::reject_join_of_etcd(&config, &dialer, data, error).await),
     };
     let _peer_tasks = serve_peers(&node, peers, peer_tls, etcd.is_some(), repairer, &files);
-    let (name, stop) = (config.name.clone(), CancellationToken::new());
-    let (served_node, served_stop) = (node.clone(), stop.clone());
-    let log = data.log().to_owned();
-    let serving = tokio::spawn(async move {
-        let served = serve_clients(
-            &config,
-            clients,
-            &served_node,
-            tokens,
-            client_tls,
-            &files,
-            &served_stop,
-        );
-        with_backups(&config, &served_node, &log, served).await
+
+    let name = config.name.clone();
+    let stop = CancellationToken::new();
+    let serving = tokio::spawn({
+        let node = node.clone();
+        let stop = stop.clone();
+        let log = data.log().to_owned();
+        async move {
+            let served = serve_clients(&config, clients, &node, tokens, client_tls, &files, &stop);
+            with_backups(&config, &node, &log, served).await
+        }
     });
     supervise(&node, &name, &stop, serving, signals).await
+}
+
+/// A failure is only a warning, because the start itself reports a state that cannot be opened.
+fn complete_origin(config: &Config, data: &DataDirectory) {
+    if let Err(error) = metastore_data_dir::complete_origin(data, config.data.location.engine) {
+        tracing::warn!(
+            error = format_args!("{error:#}"),
+            "failed to compute the checksum of the restored data"
+        );
+    }
 }
 
 /// Keeps backups while the clients are served, if --backup-dir is set.
@@ -319,6 +333,7 @@ async fn start_node(
         return Err(error);
     }
     directory.add_checksums();
+    directory.remove_stale_fence();
     Ok(node)
 }
 

@@ -15,19 +15,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
-use metastore_engine::{Batch, Engine};
+use metastore_engine::{Batch, Engine, Kind};
 use metastore_mvcc::Snapshot;
 use metastore_proto::etcdserverpb::Member;
 use metastore_raft::types::PeerNode;
 use metastore_raft::{StateDirectory, free_bytes, initial_log};
-use metastore_state_machine::LogPosition;
 use metastore_state_machine::exported_state::{
     AuthState, InitialCluster, put_initial_cluster, put_origin, put_origin_content,
 };
+use metastore_state_machine::{AppliedState, LogPosition};
 
 use crate::directory::import_layout::Layout;
 use crate::directory::staging::{LOG, STAGING_DIR, finish_interrupted_rename, staged_log_path};
-use crate::directory::{self, DataDirectory, Location};
+use crate::directory::{self, DataDirectory, Location, resolve_links};
 use crate::file_lock::FileLock;
 use crate::identity::Identity;
 use crate::origin::{content_of, origin_of};
@@ -113,6 +113,32 @@ pub(crate) fn write_origin(engine: &Arc<dyn Engine>, position: LogPosition) -> a
     put_origin(&mut batch, origin_of(&state, position)?);
     put_origin_content(&mut batch, content_of(&state)?);
     Ok(engine.write(&batch)?)
+}
+
+/// Adds the checksum of all restored data to a directory that an earlier version has restored, and
+/// on which no member has run yet. Otherwise its member would agree with members of any restore.
+///
+/// # Errors
+/// The state cannot be opened or written.
+pub fn complete_origin(directory: &DataDirectory, kind: Kind) -> anyhow::Result<()> {
+    if !directory.is_newly_built() {
+        return Ok(());
+    }
+    let options = metastore_engine::Options::default();
+    let (_state, engine) = StateDirectory::open(directory.state(), directory.log(), kind, options)?;
+
+    let state = Snapshot::of(engine.snapshot()?)?;
+    let is_unchanged =
+        AppliedState::read_from(&state)?.applied == Some(initial_log::INITIAL_LOG_POSITION);
+    let has_origin = AppliedState::read_origin(&state)? != 0;
+    if !is_unchanged || !has_origin || AppliedState::read_origin_content(&state)?.is_some() {
+        return Ok(());
+    }
+
+    let mut batch = Batch::new();
+    put_origin_content(&mut batch, content_of(&state)?);
+    engine.write(&batch)?;
+    Ok(engine.flush()?)
 }
 
 /// Returns the state of an engine that no store has opened.
@@ -241,7 +267,13 @@ impl StagedDataDir {
         if let Some(log) = &self.log {
             owner.take_tree(&log.directory)?;
         }
-        for directory in self.new_directories.iter().filter(|path| path.exists()) {
+
+        // An existing directory for the log is empty, and root may just have created or mounted it.
+        let directories = self
+            .new_directories
+            .iter()
+            .chain(&self.target.log_directory);
+        for directory in directories.filter(|path| path.exists()) {
             owner.take(directory)?;
         }
         Ok(())
@@ -280,8 +312,11 @@ fn reject_non_empty(location: &Location) -> anyhow::Result<()> {
     ];
     let directory = &location.directory;
     let is_of_log = |path: &Path| {
-        let log = location.log_directory.as_deref();
-        log.is_some_and(|log| path == log || path == staged_log_path(log))
+        let Some(log) = &location.log_directory else {
+            return false;
+        };
+        let paths = [resolve_links(log), resolve_links(&staged_log_path(log))];
+        paths.contains(&resolve_links(path))
     };
     let may_stay = |name: &String| {
         let path = directory.join(name);
@@ -317,9 +352,15 @@ fn reject_used_log(log: &Path, data_dir: &Path) -> anyhow::Result<()> {
         directory::WRITE_TEST_FILE,
         LOST_AND_FOUND,
     ];
+    let data_dir = resolve_links(data_dir);
+    let resolved = resolve_links(log);
     ensure!(
-        log.canonicalize().ok() != Some(data_dir.canonicalize()?),
-        "wal-dir {log:?} exists, and is the data directory"
+        resolved != data_dir && !resolved.starts_with(data_dir.join("member")),
+        "wal-dir {log:?} is the data directory, or inside its folder `member`: name another one, or omit --wal-dir"
+    );
+    ensure!(
+        log.exists() || !log.is_symlink(),
+        "wal-dir {log:?} is a link to a directory that does not exist: create that directory"
     );
 
     let mut names = directory::names(log)?;
@@ -513,6 +554,17 @@ mod tests {
 
         assert!(build_error(&data).contains("exists, and is not empty"));
         assert_eq!(names(&log), ["1.wal"]);
+        assert!(!data.directory.exists());
+    }
+
+    #[test]
+    fn log_directory_that_cannot_be_filled_is_rejected_before_the_build() {
+        let (root, mut data) = new_location_with_log();
+        std::os::unix::fs::symlink("gone", root.path().join("log")).expect("a link");
+        assert!(build_error(&data).contains("is a link to a directory that does not exist"));
+
+        data.log_directory = Some(data.directory.join("member/wal"));
+        assert!(build_error(&data).contains("inside its folder `member`"));
         assert!(!data.directory.exists());
     }
 

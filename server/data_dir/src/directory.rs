@@ -30,7 +30,7 @@ use crate::checked_json;
 use crate::file_lock::FileLock;
 use crate::identity;
 pub use backups::BACKUPS_MARKER;
-pub(crate) use backups::has_backups;
+pub(crate) use backups::{has_backups, resolve_links};
 pub use error::Error;
 use import_layout::Layout;
 pub(crate) use log_path::has_segment;
@@ -158,6 +158,11 @@ impl DataDirectory {
         member.join(MARKER).exists() || marker::has_later_files(&member)
     }
 
+    /// Returns whether a restore or an import has built the directory, and no start has succeeded since.
+    pub(crate) fn is_newly_built(&self) -> bool {
+        self.marker.has_had_log() && self.marker.log(&self.member).is_none()
+    }
+
     /// Returns the directory with all files of the member, except a log elsewhere.
     pub(crate) fn member(&self) -> &Path {
         &self.member
@@ -221,6 +226,18 @@ impl DataDirectory {
             if let Err(error) = checked_json::add_checksum(&self.member.join(file)) {
                 tracing::warn!(%error, file, "failed to add a checksum; the next start tries again");
             }
+        }
+    }
+
+    /// Removes the fence of an import that was deleted or replaced, which earlier versions refuse. To
+    /// be called after the member has started: until then etcd must not take its place.
+    pub fn remove_stale_fence(&self) {
+        let layout = Layout::of(parent_directory(&self.member));
+        if layout.has_repair_fence() {
+            return;
+        }
+        if let Err(error) = layout.remove_fence() {
+            tracing::warn!(%error, "failed to remove the file `proxy`; the next start tries again");
         }
     }
 
@@ -291,7 +308,7 @@ fn reject_etcd_data(location: &Location, member: &Path) -> Result<(), Error> {
         Ok::<_, Error>(())
     };
     collect(member, |name| name == "snap" || name == "wal")?;
-    if !Layout::of(&location.directory).has_repair_fence() {
+    if !Layout::of(&location.directory).has_fence() {
         collect(&location.directory, |name| name == "proxy")?;
     }
     if let Some(log) = &location.log_directory {
@@ -387,7 +404,7 @@ pub(crate) fn lock(member: &Path) -> Result<FileLock, Error> {
 fn warn_unexpected_files(directory: &Path) {
     for name in names(directory).unwrap_or_default() {
         let is_expected = ["member", FIXTURES_DIR, DAMAGED_DIR].contains(&name.as_str());
-        let is_fence = name == import_layout::FENCE && Layout::of(directory).has_repair_fence();
+        let is_fence = name == import_layout::FENCE && Layout::of(directory).has_fence();
         if !is_expected && !is_fence && !has_backups(&directory.join(&name)) {
             let data_dir = directory.display().to_string();
             tracing::warn!(

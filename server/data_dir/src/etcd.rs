@@ -80,11 +80,7 @@ impl EtcdDirectory {
         let mut wait_record = None;
         match state {
             State::Empty | State::Native => {
-                let removed = if layout.has_repair_fence() {
-                    layout.remove_leftovers_except_fence()
-                } else {
-                    layout.remove_leftovers()
-                };
+                let removed = layout.remove_leftovers_except_fence();
                 removed.with_context(|| format!("remove {}", layout.outside.display()))?;
                 return Ok(None);
             }

@@ -19,7 +19,7 @@ pub mod replacement;
 pub mod snapshot;
 mod stopped_member;
 
-pub use builder::{build_data_dir, check_free_space, state_of};
+pub use builder::{build_data_dir, check_free_space, complete_origin, state_of};
 pub use directory::{BACKUPS_MARKER, DataDirectory, Error, Location};
 pub use identity::{Identity, IdentityError};
 pub use stopped_member::{Loss, SavedMember, save_member};

@@ -54,13 +54,9 @@ pub(crate) fn origin_of(state: &Snapshot, position: LogPosition) -> anyhow::Resu
 pub(crate) fn content_of(state: &Snapshot) -> anyhow::Result<u64> {
     let mut sum = sum_of_records(state)?;
 
-    // The remaining time of a lease depends on the moment at which it was copied.
+    // The TTL is left out. A change archive may lack it, and versions differ in what they assume.
     for_each_lease(state, &mut |lease| {
-        sum.add(checksum(&[
-            b"lease",
-            &lease.id.to_be_bytes(),
-            &lease.ttl.to_be_bytes(),
-        ]));
+        sum.add(checksum(&[b"lease", &lease.id.to_be_bytes()]));
         ControlFlow::Continue(())
     })?;
 
@@ -238,7 +234,7 @@ mod tests {
         let changes: [fn(&mut Batch); 7] = [
             |_| {},
             |batch| put_lease(batch, LEASE),
-            |batch| put_lease(batch, Lease { ttl: 61, ..LEASE }),
+            |batch| put_lease(batch, Lease { id: 2, ..LEASE }),
             |batch| {
                 put_alarm(
                     batch,

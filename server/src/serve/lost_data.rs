@@ -33,7 +33,7 @@ pub(super) async fn check(config: &Config, data: DataDirectory) -> Result<DataDi
     let Some(backups) = &config.backups else {
         return Ok(data);
     };
-    if !data.is_empty()? || !is_sole_founder(config) {
+    if !is_sole_founder(config) || !data.is_empty(config.data.location.engine)? {
         return Ok(data);
     }
     let Some(summary) = read_backups(&backups.directory).await else {

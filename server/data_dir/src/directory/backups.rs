@@ -66,7 +66,9 @@ fn normalize(path: &Path) -> PathBuf {
     normalized
 }
 
-fn resolve_links(path: &Path) -> PathBuf {
+/// Returns an absolute path without links, as far as it exists.
+pub(crate) fn resolve_links(path: &Path) -> PathBuf {
+    let path = &absolute(path).unwrap_or_else(|_| path.to_owned());
     let resolved = path.ancestors().find_map(|ancestor| {
         let rest = path.strip_prefix(ancestor).ok()?;
         Some(ancestor.canonicalize().ok()?.join(rest))

@@ -79,8 +79,8 @@ pub enum Error {
     )]
     OtherLog(PathBuf),
     #[error(
-        "this directory is a copy of {}, and the log in {} is that of the original, which may have later writes: pass the \
-         copy of the log as --wal-dir",
+        "this directory is a copy of the one that the member has last used at {}, so the log in {} may have later writes: \
+         pass the log that belongs to this copy as --wal-dir",
         .original.display(),
         .log.display()
     )]

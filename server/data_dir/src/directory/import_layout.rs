@@ -178,6 +178,10 @@ impl Layout {
     /// Removes what is left of an import whose `member` was deleted or replaced. Data is only renamed.
     pub(crate) fn remove_leftovers(&self) -> io::Result<()> {
         self.remove_leftovers_except_fence()?;
+        self.remove_fence()
+    }
+
+    pub(crate) fn remove_fence(&self) -> io::Result<()> {
         if self.has_fence() {
             remove_file(&self.data_dir.join(FENCE))?;
         }

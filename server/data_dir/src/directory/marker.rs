@@ -3,6 +3,7 @@
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use metastore_engine::{Kind, replace_file};
 use metastore_raft::StateDirectory;
@@ -39,25 +40,36 @@ pub(super) struct Marker {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct LogUser {
     path: String,
+    device: u64,
     inode: u64,
+    /// When the inode was created, if the file system records that. Its number can be used again.
+    created_nanos: Option<u64>,
 }
 
 impl LogUser {
     fn of(member: &Path) -> Option<Self> {
+        let metadata = member.metadata().ok()?;
+        let created = metadata
+            .created()
+            .ok()
+            .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         Some(Self {
             path: member.canonicalize().ok()?.to_str()?.to_owned(),
-            inode: member.metadata().ok()?.ino(),
+            device: metadata.dev(),
+            inode: metadata.ino(),
+            created_nanos: created.and_then(|time| u64::try_from(time.as_nanos()).ok()),
         })
     }
 
-    /// Returns whether `member` is this directory, in its place or renamed. A snapshot of a volume
-    /// has the same inodes as its original.
+    /// Returns whether `member` is this directory, in its place or renamed. An image of a volume has
+    /// the same inodes on another device, and a reboot can give the same device another number.
     fn is(&self, member: &Path) -> bool {
         let Some(actual) = Self::of(member) else {
             return false;
         };
-        let is_in_old_place = Self::of(Path::new(&self.path)).as_ref() == Some(self);
-        actual.path == self.path || (actual.inode == self.inode && !is_in_old_place)
+        let is_same_inode =
+            actual.inode == self.inode && actual.created_nanos == self.created_nanos;
+        is_same_inode && (actual.path == self.path || actual.device == self.device)
     }
 }
 

@@ -5,9 +5,13 @@
 use std::fs;
 use std::path::Path;
 
+use metastore_engine::{Kind, parent_directory};
+use metastore_raft::StateDirectory;
+
 use super::log_path::{contains_log, has_segment};
 use super::marker::{MARKER, has_later_files, read_marker};
 use super::{DataDirectory, Error, LOCK, failure, lock};
+use crate::identity::Identity;
 
 impl DataDirectory {
     /// Returns whether a directory has a marker file, but has never had an identity, a log or a state.
@@ -18,9 +22,21 @@ impl DataDirectory {
             && matches!(has_segment(&member.join("log")), Ok(false))
     }
 
-    /// Returns whether this member has neither an identity, nor a log, nor a state.
-    pub fn is_empty(&self) -> Result<bool, Error> {
-        Ok(!has_later_files(&self.member) && !contains_log(&self.log)?)
+    /// Returns whether this member has no data, and is not about to join a cluster. A start that has
+    /// failed can have left an identity and an empty state.
+    pub fn is_empty(&self, engine: Kind) -> Result<bool, Error> {
+        if self.marker.has_had_log() || contains_log(&self.log)? {
+            return Ok(false);
+        }
+
+        let identity = Identity::load(parent_directory(&self.member));
+        if !identity.is_ok_and(|identity| identity.is_none_or(|identity| !identity.joins)) {
+            return Ok(false);
+        }
+
+        // The first release has recorded no log in the marker file.
+        let history = StateDirectory::read_history(&self.state, &self.log, engine);
+        Ok(history.state.applied.is_none())
     }
 
     /// Deletes the files of a member that has never had an identity, a log or a state.

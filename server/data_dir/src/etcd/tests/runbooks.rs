@@ -57,7 +57,7 @@ fn member_can_be_renamed_replaced_and_put_back() {
         assert_eq!(continues(&location), Some(false));
         fs::remove_dir_all(&member).expect("deleted");
         assert_eq!(continues(&location), None);
-        assert_eq!(names(&location.directory).expect("read"), [""; 0]);
+        expect_only_the_fence_until_a_start(&location);
         fs::rename(&backup, &member).expect("put back");
         assert_eq!(continues(&location), Some(true));
     }
@@ -92,6 +92,16 @@ fn an_earlier_import_does_not_return_after_member_was_replaced_by_one_of_metasto
     );
 }
 
+/// Checks a data directory whose `member` was deleted, and leaves it empty.
+fn expect_only_the_fence_until_a_start(location: &Location) {
+    assert_eq!(names(&location.directory).expect("read"), ["proxy"]);
+
+    let new_member = DataDirectory::open(location).expect("a new member");
+    new_member.remove_stale_fence();
+    assert_eq!(names(&location.directory).expect("read"), ["member"]);
+    fs::remove_dir_all(location.directory.join("member")).expect("deleted");
+}
+
 #[test]
 fn a_file_in_place_of_the_link_stays_until_member_is_deleted() {
     let root = tempfile::tempdir().expect("a directory");
@@ -103,7 +113,7 @@ fn a_file_in_place_of_the_link_stays_until_member_is_deleted() {
     assert!(placeholder.is_file());
     fs::remove_dir_all(location.directory.join("member")).expect("deleted");
     assert_eq!(continues(&location), None);
-    assert_eq!(names(&location.directory).expect("read"), [""; 0]);
+    expect_only_the_fence_until_a_start(&location);
 }
 
 #[test]

@@ -112,6 +112,18 @@ async fn the_copy_of_a_member_is_not_saved_with_the_log_of_its_original() -> Res
         &path("renamed"),
     ])?;
     ensure!(saved.status.success(), "{saved:?}");
+
+    // The copy does not get that log by taking the place of the original.
+    fs::rename(root.join("copy"), member.data_dir())?;
+    let in_place = member.data_dir().display().to_string();
+    let refused = run(&[
+        "snapshot",
+        "save",
+        &path("state.db"),
+        "--data-dir",
+        &in_place,
+    ])?;
+    ensure!(!refused.status.success(), "{refused:?}");
     Ok(())
 }
 
@@ -139,5 +151,22 @@ mod upgrade {
             expect_value(member, Some("backup")).await?;
         }
         same_hashes(&urls(&restored)).await.map(drop)
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs the previous release"]
+    async fn the_first_start_compares_what_the_previous_release_has_restored() -> Result<()> {
+        let original = Cluster::start(&spec(1)).await?;
+        let earlier = back_up(&original, "earlier").await?;
+        let later = back_up(&original, "later").await?;
+
+        let mut restored = Cluster::prepare(&spec(3))?;
+        for (index, file) in [&later, &later, &earlier].into_iter().enumerate() {
+            restore_raised(&released_binary()?, restored.member(index), file)?;
+        }
+        restored.start_members(0..2).await?;
+
+        expect_failed_start(restored.member(2), 1, "they were not restored together").await?;
+        Ok(())
     }
 }

@@ -76,8 +76,8 @@ async fn take_backup(member: &mut Member) -> Result<PathBuf> {
     Ok(backups)
 }
 
-fn restore(backups: &Path, member: &Member) -> Result<()> {
-    let output = run(&[
+fn restore(backups: &Path, member: &Member, flags: &[&str]) -> Result<()> {
+    let arguments = [
         "snapshot",
         "restore",
         "--storage-engine=memory",
@@ -86,7 +86,8 @@ fn restore(backups: &Path, member: &Member) -> Result<()> {
         &format!("--name={}", member.name()),
         &format!("--initial-advertise-peer-urls={}", member.peer_url()),
         &format!("--initial-cluster={}={}", member.name(), member.peer_url()),
-    ])?;
+    ];
+    let output = run(&[&arguments, flags].concat())?;
     ensure!(output.status.success(), "{output:?}");
     Ok(())
 }
@@ -101,7 +102,7 @@ async fn an_emptied_sole_member_does_not_serve_beside_its_backups() -> Result<()
 
     fs::remove_dir_all(member.data_dir().join("member"))?;
     expect_failed_start(member, 1, LOST_DATA).await?;
-    restore(&backups, member)?;
+    restore(&backups, member, &[])?;
     member.start().await?;
     expect_value(member, Some("value")).await?;
 
@@ -126,4 +127,23 @@ async fn an_emptied_founder_waits_beside_its_backups_until_its_cluster_calls() -
     cluster.start_members(1..3).await?;
     wait_repaired(&mut cluster, 0).await?;
     same_hashes(&urls(&cluster)).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_start_does_not_hide_the_loss_of_the_data() -> Result<()> {
+    let mut cluster = Cluster::start(&Spec::new(Target::MetaStore(Engine::Memory), 1)).await?;
+    let log = cluster.directory().join("wal");
+    let member = cluster.member(0);
+    let backups = take_backup(member).await?;
+
+    // The log of a restored member does not begin at the first entry.
+    let wal_dir = format!("--wal-dir={}", log.display());
+    fs::remove_dir_all(member.data_dir().join("member"))?;
+    restore(&backups, member, &[&wal_dir])?;
+    member.add_flag(wal_dir);
+
+    fs::remove_dir_all(member.data_dir().join("member"))?;
+    expect_failed_start(member, 65, "missing or older than its log").await?;
+    fs::remove_dir_all(log)?;
+    expect_failed_start(member, 1, LOST_DATA).await.map(drop)
 }
