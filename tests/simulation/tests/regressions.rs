@@ -27,21 +27,23 @@ fn a_member_that_is_killed_at_any_moment_of_its_start_can_start_again() {
 
 #[test]
 fn clients_repeat_the_requests_that_a_learner_rejects() {
-    let mut transcripts = String::new();
-    // The voter must be killed in the short time in which the new member serves, but is not promoted yet.
-    for seed in ["--seed=1", "--seed=2", "--seed=3", "--seed=4"] {
-        for millis in (1_400..=1_700).step_by(100) {
+    let is_rejection = |line: &str| line.contains("KV/Range") && line.ends_with("for learner");
+
+    // The voter must be killed while the new member serves, but is not promoted yet. About one seed
+    // in eight does that, and any change of the members' random draws changes which.
+    for seed in 1..=64 {
+        for millis in [1_500, 1_600] {
+            let seed = format!("--seed={seed}");
             let faults = format!("--fault-list=join:0:0@1000..3000,kill:1:0@{millis}..2500");
-            let cluster = [seed, "--members=1", "--seconds=3"];
+            let cluster = [&seed, "--members=1", "--seconds=3"];
             let options = ["--clients=kubernetes", "--transcript", &faults];
-            transcripts += &simulate(&[cluster, options].concat());
+            let transcript = simulate(&[cluster, options].concat());
+            if transcript.lines().any(is_rejection) {
+                return;
+            }
         }
     }
-    let is_rejection = |line: &str| line.contains("KV/Range") && line.ends_with("for learner");
-    assert!(
-        transcripts.lines().any(is_rejection),
-        "no list has reached a learner"
-    );
+    panic!("no list has reached a learner");
 }
 
 #[test]
