@@ -69,7 +69,7 @@ pub(super) async fn node_options(
 }
 
 /// Returns the peer URLs of the other members in `--initial-cluster`.
-fn configured_urls(config: &Config) -> Vec<String> {
+pub(super) fn configured_urls(config: &Config) -> Vec<String> {
     // A member with data starts even if the flag is invalid.
     let mut members = parse_members(&config.cluster.initial).unwrap_or_default();
     members.remove(&config.name);

@@ -74,15 +74,11 @@ fn flags(config: &Config) -> Flags {
         ClusterState::Existing => None,
     };
 
-    members.remove(&config.name);
     Flags {
         name: config.name.clone(),
         peer_urls: url::to_strings(&config.advertise.peer),
         founded_cluster,
-        initial_peers: members
-            .values()
-            .flat_map(|urls| url::to_strings(urls))
-            .collect(),
+        initial_peers: node_options::configured_urls(config),
     }
 }
 
