@@ -7,7 +7,9 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use metastore_change_archive::{ArchiveDirectory, ArchiveProgress, archive_changes};
+use metastore_change_archive::{
+    ArchiveDirectory, ArchiveProgress, HistoryLost, LossKind, archive_changes,
+};
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::CancellationToken;
@@ -25,6 +27,8 @@ pub(crate) struct Progress {
     pub(crate) revision: i64,
     /// When they last had all changes.
     pub(crate) up_to_date: Option<Instant>,
+    /// Whether the archiver has ended because the files have changes that the member lacks.
+    pub(crate) is_diverged: bool,
 }
 
 /// Writes its last file when it is dropped.
@@ -64,6 +68,8 @@ impl Archiver {
             if let Err(error) = &result {
                 let reason = format!("{error:#}");
                 tracing::info!(reason, "the changes of a backup cannot be continued");
+                let kind = error.downcast_ref::<HistoryLost>().map(|lost| lost.kind);
+                progress.lock().is_diverged = kind == Some(LossKind::Diverged);
             }
             // The hash of all keys may still be running.
             runtime.shutdown_background();
@@ -117,6 +123,7 @@ async fn run(
                 *progress.lock() = Progress {
                     revision,
                     up_to_date,
+                    is_diverged: false,
                 };
             }
             ArchiveProgress::CatchingUp(revision) => progress.lock().revision = revision,

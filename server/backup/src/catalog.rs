@@ -12,10 +12,12 @@ use metastore_change_archive::{
 use metastore_data_dir::BACKUPS_MARKER;
 use metastore_snapshot::{Integrity, SnapshotFile, read_revision};
 
+use crate::directory::read_mark;
 use crate::histories::{Segment, find_chains};
 use crate::hold::Hold;
 pub use crate::layout::Backup;
 use crate::layout::{self, Name};
+use crate::retention::marks::Mark;
 
 /// Maximum number of windows in an error.
 const MAX_NAMED_WINDOWS: usize = 10;
@@ -29,6 +31,7 @@ pub type ProgressCallback<'p> = &'p dyn Fn(&Backup) -> ControlFlow<()>;
 pub struct Verified {
     pub backup: Backup,
     coverage: Coverage,
+    mark: Option<Mark>,
 }
 
 impl Verified {
@@ -152,7 +155,8 @@ impl Catalog {
 pub fn find_histories(backups: &[Verified]) -> Vec<History<'_>> {
     let mut parts = Vec::new();
     let mut segments = Vec::new();
-    for (archive, Verified { backup, coverage }) in backups.iter().enumerate() {
+    for (archive, verified) in backups.iter().enumerate() {
+        let coverage = &verified.coverage;
         for (position, branch) in coverage.branches.iter().enumerate() {
             parts.push(Part {
                 archive,
@@ -161,11 +165,13 @@ pub fn find_histories(backups: &[Verified]) -> Vec<History<'_>> {
             });
             let spans = branch.spans.iter();
             segments.push(Segment {
-                name: Name::of_file(&backup.name),
+                name: Name::of_file(&verified.backup.name),
                 is_fork: position > 0,
+                is_lost: verified.mark == Some(Mark::Lost),
                 snapshot: coverage.snapshot,
                 last_revision: branch.last_revision,
                 changed_ms: branch.changed_ms,
+                observed_since_ms: branch.observed_since_ms,
                 end_ms: branch.end_ms,
                 times: spans.map(|span| span.from_ms..=span.until_ms).collect(),
             });
@@ -247,6 +253,7 @@ pub(crate) fn verify(backup: &Backup, progress: ProgressCallback<'_>) -> anyhow:
     Ok(Verified {
         backup: backup.clone(),
         coverage,
+        mark: read_mark(backup),
     })
 }
 

@@ -229,6 +229,11 @@ fn mark_path(backup: &Backup, mark: Mark) -> PathBuf {
     })
 }
 
+pub(crate) fn read_mark(backup: &Backup) -> Option<Mark> {
+    let mut marks = MARKS.into_iter();
+    marks.find(|mark| mark_path(backup, *mark).exists())
+}
+
 fn delete_marks(backup: &Backup) -> io::Result<()> {
     for path in MARKS.map(|mark| mark_path(backup, mark)) {
         if path.exists() {
@@ -240,12 +245,11 @@ fn delete_marks(backup: &Backup) -> io::Result<()> {
 
 fn measure(backup: &Backup) -> io::Result<Usage> {
     let archive = ArchiveDirectory::at(&backup.changes);
-    let mut marks = MARKS.into_iter();
     // An archiver may rename a partial file meanwhile.
     let files = fs::read_dir(&backup.changes)?.filter_map(|entry| entry.ok()?.metadata().ok());
     Ok(Usage {
         revision: archive.last_revision()?,
-        mark: marks.find(|mark| mark_path(backup, *mark).exists()),
+        mark: read_mark(backup),
         snapshot_bytes: disk_bytes(&backup.snapshot.metadata()?),
         changes_bytes: files.map(|file| disk_bytes(&file)).sum(),
     })

@@ -69,6 +69,7 @@ fn describe(exception: Exception) -> String {
     let cause = match last_copy {
         LastCopy::Damage => "this member reports damage",
         LastCopy::Lost => "it has changes that this member has lost",
+        LastCopy::Fallback => "a later one that is kept is damaged",
         LastCopy::Replaced => "this member was restored or recovered after it",
         LastCopy::Unconfirmed => "this member's data is not known to continue it",
     };

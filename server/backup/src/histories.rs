@@ -7,6 +7,8 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use metastore_change_archive::PRECISION_MS;
+
 use crate::layout::Name;
 
 /// What one backup has of one history. Times are Unix time in milliseconds.
@@ -16,10 +18,14 @@ pub(crate) struct Segment {
     pub(crate) name: Option<Name>,
     /// Whether it has split from an earlier segment of the same backup.
     pub(crate) is_fork: bool,
+    /// Whether its member has marked it, because the member's data did not continue it.
+    pub(crate) is_lost: bool,
     pub(crate) snapshot: i64,
     pub(crate) last_revision: i64,
     /// When its last change was received.
     pub(crate) changed_ms: i64,
+    /// When its last observation began; 0 in the files of earlier versions.
+    pub(crate) observed_since_ms: i64,
     pub(crate) end_ms: i64,
     /// The confirmed times.
     pub(crate) times: Vec<RangeInclusive<i64>>,
@@ -38,8 +44,37 @@ impl Segment {
         }
     }
 
+    /// Returns whether a member has given this backup up, and has returned to an earlier one. Only
+    /// a machine from an image does that.
+    fn is_abandoned_for(&self, previous: &Self) -> bool {
+        // After a step back of the clock, its end is not its highest time.
+        let begin_ms = self.begin_ms();
+        let ends = self.times.iter().map(|own| *own.end());
+        let highest_ms = ends.fold(self.end_ms.max(begin_ms), i64::max);
+        if previous.observed_since_ms <= highest_ms {
+            return false;
+        }
+        if previous.last_revision > self.snapshot {
+            return true;
+        }
+
+        // The machine has been idle since. A clock that was ahead looks the same, unless both
+        // backups show the same time for the beginning of this one.
+        let has_seen_begin = previous.times.iter().any(|times| {
+            *times.start() <= begin_ms.saturating_add(PRECISION_MS)
+                && *times.end() >= begin_ms.saturating_sub(PRECISION_MS)
+        });
+        has_seen_begin && self.last_revision > previous.last_revision
+    }
+
     fn continues(&self, previous: &Self) -> bool {
         let is_same_log = self.log_id() == previous.log_id();
+        // A restore can continue a lost backup, and so can a member that has got its data back.
+        let follows_loss = previous.is_lost && previous.end_ms < self.begin_ms();
+        if is_same_log && (follows_loss || self.is_abandoned_for(previous)) {
+            return false;
+        }
+
         let is_next = match (previous.name, self.name) {
             (Some(previous), Some(own)) => own.number.checked_sub(previous.number) == Some(1),
             _ => false,
@@ -144,9 +179,11 @@ mod tests {
                 log_id,
             }),
             is_fork: false,
+            is_lost: false,
             snapshot: *revisions.start(),
             last_revision: *revisions.end(),
             changed_ms: end_ms,
+            observed_since_ms: times.start() * 1000,
             end_ms,
             times: vec![times.start() * 1000..=end_ms],
         }
@@ -219,6 +256,50 @@ mod tests {
         let superseded = Vec::from_iter(chains.iter().map(|chain| chain.is_superseded));
         assert_eq!(superseded, [true, false]);
         assert_eq!(chains[1].segments.last(), Some(&2));
+    }
+
+    #[test]
+    fn a_machine_from_an_image_abandons_the_backup_that_began_after_the_image() {
+        for revision in [11, 14, 31] {
+            let resumed = Segment {
+                observed_since_ms: 400_000,
+                times: vec![100_000..=201_000, 400_000..=500_000],
+                ..backup(1, 1, 1..=revision, 100..=500)
+            };
+            let segments = [resumed, backup(1, 2, 11..=16, 200..=300)];
+            assert_eq!(histories(&segments), [[1], [0]], "{revision}");
+        }
+    }
+
+    #[test]
+    fn a_clock_that_was_ahead_at_the_end_of_a_backup_abandons_nothing() {
+        let ahead = Segment {
+            observed_since_ms: 9_000_000,
+            times: vec![100_000..=200_000, 9_000_000..=9_001_000],
+            ..backup(1, 1, 1..=12, 100..=9001)
+        };
+        let after_restart = backup(1, 2, 12..=20, 250..=300);
+        assert_eq!(histories(&[ahead.clone(), after_restart]), [[0, 1]]);
+
+        let during_handover = Segment {
+            times: vec![199_000..=200_000, 9_000_000..=9_002_000, 203_000..=300_000],
+            ..backup(1, 2, 11..=20, 199..=300)
+        };
+        assert_eq!(histories(&[ahead, during_handover]), [[0, 1]]);
+    }
+
+    #[test]
+    fn a_member_that_has_written_past_a_lost_backup_has_another_history() {
+        let lost = Segment {
+            is_lost: true,
+            ..backup(1, 1, 1..=29, 100..=200)
+        };
+        let with = |next| histories(&[lost.clone(), next]);
+        assert_eq!(with(backup(1, 2, 44..=50, 300..=400)), [[0], [1]]);
+
+        // It is restored, or its member has continued it after all.
+        assert_eq!(with(backup(2, 2, 44..=50, 300..=400)), [[0, 1]]);
+        assert_eq!(with(backup(1, 2, 29..=50, 199..=400)), [[0, 1]]);
     }
 
     #[test]

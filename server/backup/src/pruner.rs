@@ -15,6 +15,7 @@ use crate::disk::FileSystem;
 use crate::errors::SparedLog;
 use crate::layout::{Backup, Name};
 use crate::retention::ages::Ages;
+use crate::retention::fallbacks::spare_fallbacks;
 use crate::retention::free_space::FreeSpace;
 use crate::retention::marks::{self, Mark};
 use crate::retention::{Candidate, Decision, LastCopy, Situation};
@@ -34,8 +35,11 @@ pub(crate) struct Pruner<'c> {
     is_compared: bool,
     /// The backup that the member continued then, even if no archiver could run.
     continued_at_comparison: Option<Name>,
-    /// Whether backups are intact, as far as they were verified since the member reports damage.
+    /// Whether backups are intact, as far as they were verified since the last deletion, and since
+    /// `was_damaged` has changed.
     intact: BTreeMap<Name, bool>,
+    /// Whether the member reported damage at the last decision.
+    was_damaged: bool,
     spared_log: SparedLog,
 }
 
@@ -50,6 +54,7 @@ impl<'c> Pruner<'c> {
             is_compared: false,
             continued_at_comparison: None,
             intact: BTreeMap::new(),
+            was_damaged: false,
             spared_log: SparedLog::default(),
         }
     }
@@ -64,8 +69,8 @@ impl<'c> Pruner<'c> {
         if !self.is_searched {
             self.is_searched = true;
             let read = |name| read_snapshot_revision(&directory.backup(name));
-            if let Some(name) = marks::find_unmarked_loss(&directory.backups, read) {
-                set_mark(directory, name, Mark::Lost);
+            for (name, mark) in marks::find_unmarked_losses(&directory.backups, read) {
+                set_mark(directory, name, mark);
             }
         }
         if !self.is_compared && self.wait_all_applied() {
@@ -80,6 +85,9 @@ impl<'c> Pruner<'c> {
         decision: &Decision,
     ) -> anyhow::Result<()> {
         self.spared_log.report(directory, &decision.spared);
+        if !decision.deletions.is_empty() {
+            self.intact.clear();
+        }
         Ok(directory.delete(&decision.deletions)?)
     }
 
@@ -133,6 +141,22 @@ impl<'c> Pruner<'c> {
         self.is_compared = true;
     }
 
+    /// Keeps a backup in which an archiver has found changes that the member lacks.
+    pub(crate) fn record_divergence(&mut self, directory: &mut BackupDirectory, name: Name) {
+        let usage = directory.backups.get(&name);
+        if usage.is_none_or(|usage| usage.mark == Some(Mark::Lost)) {
+            return;
+        }
+
+        tracing::warn!(
+            backup = name.to_string(),
+            "this member does not have the last change of its last backup; unless you have \
+             restored it, it has lost data"
+        );
+        set_mark(directory, name, Mark::Lost);
+        self.continued_at_comparison = None;
+    }
+
     /// Returns whether the member has applied all that is committed.
     fn wait_all_applied(&self) -> bool {
         let context = self.context;
@@ -156,7 +180,8 @@ impl<'c> Pruner<'c> {
         metrics.set_backup_bytes(situation.bytes());
 
         let is_damaged = self.is_member_damaged();
-        if !is_damaged {
+        if is_damaged != self.was_damaged {
+            self.was_damaged = is_damaged;
             self.intact.clear();
         }
 
@@ -171,6 +196,11 @@ impl<'c> Pruner<'c> {
         }
         for backup in &mut situation.backups {
             backup.is_held = directory.is_held(backup.name);
+        }
+        if !rule(&situation).deletions.is_empty() {
+            spare_fallbacks(&mut situation.backups, |name| {
+                self.is_intact(directory, name)
+            })?;
         }
         Ok(rule(&situation))
     }

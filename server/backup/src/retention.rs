@@ -5,6 +5,7 @@
 //! over time into the facts of a [`Situation`].
 
 pub(crate) mod ages;
+pub(crate) mod fallbacks;
 pub(crate) mod free_space;
 pub(crate) mod marks;
 #[cfg(test)]
@@ -92,8 +93,10 @@ pub(crate) fn headroom(backup_bytes: u64) -> u64 {
 pub(crate) enum LastCopy {
     /// The member reports damage, and no newer backup is intact.
     Damage,
-    /// The member's revision has gone back since this backup.
+    /// The member has lost changes that this backup has.
     Lost,
+    /// A later backup is a last copy, and is damaged.
+    Fallback,
     /// A restore has replaced the member's data since. The limits of age and size still apply.
     Replaced,
     /// It is the newest backup, and the member's data is not known to continue it.
@@ -369,7 +372,7 @@ impl Situation {
         let is_in_the_way = match last_copy {
             LastCopy::Unconfirmed => self.are_writes_in_danger(self.free_bytes_after(selection)),
             LastCopy::Replaced => lacks_space,
-            LastCopy::Damage | LastCopy::Lost => {
+            LastCopy::Damage | LastCopy::Lost | LastCopy::Fallback => {
                 let remaining_bytes = self.bytes() - total_bytes(self.selected(selection));
                 lacks_space
                     || remaining_bytes > self.limits.max_bytes

@@ -19,7 +19,7 @@ use crate::context::Context;
 use crate::directory::{BackupDirectory, delete_unfinished};
 use crate::layout::{Backup, Name};
 use crate::pruner::Pruner;
-use crate::retention::Obstacle;
+use crate::retention::{Decision, Obstacle};
 use crate::snapshot::{Part, SnapshotReader};
 
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -57,6 +57,10 @@ impl Current {
             archiver,
             auth: (auth.enabled, auth.revision),
         })
+    }
+
+    fn is_diverged(&self) -> bool {
+        self.archiver.progress().is_diverged
     }
 
     /// Returns whether users have changed, which only a snapshot records. Apart from enabling and
@@ -125,6 +129,9 @@ impl<'c> BackupWriter<'c> {
             return Ok(());
         }
 
+        if self.current.as_ref().is_some_and(Current::is_diverged) {
+            self.end_current();
+        }
         ensure!(!self.context.stop.is_cancelled(), "the member stops");
         ensure!(node.status().has_leader(), "the member has no leader");
         ensure!(
@@ -151,19 +158,24 @@ impl<'c> BackupWriter<'c> {
                 }
             }
             // An archiver also ends when the member stops, and `finish` then needs its result.
-            if is_lost && !self.context.finish.is_cancelled() {
+            if current.is_diverged() || is_lost && !self.context.finish.is_cancelled() {
                 self.end_current();
             }
         }
-        let decision = self
-            .pruner
-            .plan_for_changes(&mut self.directory, self.continued)?;
-        if decision.obstacle.is_some() {
-            self.can_resume |= self.current.is_some();
+        let mut decision = self.plan()?;
+        if decision.obstacle.is_some() && self.current.is_some() {
+            self.can_resume = true;
             self.end_current();
+            // The archiver may have found only now that the member does not continue its backup.
+            decision = self.plan()?;
         }
         self.pruner.carry_out(&mut self.directory, &decision)?;
         Ok(decision.obstacle)
+    }
+
+    fn plan(&mut self) -> anyhow::Result<Decision> {
+        self.pruner
+            .plan_for_changes(&mut self.directory, self.continued)
     }
 
     /// Continues the newest backup, if it is intact and the member still has the same log. Its last change is not enough to tell,
@@ -192,12 +204,17 @@ impl<'c> BackupWriter<'c> {
     }
 
     fn end_current(&mut self) {
-        if let Some(Current { name, archiver, .. }) = self.current.take() {
-            let archive = archiver.archive.clone();
-            drop(archiver);
-            if let Some(usage) = self.directory.backups.get_mut(&name) {
-                usage.changes_bytes += archive.take_added_bytes();
-            }
+        let Some(mut current) = self.current.take() else {
+            return;
+        };
+        current.archiver.finish();
+
+        if let Some(usage) = self.directory.backups.get_mut(&current.name) {
+            usage.changes_bytes += current.archiver.archive.take_added_bytes();
+        }
+        if current.is_diverged() {
+            self.pruner
+                .record_divergence(&mut self.directory, current.name);
         }
     }
 

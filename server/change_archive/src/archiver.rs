@@ -63,8 +63,29 @@ pub type ProgressCallback<'o> = dyn FnMut(ArchiveProgress) -> bool + 'o;
 
 /// The archive cannot be continued with the cluster's history. A new snapshot is needed.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}: take a new snapshot")]
-pub struct HistoryLost(String);
+#[error("{message}: take a new snapshot")]
+pub struct HistoryLost {
+    pub kind: LossKind,
+    message: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LossKind {
+    /// The archive has changes that the cluster is proven not to have.
+    Diverged,
+    /// The cluster no longer has the revisions that would show whether it continues the archive.
+    Unverifiable,
+}
+
+impl LossKind {
+    /// Classifies another last change of a revision. A compaction may have removed the true one.
+    fn of_other_change(revision: i64, compact_revision: i64) -> Self {
+        if revision > compact_revision {
+            return Self::Diverged;
+        }
+        Self::Unverifiable
+    }
+}
 
 /// Archives all changes after the revision `after`, or after the existing files, until `observe` returns false. A
 /// change is written after at most `every`.
@@ -258,7 +279,8 @@ impl ChangeArchiver<'_> {
         if current < archived {
             let message =
                 format!("the cluster is at revision {current}, and revision {archived} is kept");
-            return Err(HistoryLost(message).into());
+            let kind = LossKind::Diverged;
+            return Err(HistoryLost { kind, message }.into());
         }
         let mut watch = source.watch(archived).await?;
         let start = if end.newest.is_some() || archived > probe.compact_revision.max(FIRST_REVISION)
@@ -276,7 +298,8 @@ impl ChangeArchiver<'_> {
         let (newest, remaining) = start.unzip();
         if end.newest.is_some() && end.newest != newest {
             let message = format!("the cluster has had another history up to revision {archived}");
-            return Err(HistoryLost(message).into());
+            let kind = LossKind::of_other_change(archived, probe.compact_revision);
+            return Err(HistoryLost { kind, message }.into());
         }
         self.recorder.begin_watch(newest, probe);
         match remaining {
@@ -394,7 +417,8 @@ async fn read_up_to(
             Some(last) if !is_incomplete => return Ok((last, response)),
             None if !response.events.is_empty() => {
                 let message = format!("the cluster has nothing of revision {archived}");
-                return Err(HistoryLost(message).into());
+                let kind = LossKind::Unverifiable;
+                return Err(HistoryLost { kind, message }.into());
             }
             _ => {}
         }
@@ -406,7 +430,8 @@ fn check_watch_response(response: &WatchResponse) -> anyhow::Result<()> {
     if response.compact_revision > 0 {
         let first = response.compact_revision - 1;
         let message = format!("revision {first} was compacted before it could be kept");
-        return Err(HistoryLost(message).into());
+        let kind = LossKind::Unverifiable;
+        return Err(HistoryLost { kind, message }.into());
     }
     let message = &response.cancel_reason;
     ensure!(
@@ -427,6 +452,12 @@ fn now() -> Moment {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn another_change_proves_another_history_only_after_the_compaction() {
+        assert_eq!(LossKind::of_other_change(9, 8), LossKind::Diverged);
+        assert_eq!(LossKind::of_other_change(9, 9), LossKind::Unverifiable);
+    }
 
     #[test]
     fn only_compacted_changes_are_reported_as_lost() {

@@ -20,6 +20,8 @@ pub struct Branch {
     pub last_revision: i64,
     /// When that was received; 0 if it precedes the archive.
     pub changed_ms: i64,
+    /// When the observation of its last file began; 0 in the files of earlier versions.
+    pub observed_since_ms: i64,
     /// The last time in its last file.
     pub end_ms: i64,
     /// The position of that file.
@@ -168,6 +170,7 @@ impl<'f> Tree<'f> {
             first_revision,
             last_revision,
             changed_ms: last.timeline.changed_ms,
+            observed_since_ms: last.timeline.observed_since_ms,
             end_ms: last.timeline.latest_ms,
             leaf,
             ..Branch::default()
@@ -217,6 +220,10 @@ impl<'f> Tree<'f> {
         let Some(next_change_ms) = next_change_ms else {
             return Relation::SameHistory;
         };
+        if self.is_relieved_by(leaf, other) {
+            return Relation::SameHistory;
+        }
+
         let mut last_possible_ms = next_change_ms;
         if leaf.timeline.observed_since_ms <= next_change_ms {
             // Two archivers that run at the same time have two clocks.
@@ -226,5 +233,15 @@ impl<'f> Tree<'f> {
             return Relation::RolledBack;
         }
         Relation::SameHistory
+    }
+
+    /// Returns whether another archiver has taken over from the observation in which a leaf ends.
+    /// That leaf is then not the one that has returned to older files, whatever the clocks say.
+    fn is_relieved_by(&self, leaf: &File, other: usize) -> bool {
+        let since_ms = leaf.timeline.observed_since_ms;
+        let positions = successors(Some(other), |position| self.files[*position].parent);
+        let mut files = positions.map(|position| &self.files[position]);
+        let last_shared = files.find(|file| file.timeline.observed_since_ms == since_ms);
+        since_ms > 0 && last_shared.is_some_and(|file| file.end.revision <= leaf.end.revision)
     }
 }

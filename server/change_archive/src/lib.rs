@@ -29,9 +29,10 @@ mod timeline;
 mod timestamp;
 mod windows;
 
-pub use archiver::{ArchiveProgress, HistoryLost, ProgressCallback, archive_changes};
+pub use archiver::{ArchiveProgress, HistoryLost, LossKind, ProgressCallback, archive_changes};
 pub use coverage::{Branch, Coverage, read_coverage};
 pub use files::{ArchiveDirectory, ArchiveReader, disk_bytes};
+pub use observation::PRECISION_MS;
 pub use replay::Replayed;
 pub use restore::{RestoreStage, Restored, restore};
 pub use selection::{History, Part, RecoveryTarget, Selection, Target, Window, select};

@@ -5,7 +5,7 @@
 //! observations it may have had changes that a restored machine or a forced cluster has lost.
 
 /// The precision of the times in an archive. Smaller steps of the wall clock do not count.
-pub(crate) const PRECISION_MS: i64 = 3_000;
+pub const PRECISION_MS: i64 = 3_000;
 /// The longest time between two successful probes of one observation. An election is shorter.
 const MAX_PROBE_INTERVAL_MS: i64 = 10_000;
 

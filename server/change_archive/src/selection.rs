@@ -173,7 +173,7 @@ pub fn select<'c>(histories: &[History<'c>], target: Target) -> anyhow::Result<S
             };
             bail!(
                 "{} histories have {what}, as after a member has returned with older or no data: \
-                 choose one with --history, or name a time that only one has; {}",
+                 choose one with --history, or name a revision or a time that only one has; {}",
                 found.len(),
                 describe_all(histories, found.iter().map(|selection| selection.history))
             )

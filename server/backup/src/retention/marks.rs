@@ -12,7 +12,7 @@ const MIN_RAISED_REVISIONS: i64 = 500_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mark {
-    /// The member's revision has gone back since this backup.
+    /// The member has lost changes that this backup has.
     Lost,
     /// A restore or recovery has replaced the member's data since, with a higher revision.
     Replaced,
@@ -76,23 +76,36 @@ pub(crate) fn find_continued(backups: &BTreeMap<Name, Usage>, member: Member) ->
     is_continued.then_some(*name)
 }
 
-/// Returns the last backup of the previous log, if the first snapshot of the newest log has a lower
-/// revision. Earlier releases have left no marks.
-pub(crate) fn find_unmarked_loss(
+/// Returns marks for the last backup of each log after which the revision went back. Earlier
+/// releases have left none.
+pub(crate) fn find_unmarked_losses(
     backups: &BTreeMap<Name, Usage>,
-    read_snapshot_revision: impl FnOnce(Name) -> Option<i64>,
-) -> Option<Name> {
-    let (mut successor, _) = backups.last_key_value()?;
-    for (name, usage) in backups.iter().rev() {
+    read_snapshot_revision: impl Fn(Name) -> Option<i64>,
+) -> BTreeMap<Name, Mark> {
+    let mut marks = BTreeMap::new();
+    let successors = backups.iter().skip(1);
+    for ((name, usage), (successor, successor_usage)) in backups.iter().zip(successors) {
         if name.log_id == successor.log_id {
-            successor = name;
-        } else if usage.mark.is_none() && read_snapshot_revision(*successor)? < usage.revision {
-            return Some(*name);
-        } else {
-            return None;
+            continue;
+        }
+
+        // If the snapshot is damaged, the end of its changes can still show a loss.
+        let snapshot = read_snapshot_revision(*successor);
+        if snapshot.unwrap_or(successor_usage.revision) < usage.revision {
+            if usage.mark.is_none() {
+                marks.insert(*name, Mark::Lost);
+            }
+            continue;
+        }
+
+        // A restore or repair ends the earlier losses that it reaches.
+        for (lost, mark) in &mut marks {
+            if snapshot.is_some_and(|revision| revision >= backups[lost].revision) {
+                *mark = Mark::Replaced;
+            }
         }
     }
-    None
+    marks
 }
 
 #[cfg(test)]
@@ -153,18 +166,27 @@ mod tests {
         assert_eq!(changes(&followed, member(2, 5000, 4000)), []);
     }
 
+    /// `snapshots` has the revision of each backup's snapshot, unless that is damaged.
+    fn losses(backups: &BTreeMap<Name, Usage>, snapshots: &[Option<i64>]) -> Vec<(u64, Mark)> {
+        let read = |name: Name| snapshots[usize::try_from(name.number).unwrap() - 1];
+        let marks = find_unmarked_losses(backups, read).into_iter();
+        marks.map(|(name, mark)| (name.number, mark)).collect()
+    }
+
     #[test]
     fn a_loss_without_a_mark_shows_in_the_next_snapshot() {
         let unmarked = backups(&[(1, 900, None), (2, 3000, None), (2, 5000, None)]);
-        let find = |revision| {
-            let found = find_unmarked_loss(&unmarked, |name| {
-                assert_eq!(name.number, 2);
-                Some(revision)
-            });
-            found.map(|name| name.number)
-        };
-        assert_eq!(find(899), Some(1));
-        assert_eq!(find(900), None);
+        assert_eq!(losses(&unmarked, &[None, Some(899), None]), [(1, Lost)]);
+        assert_eq!(losses(&unmarked, &[None, Some(900), None]), []);
+    }
+
+    #[test]
+    fn each_loss_without_a_mark_is_found_and_lasts_until_a_restore_reaches_it() {
+        let unmarked = backups(&[(1, 900, None), (2, 5, None), (3, 3, None), (4, 950, None)]);
+        let find = |last| losses(&unmarked, &[Some(1), None, Some(1), Some(last)]);
+        assert_eq!(find(1), [(1, Lost), (2, Lost), (3, Lost)]);
+        assert_eq!(find(5), [(1, Lost), (2, Replaced)]);
+        assert_eq!(find(900), [(1, Replaced), (2, Replaced)]);
     }
 
     #[test]

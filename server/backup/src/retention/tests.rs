@@ -247,3 +247,20 @@ fn a_backup_ends_at_a_quarter_of_the_age_the_size_or_the_disk() {
         assert_eq!(is_due, expected, "{backups:?}, {free_mib}");
     }
 }
+
+#[test]
+fn a_damaged_last_copy_spares_its_predecessors_back_to_an_intact_one() {
+    let decide = |last_copy, damaged: &[u64]| {
+        let mut situation = situation(&[(4, 30), (3, 30), (2, 30), (1, 30)], 100);
+        situation.backups[3].last_copy = Some(last_copy);
+        let is_intact = |name: Name| Ok(!damaged.contains(&name.number));
+        fallbacks::spare_fallbacks(&mut situation.backups, is_intact).unwrap();
+        situation.make_room_for_changes()
+    };
+
+    for last_copy in [LastCopy::Lost, LastCopy::Replaced, LastCopy::Unconfirmed] {
+        expect(&decide(last_copy, &[2]), &[0, 1, 2], FULL);
+        expect(&decide(last_copy, &[3]), &[0, 1], FULL);
+        expect(&decide(last_copy, &[2, 3]), &[0], FULL);
+    }
+}

@@ -262,6 +262,28 @@ fn two_archivers_of_one_cluster_have_one_history() {
 }
 
 #[test]
+fn an_archiver_that_takes_over_has_the_same_history_whatever_its_clock_shows() {
+    for offset_ms in [-6_000, -60_000, 6_000] {
+        let mut first = Archive::new();
+        first.receive(105, 6);
+        first.wait_until(110);
+        first.write();
+        let mut second = first.fork(111, 6);
+        second.offset_ms = offset_ms;
+        second.restart(112, 6);
+
+        first.wait_until(120);
+        first.write();
+        second.receive(121, 7);
+        second.write();
+        first.add_files_of(&second);
+
+        assert_eq!(first.verify_windows().len(), 1, "{offset_ms}");
+        assert_eq!(first.restore(End).unwrap().revision, 7);
+    }
+}
+
+#[test]
 fn a_member_from_an_image_that_catches_up_has_the_same_history() {
     let (copy, _) = original_and_image();
     let mut image = Archive::new().fork(140, 9);
