@@ -32,8 +32,10 @@ const HEARTBEAT_FILE: &str = "stored";
 const MAX_HEARTBEAT_DELAY: Duration = Duration::from_secs(20);
 /// Timeout for the upload of a file, including retries. A broken connection fails much earlier.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
-/// Time after SIGTERM for the upload of the changes that were already received.
-const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time after SIGTERM for the upload of the changes that were already received. It exceeds the
+/// 20 seconds for which `metastore follow` may wait for them, and ends before Kubernetes kills the
+/// pod, which is after 30 seconds by default.
+const STOP_TIMEOUT: Duration = Duration::from_secs(28);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Exit code of `metastore follow` if it cannot continue and a new snapshot is needed.
 const EXIT_HISTORY_LOST: i32 = 3;
