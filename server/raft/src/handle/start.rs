@@ -143,7 +143,7 @@ async fn open_replica(
     let times = Timeouts::new(options.settings.heartbeat, options.settings.election);
     let shared = shared_state(options, times, applied, view.members());
     let visible = Arc::new(VisibleState::new(store.clone(), applied));
-    let process = OwnProcess::new(options.peer_urls.clone());
+    let process = OwnProcess::new(options.peer_urls.clone(), &log, applied);
     let peers = Arc::new(peers(options, &process, times, runtime));
     let history = HistoryRecorder::load(&machine, &log, &shared).map_err(|error| {
         StartError::Storage(Failure {

@@ -276,6 +276,26 @@ fn a_quorum_of_emptied_or_older_founders_stops_for_the_grown_cluster_and_not_the
 }
 
 #[test]
+fn a_member_of_the_grown_cluster_waits_for_its_quorum_beside_emptied_founders() {
+    let stops = |members: &[u64], sender: &HistoryReport| {
+        let local = Local {
+            has_leader: false,
+            ..member_with_quorum(leader_of("|abc|d", members))
+        };
+        matches!(verdicts(&local, None, sender), [_, Verdict::Diverged(_)])
+    };
+    let emptied = leader_of("|x", &[1, 2, 3]);
+    let restored = HistoryReport {
+        origin: Some(7),
+        ..emptied.clone()
+    };
+
+    assert!(!stops(&[1, 2, 3, 4, 5], &emptied));
+    assert!(stops(&[1, 2, 3, 4], &emptied));
+    assert!(stops(&[1, 2, 3, 4, 5], &restored));
+}
+
+#[test]
 fn a_quorum_does_not_stop_without_proof() {
     let local = member_with_quorum(leader_of("|a|x", &[1, 2, 3]));
     let grown = leader_of("|abc|d", &[1, 2, 3, 4, 5]);

@@ -102,9 +102,12 @@ impl PeerReports {
             .or(known)
             .or_else(|| check_leader(local, vote?, &report))
             .or_else(|| check_sole_voter(local, id, &report));
-        let leads = found.is_some()
-            && leads_this_cluster(local, &report)
-            && (!local.has_leader || is_superseded(local, id, &report));
+        let must_yield = if local.has_leader {
+            is_superseded(local, id, &report)
+        } else {
+            !can_regain_quorum(local, &report)
+        };
+        let leads = found.is_some() && leads_this_cluster(local, &report) && must_yield;
         *peer = Peer {
             report,
             local_state_id: local.report.state_id,
@@ -225,6 +228,16 @@ fn is_superseded(local: &Local, id: u64, report: &HistoryReport) -> bool {
     // A second restore of one file has the same origin. Unlike a copy, it shares no proposal.
     let is_restored = local.report.origin.is_some_and(|origin| origin != 0);
     !is_restored || has_common_proposal(&local.report, report)
+}
+
+/// Returns whether this member and the voters that the sender does not list are a
+/// quorum. Those may only be starting late, and then need this member to stop the sender.
+fn can_regain_quorum(local: &Local, report: &HistoryReport) -> bool {
+    if local.voters.len() < 2 || difference::is_restored_without(report, &local.report) {
+        return false;
+    }
+    let is_on_this_side = |id: &&u64| **id == local.id || !report.members.contains(id);
+    local.voters.iter().filter(is_on_this_side).count() > local.voters.len() / 2
 }
 
 fn has_common_proposal(one: &HistoryReport, other: &HistoryReport) -> bool {

@@ -2,6 +2,8 @@
 
 use metastore_proto::peerpb::{LogId, Original, Process};
 
+use crate::history::difference::lacks;
+
 /// What this process has.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Progress {
@@ -16,6 +18,14 @@ pub(crate) struct Progress {
 /// Returns whether this process is a needless copy of the one at its registered peer URLs. If it
 /// has later entries, the member has moved here, and the other process is the older copy.
 pub(crate) fn is_copy(own: Progress, original: &Original) -> bool {
+    // An older copy that has followed a leader since has a later term, too. The entry that it
+    // lacks may be committed, even if this process has not recorded that.
+    if let Some(history) = &original.history
+        && own.last.is_some_and(|entry| lacks(history, entry))
+    {
+        return false;
+    }
+
     let position = |id: LogId| (id.term, id.index);
     original.last.map(position) >= own.last.map(position)
 }
@@ -34,6 +44,8 @@ pub(crate) fn find_lost_index(own: Progress, stand_in: &Process) -> Option<u64> 
 
 #[cfg(test)]
 mod tests {
+    use metastore_proto::peerpb::{History, HistoryReport, HistoryRun};
+
     use super::*;
 
     const OWN: Progress = Progress {
@@ -55,6 +67,35 @@ mod tests {
         assert!(yields(3, 9) && yields(3, 10) && yields(4, 8));
         assert!(!yields(3, 8) && !yields(2, 20));
         assert!(!is_copy(OWN, &Original::default()), "it has no log");
+    }
+
+    #[test]
+    fn a_later_term_does_not_make_up_for_a_missing_entry() {
+        // The original has continued in term 4 from this index on.
+        let yields = |index| {
+            let run = |term, start, end| HistoryRun {
+                term,
+                start,
+                end,
+                ..HistoryRun::default()
+            };
+            let history = HistoryReport {
+                applied: Some(History {
+                    runs: vec![run(3, 0, index), run(4, index, 12)],
+                    ..History::default()
+                }),
+                ..HistoryReport::default()
+            };
+            let original = Original {
+                last: Some(LogId { term: 4, index: 11 }),
+                history: Some(history),
+                ..Original::default()
+            };
+            is_copy(OWN, &original)
+        };
+
+        assert!(yields(10));
+        assert!(!yields(9));
     }
 
     #[test]

@@ -91,6 +91,10 @@ impl ProcessTable {
         self.rejected.insert(sender.member, sender.process) != Some(sender.process)
     }
 
+    pub(crate) fn was_rejected(&self, sender: Sender) -> bool {
+        self.rejected.get(&sender.member) == Some(&sender.process)
+    }
+
     /// Records what a sender says about itself, if it is a stand-in. Returns the stand-in once,
     /// when the administrator should hear of it.
     pub(crate) fn update_stand_in(

@@ -196,6 +196,14 @@ impl Replica {
             Answer::Stopping(_) | Answer::OtherHistory(_) => {}
         }
 
+        // A clone of the only voter elects itself, so its later entries do not show a move.
+        let is_only_voter = self.membership().voter_ids().eq([sender.member]);
+        if is_only_voter && self.admissions.table.borrow().was_rejected(sender) {
+            return Err(Status::unavailable(
+                "the sender has run beside its original",
+            ));
+        }
+
         let accept = |table: &mut ProcessTable| table.accept_stand_in(Instant::now(), sender);
         self.admissions.change(accept);
         Ok(())
@@ -225,6 +233,7 @@ impl Replica {
         Some(Original {
             peer_urls: self.registered_urls(sender.member)?,
             last: response.synced,
+            history: None,
         })
     }
 
@@ -269,8 +278,12 @@ impl Replica {
         if self.check_hello(member, &response).is_err() {
             return Answer::OtherHistory(process.id);
         }
-        let last = response.last;
-        Answer::Running(process.id, Original { peer_urls, last })
+        let original = Original {
+            peer_urls,
+            last: response.last,
+            history: response.history.map(|history| *history),
+        };
+        Answer::Running(process.id, original)
     }
 
     async fn first_response(

@@ -12,6 +12,8 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use crate::error::DataState;
+use crate::history::difference;
+use crate::log::store::LogStore;
 use crate::process::copy_marker;
 use crate::process::proof::{Progress, find_lost_index, is_copy};
 use crate::process::table::describe_address;
@@ -24,12 +26,21 @@ pub(super) const RESTORED_TWINS: &str = "another process has the cluster id and 
     save what they have accepted, and restore each from the same snapshot file, with its --name, \
     --initial-cluster and --initial-advertise-peer-urls";
 
+const COPY_ADVICE: &str = "Do not remove that member. To add this machine, delete the copy, and \
+    run `etcdctl member add`. To move the member, run `etcdctl member update`, stop it, and copy \
+    its data again, into an empty directory";
+const DIVERGED_COPY_ADVICE: &str = "Their data differs, so this directory may have the only copy \
+    of acknowledged writes: save them with `metastore snapshot save --data-dir` before you change \
+    anything";
+
 /// A twin is logged at most once in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(crate) struct OwnProcess {
     /// The peer URLs in the flags.
     pub(super) peer_urls: Vec<String>,
+    /// What the member had before raft ran. A sole voter adds entries at once.
+    progress_at_start: Progress,
     /// Whether the first search for a twin has ended, and has not stopped this process.
     is_cleared: watch::Sender<bool>,
     /// Where another process has stood in for this member, as another member has reported.
@@ -38,9 +49,10 @@ pub(crate) struct OwnProcess {
 }
 
 impl OwnProcess {
-    pub(crate) fn new(peer_urls: Vec<String>) -> Self {
+    pub(crate) fn new(peer_urls: Vec<String>, log: &LogStore, applied: u64) -> Self {
         Self {
             peer_urls,
+            progress_at_start: read_progress(log, applied),
             is_cleared: watch::Sender::default(),
             stand_in_address: Mutex::default(),
             twin_logged: Mutex::default(),
@@ -136,16 +148,26 @@ impl Replica {
 
     /// Stops this process for good if it is a copy of the one that runs as its member.
     pub(super) fn check_original(&self, original: &Original) {
+        // Until it is cleared, this process has accepted nothing from a client.
+        let progress = if *self.process.is_cleared.borrow() {
+            self.own_progress()
+        } else {
+            self.process.progress_at_start
+        };
         // The directory of a stopped process may belong to its successor already.
-        if self.is_stopping() || !is_copy(self.own_progress(), original) {
+        if self.is_stopping() || !is_copy(progress, original) {
             return;
         }
 
+        // Two histories can end with the same term and index.
+        let own = self.history.recorder.report();
+        let advice = match &original.history {
+            Some(other) if difference::find(&own, other).is_some() => DIVERGED_COPY_ADVICE,
+            _ => COPY_ADVICE,
+        };
         let reason = format!(
             "this data directory is a copy: another process was found running as member {:x}, \
-             whose registered peer URLs are {}. Do not remove that member. To add this machine, \
-             delete the copy, and run `etcdctl member add`. To move the member, run `etcdctl \
-             member update`, stop it, and copy its data again, into an empty directory",
+             whose registered peer URLs are {}. {advice}",
             self.shared.member_id,
             original.peer_urls.join(",")
         );
@@ -184,10 +206,14 @@ impl Replica {
     }
 
     fn own_progress(&self) -> Progress {
-        Progress {
-            last: self.log.last().map(wire::log_id),
-            end: self.log.length().max(self.shared.applied()),
-            term: self.log.vote().map_or(0, |vote| vote.leader_id.term),
-        }
+        read_progress(&self.log, self.shared.applied())
+    }
+}
+
+fn read_progress(log: &LogStore, applied: u64) -> Progress {
+    Progress {
+        last: log.last().map(wire::log_id),
+        end: log.length().max(applied),
+        term: log.vote().map_or(0, |vote| vote.leader_id.term),
     }
 }

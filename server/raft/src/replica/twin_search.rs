@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use metastore_peer::{Connect, client_without_identity};
-use metastore_proto::peerpb::{HelloRequest, HelloResponse, Original};
+use metastore_proto::peerpb::{HelloRequest, HelloResponse, MembersRequest, Original};
 
 use crate::error::DataState;
 use crate::history::difference;
@@ -121,9 +121,13 @@ impl TwinSearch {
             return Search::Ended;
         }
         if let Some(twin) = found.iter().find(|found| self.can_be_original(found)) {
+            if self.is_registered_here().await {
+                return Search::Ended;
+            }
             replica.check_original(&Original {
                 peer_urls: urls,
                 last: twin.response.last,
+                history: twin.response.history.as_deref().cloned(),
             });
             return Search::Continues;
         }
@@ -140,6 +144,38 @@ impl TwinSearch {
             );
         }
         Search::Continues
+    }
+
+    /// Returns whether another member lists this one under a peer URL in its flags. The data of a
+    /// moved member is often from before its `member update`.
+    async fn is_registered_here(&self) -> bool {
+        let replica = &self.replica;
+        let mut calls = Vec::new();
+        for id in replica.other_members() {
+            for url in replica.registered_urls(id).unwrap_or_default() {
+                calls.push(self.fetch_own_urls(url));
+            }
+        }
+
+        let listed = join_all(calls).await;
+        let mut listed = listed.iter().flatten().flatten();
+        listed.any(|url| replica.process.peer_urls.contains(url))
+    }
+
+    /// Returns the peer URLs under which the member at `url` lists this one.
+    async fn fetch_own_urls(&self, url: String) -> Option<Vec<String>> {
+        let replica = &self.replica;
+        let idle_timeout = replica.timeouts.request_timeout;
+        let mut client = client_without_identity(self.connect.clone(), url, idle_timeout);
+        let call = tokio::time::timeout(ANSWER_TIMEOUT, client.members(MembersRequest {}));
+        let response = call.await.ok()?.ok()?.into_inner();
+        if response.cluster_id != replica.peers.cluster_id() {
+            return None;
+        }
+
+        let mut members = response.members.into_iter();
+        let own = members.find(|member| member.id == replica.shared.member_id)?;
+        Some(own.peer_urls)
     }
 
     /// A member publishes its client URLs just before it serves, and a restore removes them.
