@@ -1,7 +1,7 @@
 //! `kubectl metastore` shows a cluster, executes requests and reports their results.
 
 use anyhow::{Context as _, Result, ensure};
-use metastore_kubernetes_tests::{Cluster, claim, get, plugin};
+use metastore_kubernetes_tests::{Cluster, claim, get, kubectl, plugin};
 use serde_json::{Value, json};
 
 use crate::TIMEOUT;
@@ -20,17 +20,34 @@ fn expect_error(arguments: &[&str], expected: &str) -> Result<()> {
     Ok(())
 }
 
+/// Checks that a table has one line for a cluster, with the value of its condition `FaultTolerant`.
+fn expect_one_line(table: &str, name: &str) -> Result<()> {
+    let column = table.find("FAULT-TOLERANT   BACKUP-HEALTHY");
+    let column = column.with_context(|| format!("columns are missing: {table}"))?;
+    let lines: Vec<_> = table.lines().filter(|line| line.contains(name)).collect();
+    ensure!(lines.len() == 1, "{table}");
+
+    let value = lines[0].get(column..).unwrap_or_default();
+    ensure!(
+        value.starts_with("True") || value.starts_with("False"),
+        "{table}"
+    );
+    Ok(())
+}
+
 #[test]
 fn the_plugin_creates_tasks_and_reports_their_progress() -> Result<()> {
     claim("plugin")?;
     let cluster = Cluster::start("handled", json!({ "rollout": { "supervised": true } }))?;
     let name = cluster.name();
-    for line in ["cluster     handled\n", "\nhandled-2 ", "\nAvailable "] {
+    for line in ["cluster        handled\n", "\nhandled-2 ", "\nAvailable "] {
         expect_output(&["status", name], line)?;
     }
     let node = get("pod/handled-0")?["spec"]["nodeName"].take();
-    expect_output(&["status", "-A"], node.as_str().context("no node")?)?;
-    expect_output(&["status", name], "\nhandled-server-tls ")?;
+    expect_output(&["status", name], node.as_str().context("no node")?)?;
+    expect_output(&["status", name], "\ncertificates   8 are valid\n")?;
+    expect_one_line(&plugin(&["status", "-A"])?, name)?;
+    expect_one_line(&kubectl(&["get", "metastoreclusters"])?, name)?;
     let status: Value = serde_json::from_str(&plugin(&["status", name, "-o", "json"])?)?;
     ensure!(status["members"][0]["node"] == node, "{status}");
     let all: Vec<Value> = serde_json::from_str(&plugin(&["status", "-A", "-o", "json"])?)?;
