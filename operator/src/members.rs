@@ -1,6 +1,7 @@
 //! Client for the members: membership, their state, and changes of the membership. It uses the client port.
 
 mod connections;
+mod failures;
 mod maintenance;
 mod tls;
 
@@ -24,6 +25,7 @@ use tonic::{Code, Status};
 
 use crate::tls::host_and_port;
 pub(crate) use connections::ConnectionPool;
+use failures::Failures;
 pub(crate) use tls::ClientIdentity;
 use tls::TlsClient;
 
@@ -126,7 +128,7 @@ impl MemberClient {
 
     /// Transfers leadership. Only the leader can do that, so each member is tried until one succeeds.
     pub(crate) async fn move_leader(&self, to: u64) -> Result<(), Status> {
-        let mut last = Status::unavailable("no member has a pod");
+        let mut failures = Failures::default();
         for url in &self.urls {
             let response = async {
                 let mut maintenance = MaintenanceClient::new(self.connect(url).await?);
@@ -136,10 +138,10 @@ impl MemberClient {
             };
             match response.await {
                 Ok(_) => return Ok(()),
-                Err(status) => last = status,
+                Err(status) => failures.add(url, status),
             }
         }
-        Err(last)
+        Err(failures.into_status())
     }
 
     /// Returns a client for users and roles on a reachable member, and whether authentication is enabled.
@@ -157,16 +159,16 @@ impl MemberClient {
         &self,
         request: impl Fn(Channel) -> F,
     ) -> Result<T, Status> {
-        let mut last = Status::unavailable("no member has a pod");
+        let mut failures = Failures::default();
         let mut urls: Vec<_> = self.urls.iter().collect();
         urls.sort_by_key(|url| !self.connections.is_open(url));
         for url in urls {
             match self.read(url, &request).await {
                 Ok(response) => return Ok(response),
-                Err(status) => last = status,
+                Err(status) => failures.add(url, status),
             }
         }
-        Err(last)
+        Err(failures.into_status())
     }
 
     /// Sends a read-only request to a member over its open connection. If that fails, the request is repeated over a new
@@ -204,18 +206,18 @@ impl MemberClient {
         timeout: Duration,
         request: impl Fn(Channel) -> F,
     ) -> Result<T, Status> {
-        let mut last = Status::unavailable("no member has a pod");
+        let mut failures = Failures::default();
         for url in &self.urls {
             let response = match self.connect_for(url, timeout).await {
                 Ok(channel) => request(channel).await,
                 Err(status) => Err(status),
             };
             match response {
-                Err(status) if should_try_next(&status) => last = status,
+                Err(status) if should_try_next(&status) => failures.add(url, status),
                 response => return response,
             }
         }
-        Err(last)
+        Err(failures.into_status())
     }
 
     async fn connect(&self, url: &str) -> Result<Channel, Status> {
