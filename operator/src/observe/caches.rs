@@ -272,6 +272,7 @@ async fn run<K: Watched>(
     listeners: Listeners,
 ) {
     let mut changed = HashSet::new();
+    let mut urgent = HashSet::new();
     while let Some(event) = events.next().await {
         let event = match event {
             Ok(event) => event,
@@ -280,7 +281,13 @@ async fn run<K: Watched>(
                 continue;
             }
         };
-        changed.extend(changed_object(&cache, &event).and_then(K::cluster_reference));
+        let object = changed_object(&cache, &event);
+        changed.extend(object.and_then(K::cluster_reference));
+        urgent.extend(
+            object
+                .filter(|object| object.is_urgent())
+                .and_then(K::cluster_reference),
+        );
         // The cache has the objects of a new list only when the list is complete.
         let is_listing = matches!(event, watcher::Event::Init | watcher::Event::InitApply(_));
         changed.extend(cache.apply(event));
@@ -288,9 +295,11 @@ async fn run<K: Watched>(
             continue;
         }
         for cluster in changed.drain() {
-            for (listener, urgency) in &listeners {
+            let is_urgent = urgent.remove(&cluster);
+            for (listener, usual) in &listeners {
+                let urgency = if is_urgent { Urgency::Now } else { *usual };
                 // Fails only while the controllers shut down.
-                drop(listener.send((cluster.clone(), *urgency)).await);
+                drop(listener.send((cluster.clone(), urgency)).await);
             }
         }
     }
@@ -317,7 +326,26 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::orders;
+    use crate::testing::{from_json, orders};
+
+    #[tokio::test]
+    async fn only_the_deletion_of_a_claim_starts_a_pass_at_once() {
+        let change = |deleted: Option<&str>| {
+            let claim: PersistentVolumeClaim = from_json(json!({ "metadata": {
+                "name": "data-orders-0",
+                "namespace": "shop",
+                "labels": { CLUSTER_LABEL: "orders" },
+                "deletionTimestamp": deleted,
+            }}));
+            Ok(watcher::Event::Apply(claim))
+        };
+        let events = stream::iter([change(None), change(Some("2026-12-01T03:00:00Z"))]);
+        let (sender, mut changes) = mpsc::channel(2);
+        run(events, store(), vec![(sender, Urgency::NextPass)]).await;
+
+        assert_eq!(changes.recv().await.unwrap().1, Urgency::NextPass);
+        assert_eq!(changes.recv().await.unwrap().1, Urgency::Now);
+    }
 
     /// Otherwise the controller would compare the former cluster, and miss the change.
     #[tokio::test]

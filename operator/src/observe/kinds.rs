@@ -42,6 +42,11 @@ pub(super) trait Watched:
         Some(cluster.within(self.meta().namespace.as_deref()?))
     }
 
+    /// Returns whether a change of this object needs a pass at once, even if others of its kind can wait.
+    fn is_urgent(&self) -> bool {
+        false
+    }
+
     /// Removes what the operator does not read of the objects of idle clusters. The managed fields are a large part.
     fn prune(&mut self) {
         self.meta_mut().managed_fields = None;
@@ -138,7 +143,12 @@ impl Watched for MetaStoreCluster {
     }
 }
 
-impl Watched for PersistentVolumeClaim {}
+impl Watched for PersistentVolumeClaim {
+    /// The data on a terminating claim is lost when its pod ends.
+    fn is_urgent(&self) -> bool {
+        self.metadata.deletion_timestamp.is_some()
+    }
+}
 
 impl Watched for StatefulSet {
     fn prune(&mut self) {
