@@ -39,6 +39,12 @@ spec:
       name: Message
       priority: 1
       type: string
+    - jsonPath: .status.conditions[?(@.type=='FaultTolerant')].status
+      name: Fault-Tolerant
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='BackupHealthy')].status
+      name: Backup-Healthy
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -2061,6 +2067,12 @@ spec:
     - jsonPath: .status.conditions[?(@.type=='Progressing')].message
       name: Message
       priority: 1
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='FaultTolerant')].status
+      name: Fault-Tolerant
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='BackupHealthy')].status
+      name: Backup-Healthy
       type: string
     name: v1beta1
     schema:

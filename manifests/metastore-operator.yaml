@@ -2047,6 +2047,12 @@ spec:
       name: Message
       priority: 1
       type: string
+    - jsonPath: .status.conditions[?(@.type=='FaultTolerant')].status
+      name: Fault-Tolerant
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='BackupHealthy')].status
+      name: Backup-Healthy
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -4540,6 +4546,12 @@ spec:
     - jsonPath: .status.conditions[?(@.type=='Progressing')].message
       name: Message
       priority: 1
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='FaultTolerant')].status
+      name: Fault-Tolerant
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='BackupHealthy')].status
+      name: Backup-Healthy
       type: string
     name: v1beta1
     schema:

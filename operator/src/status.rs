@@ -17,7 +17,7 @@ use metastore_plan::rollout::approval::used_approvals;
 use metastore_plan::status::readiness::Readiness;
 use metastore_plan::{
     Health, Member, ObservedCluster, Plan, Pod, RestoreProgress, Step, conditions,
-    current_operation, rollout,
+    current_operation, rollout, serving_members,
 };
 
 use crate::apply::{Outcome, write_status};
@@ -99,7 +99,7 @@ fn status(
 ) -> MetaStoreClusterStatus {
     let observed = &observation.observed;
     let cluster = &observed.cluster;
-    let ready = count_pods(observed, |pod| pod.is_ready);
+    let ready = i32::try_from(serving_members(observed)).unwrap_or(i32::MAX);
     MetaStoreClusterStatus {
         observed_generation: Some(cluster.generation),
         cluster_id: observation

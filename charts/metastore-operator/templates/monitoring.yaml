@@ -59,7 +59,7 @@ spec:
           for: 5m
           labels: { severity: critical }
           annotations:
-            summary: {{ `"{{ $labels.namespace }}/{{ $labels.name }}: the operator cannot reach a quorum of members"` }}
+            summary: {{ `"{{ $labels.namespace }}/{{ $labels.name }}: the operator cannot reach a quorum of members, or no pod is ready"` }}
             {{- with $.Values.monitoring.runbooks }}
             runbook_url: {{ . }}#metastoreclusterunavailable
             {{- end }}

@@ -37,6 +37,8 @@ use crate::{
     printcolumn(name = "Leader", type_ = "string", json_path = ".status.leader", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.conditions[?(@.type=='Progressing')].message", priority = 1),
+    printcolumn(name = "Fault-Tolerant", type_ = "string", json_path = ".status.conditions[?(@.type=='FaultTolerant')].status"),
+    printcolumn(name = "Backup-Healthy", type_ = "string", json_path = ".status.conditions[?(@.type=='BackupHealthy')].status"),
     validation = Rule::new("size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
         .message("the name may have 40 characters, begins with a letter and has no dot: members and services are named after it"),
     validation = Rule::new(format!("{IS_NEW} || {VERSION_RULE}")).field_path(".spec.version")

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// Type of a condition of a cluster, or of an object that belongs to one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConditionType {
-    /// A quorum serves clients.
+    /// The members have a quorum, and the client Service leads to at least one of them.
     Available,
     /// The operator is making a change, or waits for something that resolves by itself. False while it waits for a
     /// user.

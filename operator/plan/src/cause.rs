@@ -1,13 +1,16 @@
 //! Why members do not run: the first cause that Kubernetes or a member reports, and what the user can do about it. A cause
 //! changes the reason and the message of a wait, never a step.
 
-use crate::members::recovery::is_quorum_lost;
+use crate::members::recovery::{is_quorum_lost, is_quorum_possibly_lost};
 use crate::members::stranded::{Stranded, delete_command, replace_command, stranded_members};
 use crate::rollout::was_removed;
+use crate::status::serving::{are_voters_starting, is_starting, serving_members};
+use crate::volumes::terminating::terminating_volume_message;
 use crate::{ObservedCluster, Ordinal, Plan, Pod, PodProblem, Reason, Step};
 
-/// Seconds after the creation of a pod for which its member counts as starting.
-const STARTUP_SECONDS: i64 = 120;
+/// Seconds after the creation of a pod in which an error of the kubelet is not reported. Some pass
+/// by themselves, for example while the kubelet fills its cache of Secrets.
+const KUBELET_RETRY_SECONDS: i64 = 60;
 
 impl PodProblem {
     fn describe(&self, pod: &str) -> (Reason, String) {
@@ -33,7 +36,7 @@ impl PodProblem {
             Self::NotStarted(text) => (
                 Reason::PodNotStarted,
                 format!(
-                    "the kubelet cannot start {pod} ({text}): provide what is missing, or correct the spec"
+                    "the kubelet cannot start {pod} ({text}) and keeps trying: if the error names something that is missing, provide it or correct the spec"
                 ),
             ),
             Self::OutOfMemory(container) => (
@@ -69,6 +72,10 @@ pub(crate) fn first_cause(observed: &ObservedCluster) -> Option<(Reason, String)
     let mut pods = observed.pods.iter().filter(is_needed);
     let describe = |(ordinal, pod): (&Ordinal, &Pod)| {
         let problem = pod.problem.as_ref()?;
+        let is_new = observed.maintenance.now - pod.created < KUBELET_RETRY_SECONDS;
+        if is_new && matches!(problem, PodProblem::NotStarted(_)) {
+            return None;
+        }
         possibly_stranded(observed, *ordinal, problem)
             .or_else(|| Some(problem.describe(&observed.name_of(*ordinal))))
     };
@@ -85,7 +92,9 @@ fn quorum_advice(observed: &ObservedCluster) -> &'static str {
         ""
     } else if is_quorum_lost(observed) {
         "the quorum is lost, so first follow the condition QuorumLost; "
-    } else if observed.members.is_none() && observed.pods.values().any(|pod| pod.is_node_down) {
+    } else if is_quorum_possibly_lost(observed)
+        && observed.pods.values().any(|pod| pod.is_node_down)
+    {
         "the cluster has no quorum, so also read the condition QuorumLost; "
     } else {
         ""
@@ -145,6 +154,10 @@ pub(crate) fn append_cause(observed: &ObservedCluster, message: String) -> Strin
 
 /// Gives a plan that waits for members the reason why they do not run.
 pub(crate) fn with_cause(observed: &ObservedCluster, plan: Plan) -> Plan {
+    if plan == Plan::idle() {
+        let reason = idle_reason(observed);
+        return Plan { reason, ..plan };
+    }
     let waits_for_members = matches!(
         plan.reason,
         Reason::WaitingForPods
@@ -172,10 +185,24 @@ pub(crate) fn with_cause(observed: &ObservedCluster, plan: Plan) -> Plan {
     Plan { reason, ..plan }
 }
 
+/// Returns the reason to report if no step is due: a fault may exist that no step can mend.
+fn idle_reason(observed: &ObservedCluster) -> Reason {
+    if terminating_volume_message(observed).is_some() {
+        return Reason::VolumeLeaving;
+    }
+    if serving_members(observed) == observed.voters().count() {
+        return Reason::AsWanted;
+    }
+    match first_cause(observed) {
+        Some((reason, _)) => reason,
+        None if are_voters_starting(observed) => Reason::Starting,
+        None => Reason::PodNotReady,
+    }
+}
+
 /// Returns whether time alone explains why not all members are stable.
 fn are_members_starting(observed: &ObservedCluster) -> bool {
-    let is_recent = |pod: &Pod| observed.maintenance.now - pod.created < STARTUP_SECONDS;
-    let serves = |pod: &Pod| pod.is_ready && observed.members.is_some();
+    let serves = |pod: &Pod| pod.failure.is_none() && pod.is_ready && observed.members.is_some();
     let mut pods = observed.pods.values();
-    pods.all(|pod| pod.failure.is_none() && (is_recent(pod) || serves(pod)))
+    pods.all(|pod| is_starting(observed, pod) || serves(pod))
 }

@@ -56,10 +56,12 @@ pub use status::conditions::{conditions, even_members};
 pub use status::details::reason_details;
 pub use status::memory_limit::low_limit_message;
 pub use status::operation::current_operation;
+pub use status::serving::serving_members;
 pub use step::{ConditionUpdate, JobAction, JobChange, Plan, Reason, StartMode, Step};
 
 use rules::Rule;
 use rules::cost::{Cost, costs};
+use status::replacement::with_replacement_reason;
 
 /// Returns the next step for a cluster.
 pub fn plan<'a>(input: impl Into<PlanInput<'a>>) -> Plan {
@@ -68,7 +70,9 @@ pub fn plan<'a>(input: impl Into<PlanInput<'a>>) -> Plan {
 
 /// Returns the next step without some safety rules. The simulation removes them one by one and checks that it then fails.
 pub fn plan_without_rules(ignored: &[Rule], input: PlanInput<'_>) -> Plan {
-    cause::with_cause(input.observed, first_allowed(ignored, input))
+    let plan = first_allowed(ignored, input);
+    let plan = with_replacement_reason(input.observed, plan);
+    cause::with_cause(input.observed, plan)
 }
 
 fn first_allowed(ignored: &[Rule], input: PlanInput<'_>) -> Plan {

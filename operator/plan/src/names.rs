@@ -75,3 +75,6 @@ pub(crate) fn issuer_secret(cluster: &ClusterObject, content: &str) -> String {
         number => format!("{}-{content}-{number}", cluster.name),
     }
 }
+
+/// Key of the taint with which a user confirms that a node is shut down.
+pub const OUT_OF_SERVICE_TAINT: &str = "node.kubernetes.io/out-of-service";

@@ -147,6 +147,8 @@ pub struct RecordedState {
     pub has_orphaned_pods: bool,
     /// Whether an operation was in progress in the last reconcile pass ([`crate::current_operation`]).
     pub had_operation: bool,
+    /// The kind of that operation, which is the name of a reason.
+    pub operation_kind: Option<String>,
     /// Unix time since which not all members run the current spec.
     pub outdated_since: Option<i64>,
     /// The last template that all members ran, a change that has failed since, and the templates of earlier operator

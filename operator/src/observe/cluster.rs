@@ -74,6 +74,10 @@ pub(crate) fn recorded_state(object: &MetaStoreCluster) -> RecordedState {
         retained_claims: status.kept_claims.iter().cloned().collect(),
         has_orphaned_pods: status.let_go.is_some(),
         had_operation: status.operation.is_some(),
+        operation_kind: status
+            .operation
+            .as_ref()
+            .map(|operation| operation.kind.clone()),
         outdated_since: ConditionType::UpToDate
             .find_in(&status.conditions)
             .filter(|condition| condition.status == "False")

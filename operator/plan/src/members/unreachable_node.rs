@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::names::OUT_OF_SERVICE_TAINT;
 use crate::observed::is_data_being_replaced;
 use crate::{ObservedCluster, Ordinal, Pod, TaskPriority};
 
@@ -18,13 +19,33 @@ fn stuck_pods(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &str
 }
 
 fn taint_command(node: &str) -> String {
-    format!("`kubectl taint node {node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`")
+    format!("`kubectl taint node {node} {OUT_OF_SERVICE_TAINT}=nodeshutdown:NoExecute`")
+}
+
+fn is_out_of_service(observed: &ObservedCluster, node: &str) -> bool {
+    observed
+        .node(node)
+        .is_some_and(|node| node.is_out_of_service)
 }
 
 pub(crate) fn unreachable_node_message(observed: &ObservedCluster) -> Option<String> {
-    let (ordinal, node) = stuck_pods(observed).next()?;
+    let unconfirmed =
+        || stuck_pods(observed).filter(|(_, node)| !is_out_of_service(observed, node));
+    let Some((ordinal, node)) = unconfirmed().next() else {
+        let (ordinal, node) = stuck_pods(observed).next()?;
+        return Some(format!(
+            "the node {node} has the taint `out-of-service`, so Kubernetes is about to delete the pod of {}",
+            observed.name_of(ordinal),
+        ));
+    };
+
+    // An operator that may not read nodes cannot see the taint.
+    let proviso = match observed.nodes {
+        Some(_) => "",
+        None => " and does not have this taint yet",
+    };
     let mut message = format!(
-        "the unreachable node {node} prevents the pod of {} from terminating. If the node is permanently shut down, {} deletes the \
+        "the unreachable node {node} prevents the pod of {} from terminating. If the node is permanently shut down{proviso}, {} deletes the \
          pod and releases its volume",
         observed.name_of(ordinal),
         taint_command(node),
@@ -39,7 +60,7 @@ pub(crate) fn unreachable_node_message(observed: &ObservedCluster) -> Option<Str
             ", and a MetaStoreTask with `replaceMember: {{ordinal: {ordinal}, fenced: true}}` creates a new member"
         );
     }
-    let others: BTreeSet<_> = stuck_pods(observed).map(|(_, other)| other).collect();
+    let others: BTreeSet<_> = unconfirmed().map(|(_, other)| other).collect();
     for other in others.into_iter().filter(|other| *other != node) {
         message += &format!("; likewise for {other}, {}", taint_command(other));
     }

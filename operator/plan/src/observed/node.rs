@@ -25,6 +25,8 @@ pub struct Node {
     pub is_selected: bool,
     /// Whether it is cordoned, or has another taint that the members do not tolerate.
     pub is_cordoned: bool,
+    /// Whether it has the taint with which a user confirms that it is shut down.
+    pub is_out_of_service: bool,
     /// Unix time.
     pub not_ready_since: Option<i64>,
 }

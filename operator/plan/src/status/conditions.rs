@@ -18,6 +18,7 @@ use crate::quorum::quorum_size;
 use crate::rollout::rejected_change;
 use crate::status::details::{deferred_change_message, failed_rollout_message};
 use crate::status::operation::is_in_progress;
+use crate::status::serving::{are_voters_starting, serving_members, stalled_voters};
 use crate::task::waiting_rescue_message;
 use crate::{
     ConditionUpdate, Health, ObservedCluster, Ordinal, Plan, PlanInput, Pod, Reason, Step,
@@ -45,7 +46,7 @@ fn quorum_condition(status: Option<bool>, reason: Reason, message: String) -> Co
     ConditionUpdate::new(ConditionType::QuorumLost, status, reason, message)
 }
 
-fn serving_members(observed: &ObservedCluster) -> usize {
+fn responding_voters(observed: &ObservedCluster) -> usize {
     observed
         .voters()
         .filter(|voter| voter.health != Health::Unreachable)
@@ -56,8 +57,10 @@ fn available(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     let condition = |status: bool, reason, message: String| {
         ConditionUpdate::new(ConditionType::Available, status, reason, message)
     };
-    let (serving, voters) = (serving_members(observed), observed.voters().count());
-    if observed.members.is_some() && serving >= quorum_size(voters) {
+    let voters = observed.voters().count();
+    let has_quorum = responding_voters(observed) >= quorum_size(voters);
+    let serving = serving_members(observed);
+    if has_quorum && serving > 0 {
         let advice = replica_advice(observed.desired_members());
         let message = format!("{serving} of {voters} voting members serve{advice}");
         return condition(true, Reason::AsWanted, message);
@@ -66,6 +69,8 @@ fn available(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     let (reason, message) = if observed.cluster.spec.hibernated {
         let message = "no member runs because the cluster is hibernated";
         (Reason::Hibernated, message.into())
+    } else if has_quorum {
+        return no_endpoint(observed);
     } else if !observed.record.is_bootstrapped() || is_first_start(observed, plan) {
         let message = "the members have not started yet";
         (plan.reason, append_cause(observed, message.into()))
@@ -73,6 +78,25 @@ fn available(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
         (Reason::NoQuorum, no_quorum())
     };
     condition(false, reason, message)
+}
+
+/// Returns the condition `Available` of a cluster that has a quorum, and no ready pod.
+fn no_endpoint(observed: &ObservedCluster) -> ConditionUpdate {
+    let reason = if are_voters_starting(observed) {
+        Reason::Starting
+    } else {
+        Reason::PodNotReady
+    };
+    let message = format!(
+        "the members have a quorum, but no pod is ready, so clients cannot connect through the Service {}",
+        observed.cluster.name
+    );
+    ConditionUpdate::new(
+        ConditionType::Available,
+        false,
+        reason,
+        append_cause(observed, message),
+    )
 }
 
 /// Returns whether the members of a new cluster are about to have their first quorum.
@@ -153,6 +177,9 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     if let Some(condition) = maintenance::full_store_condition(observed).filter(|_| !lost) {
         return condition;
     }
+    if let Some(message) = unready_pods_message(observed) {
+        return degraded_condition(true, Reason::PodNotReady, message);
+    }
     let (reason, message) = if lost {
         let reason = Reason::NoQuorum;
         let message = append_cause(observed, reason.sentence().into());
@@ -162,6 +189,19 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
         (Reason::AsWanted, Reason::AsWanted.sentence().into())
     };
     degraded_condition(lost, reason, message)
+}
+
+/// Returns which members respond, and get no clients although they have had the time to start.
+fn unready_pods_message(observed: &ObservedCluster) -> Option<String> {
+    let names = observed.names_of(stalled_voters(observed));
+    if names.is_empty() {
+        return None;
+    }
+    let message = format!(
+        "responding, but not ready, and so left out of the Service: {}",
+        names.join(", ")
+    );
+    Some(append_cause(observed, message))
 }
 
 fn members_with_corrupt_data(observed: &ObservedCluster) -> impl Iterator<Item = String> {

@@ -7,6 +7,7 @@ use crate::backup::{blocked_message, file_conditions, has_succeeded};
 use crate::cause::first_cause;
 use crate::object_conflict::{conflict_message, has_refused_pods};
 use crate::status::operation::is_in_progress;
+use crate::status::serving::serving_members;
 use crate::{
     ConditionUpdate, ConflictCause, ObjectConflict, ObservedCluster, Plan, PlanInput, Reason,
     reason_details,
@@ -136,7 +137,9 @@ impl Readiness {
                 actual.condition == *condition && actual.status != Some(*normal)
             })
         });
-        let votes = i32::try_from(observed.voters().count());
+        let voters = observed.voters().count();
+        let has_all_votes = i32::try_from(voters) == Ok(observed.desired_members());
+        let are_pods_ready = serving_members(observed) == voters;
         // Without its pods a cluster fulfils no condition, and only the response of the API server says why.
         let refusal = has_refused_pods(observed).then(|| conflict_message(input));
         let cause = first_cause(observed).filter(|(reason, _)| *reason == plan.reason);
@@ -148,7 +151,7 @@ impl Readiness {
                 (unmet.reason, details.unwrap_or(unmet.message.clone()))
             }
             (None, Some(unmet)) => (unmet.reason, unmet.message.clone()),
-            (None, None) if votes == Ok(observed.desired_members()) => {
+            (None, None) if has_all_votes && are_pods_ready => {
                 return Self::for_reason(Progress::Ready, Reason::AsWanted);
             }
             (None, None) => (plan.reason, plan.reason.sentence().into()),

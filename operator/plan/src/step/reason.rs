@@ -91,12 +91,16 @@ reasons! {
         "A new member receives the log.";
     ScalingOut => "ScalingOut",
         "There are fewer members than the spec requests.";
+    ReplacingMember => "ReplacingMember",
+        "A new member takes the place of one that was removed.";
     ScalingIn => "ScalingIn",
         "There are more members than the spec requests.";
     EvenMembers => "EvenMembers",
         "An even number of members tolerates no more failures than one member less.";
     MemberAway => "MemberAway",
         "A member is unreachable.";
+    PodNotReady => "PodNotReady",
+        "A member responds, but its pod is not ready, so the Service sends it no clients.";
     MemberHalted => "MemberHalted",
         "A member is stopped because `haltedMember` names it.";
     LeaderEnding => "LeaderEnding",

@@ -32,8 +32,10 @@ pub fn recovery_status(
     // A member whose last log entry is unknown may have the greatest.
     let is_known = members_without_log_id(observed).next().is_none();
     let greatest = logs.values().max().filter(|_| is_known);
-    let available = ConditionType::Available.find_in(conditions);
-    let unavailable = available.filter(|condition| condition.status == "False");
+    // `FaultTolerant` is unknown exactly while no quorum responds. `Available` may have become false
+    // earlier, while the members still acknowledged writes.
+    let tolerance = ConditionType::FaultTolerant.find_in(conditions);
+    let no_quorum = tolerance.filter(|condition| condition.status == "Unknown");
     RecoveryStatus {
         survivor: observed.name_of(survivor),
         revision,
@@ -41,7 +43,7 @@ pub fn recovery_status(
             .get(&survivor)
             .zip(greatest)
             .and_then(|(log_id, greatest)| i64::try_from(log_id.entries_behind(*greatest)).ok()),
-        quorum_lost_at: unavailable.map(|condition| condition.last_transition_time.clone()),
+        quorum_lost_at: no_quorum.map(|condition| condition.last_transition_time.clone()),
         kept_claims: claims_to_retain(observed, survivor)
             .map(|(ordinal, _)| format!("data-{}", observed.name_of(ordinal)))
             .collect(),

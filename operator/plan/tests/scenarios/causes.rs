@@ -3,9 +3,9 @@
 use expect_test::{Expect, expect};
 use metastore_crd::ConditionType;
 use metastore_plan::status::readiness::Progress;
-use metastore_plan::{ObservedCluster, PodProblem};
+use metastore_plan::{ObservedCluster, PodProblem, Reason, plan, reason_details};
 
-use crate::checks::{check_observed, find_condition, readiness, summary};
+use crate::checks::{check_observed, check_table, find_condition, readiness, summary};
 use crate::fixtures::refuse;
 use crate::text::observed;
 
@@ -53,6 +53,7 @@ fn a_new_cluster_names_the_problem_of_its_first_pod() {
     ];
     let line = |problem: PodProblem| {
         let mut new = observed("replicas 2 unrecorded; 0 empty; 1 unknown unready");
+        new.maintenance.now = 60;
         new.pods.get_mut(&1).unwrap().problem = Some(problem);
         let (progressing, ready) = (
             find_condition(&new, ConditionType::Progressing),
@@ -68,7 +69,7 @@ fn a_new_cluster_names_the_problem_of_its_first_pod() {
         Unschedulable: no node can run orders-1 (0/3 nodes are available): correct `scheduling`, `resources` or `replicas`, or add a node
         VolumeUnavailable: the claim data-orders-1 gets no volume (storageclass "fats" not found): correct `storage`, or check the storage class
         ImageUnavailable: an image of orders-1 cannot be pulled (ImagePullBackOff: not found): correct `version`, `image` or `pod.imagePullSecrets`
-        PodNotStarted: the kubelet cannot start orders-1 (configmap "roots" not found): provide what is missing, or correct the spec
+        PodNotStarted: the kubelet cannot start orders-1 (configmap "roots" not found) and keeps trying: if the error names something that is missing, provide it or correct the spec
         OutOfMemory: the container volume of orders-1 was killed for lack of memory: raise `resources.limits.memory`
         MemberCrashing: orders-1 does not run (volume crashes, exit code 1: permission denied): see `kubectl logs orders-1 --all-containers`, and correct the spec"#]].assert_eq(&problems.map(line).join("\n"));
 }
@@ -192,5 +193,41 @@ fn a_healthy_new_cluster_reports_no_problem() {
         Available=Some(true) AsWanted: 3 of 3 voting members serve
         Progressing=Some(true) Starting: Members are starting. They count as stable when they have been ready for 15 seconds.
         Degraded=Some(false) AsWanted: The cluster is as the spec requests."#]],
+    );
+}
+
+#[test]
+fn a_cause_does_not_refer_to_a_condition_that_reports_nothing() {
+    let one_down = observed(
+        "replicas 3 bootstrapped no-quorum; 0 unready node-down remote on=a1; 1 unready; 2 unready",
+    );
+    let quorum_lost = find_condition(&one_down, ConditionType::QuorumLost);
+    assert_eq!(quorum_lost.status, Some(false));
+    let message = find_condition(&one_down, ConditionType::Progressing).message;
+    assert!(message.starts_with("the node a1 of orders-0"), "{message}");
+}
+
+#[test]
+fn an_error_of_the_kubelet_causes_no_warning_in_the_first_minute() {
+    let mut new = observed("replicas 1 unrecorded now=59; 0 unknown unready");
+    let error = "failed to sync secret cache: timed out waiting for the condition";
+    new.pods.get_mut(&0).unwrap().problem = Some(PodProblem::NotStarted(error.into()));
+    check_observed(&new, expect!["(WaitingForPods)"]);
+    assert_eq!(reason_details(&new, plan(&new).reason), None);
+
+    new.maintenance.now = 60;
+    check_observed(&new, expect!["(PodNotStarted)"]);
+}
+
+#[test]
+fn the_taint_is_not_advised_for_a_node_that_has_it() {
+    check_table(
+        |observed| reason_details(observed, Reason::NodeUnreachable).unwrap(),
+        expect![[r#"
+            replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable terminating overdue; 2 voter; node worker-1 down out-of-service
+                => the node worker-1 has the taint `out-of-service`, so Kubernetes is about to delete the pod of orders-1
+            replicas 3 bootstrapped no-quorum; 0; 1 terminating overdue; 2 terminating overdue; node worker-1 down out-of-service; node worker-2 down
+                => the unreachable node worker-2 prevents the pod of orders-2 from terminating. If the node is permanently shut down, `kubectl taint node worker-2 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
+        "#]],
     );
 }

@@ -22,7 +22,7 @@ fn a_member_that_cannot_read_its_data_is_replaced_under_its_ordinal() {
     );
     check(
         "replicas 3 bootstrapped; 0 voter leader; 1 failing corrupt; 2 voter",
-        expect![[r#"Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)"#]],
+        expect![[r#"Discard { ordinal: 1, claim: "claim-1" } (ReplacingMember)"#]],
     );
 }
 
@@ -32,7 +32,7 @@ fn a_member_with_corrupt_data_is_replaced_without_its_identity() {
         replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable unknown corrupt; 2 voter
             => RemoveMember { member: 101 } (DataUnreadable)
         replicas 3 bootstrapped; 0 voter leader; 1 unknown corrupt; 2 voter
-            => Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)
+            => Discard { ordinal: 1, claim: "claim-1" } (ReplacingMember)
     "#]]);
 }
 

@@ -13,15 +13,15 @@ fn damaged_voters_are_replaced_one_at_a_time() {
         replicas 3 bootstrapped; 0 voter leader; 1 voter damaged; 2 voter damaged
             => RemoveMember { member: 101 } (DataUnreadable)
         replicas 3 bootstrapped; 0 voter leader; 1 damaged; 2 voter damaged
-            => Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)
+            => Discard { ordinal: 1, claim: "claim-1" } (ReplacingMember)
         replicas 3 bootstrapped set=3; 0 voter leader; 1 no-pod; 2 voter damaged
             => (DataUnreadable)
         replicas 3 bootstrapped; 0 voter leader; 1 empty joining; 2 voter damaged
-            => AddLearner { ordinal: 1 } (ScalingOut)
+            => AddLearner { ordinal: 1 } (ReplacingMember)
         replicas 3 bootstrapped; 0 voter leader; 1 learner lagging; 2 voter damaged
             => (DataUnreadable)
         replicas 3 bootstrapped; 0 voter leader; 1 learner; 2 voter damaged
-            => Promote { member: 101 } (ScalingOut)
+            => Promote { member: 101 } (ReplacingMember)
         replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter damaged
             => RemoveMember { member: 102 } (DataUnreadable)
     "#]]);
@@ -33,7 +33,7 @@ fn members_without_a_vote_are_replaced_first() {
         replicas 3 bootstrapped; 0 voter leader; 1 voter damaged; 2 voter gone
             => RemoveMember { member: 102 } (DataUnreadable)
         replicas 3 bootstrapped; 0 voter leader; 1 voter damaged; 2 gone
-            => Discard { ordinal: 2, claim: "claim-2" } (ScalingOut)
+            => Discard { ordinal: 2, claim: "claim-2" } (ReplacingMember)
         replicas 3 bootstrapped; 0 voter leader; 1 voter damaged; 2 learner damaged
             => RemoveMember { member: 102 } (DataUnreadable)
         replicas 5 bootstrapped; 0 voter leader; 1 voter damaged; 2 voter unreachable corrupt; 3 voter; 4 voter

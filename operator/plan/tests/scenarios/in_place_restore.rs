@@ -182,7 +182,7 @@ fn members_return_while_a_pod_on_an_unreachable_node_holds_up_the_restore() {
         ),
         expect!["Scale { from: 0, to: 3 } (NoQuorum)"],
         expect![
-            "None Restoring: waiting until the members can be stopped: the node of orders-1 does not seem to respond; the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume"
+            "None Restoring: waiting until the members can be stopped: the node of orders-1 does not seem to respond; the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down and does not have this taint yet, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume"
         ],
     );
 }
@@ -214,7 +214,7 @@ fn no_member_is_stopped_until_the_cluster_could_start_again() {
             replicas 3 bootstrapped no-quorum; 0 unknown unschedulable; 1 unknown unschedulable; 2 unready
                 => (Unschedulable); None Restoring: waiting until the members can be stopped: orders-0 has not mounted its volume, and the conditions of the cluster have the cause. If the volume of orders-0 is permanently lost, `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop --wait=false` replaces it with an empty one
             replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable node-down remote on=b1; 2 voter
-                => (NodeDown); None Restoring: waiting until the members can be stopped: the node of orders-1 does not seem to respond; the unreachable node b1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node b1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
+                => (NodeDown); None Restoring: waiting until the members can be stopped: the node of orders-1 does not seem to respond; the unreachable node b1 prevents the pod of orders-1 from terminating. If the node is permanently shut down and does not have this taint yet, `kubectl taint node b1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
             replicas 3 bootstrapped; 0 voter on=a1; 1 voter leader on=b1; 2 voter on=c1; node a1 cordoned; node b1; node c1
                 => (AsWanted); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is cordoned or tainted
             replicas 3 bootstrapped; 0 unknown unschedulable unbound; 1 voter leader; 2 voter

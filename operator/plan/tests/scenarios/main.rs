@@ -51,6 +51,7 @@ mod rolling_update;
 mod rollout_steps;
 mod schedules;
 mod scheduling;
+mod serving;
 mod steps;
 mod tasks;
 mod terminating_volumes;

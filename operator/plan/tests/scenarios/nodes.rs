@@ -58,7 +58,7 @@ fn a_volume_on_a_node_that_exists_is_kept_for_the_time_in_the_spec() {
                 => Release { ordinal: 2, pod: "pod-2" }
             // Only the kubelet hangs.
             replicas 3 bootstrapped replace-after=60 now=60; 0 voter leader on=a1; 1 voter on=b1; 2 voter unready on=c1; node a1; node b1; node c1 down
-                => Some(false) AsWanted: The cluster is as the spec requests.
+                => Some(false) NodeDown: the node c1 of orders-2 is not ready: the member still responds
         "#]],
     );
 }

@@ -16,6 +16,7 @@ fn check(states: &[&str], expected: Expect) {
     for (second, text) in (0..).zip(states) {
         let mut observed = observed(text);
         observed.record.had_operation = former.is_some();
+        observed.record.operation_kind = former.as_ref().map(|former| former.kind.clone());
         let (plan, now) = (plan(&observed), Timestamp::from_second(second).unwrap());
         former = current_operation(&observed, &plan, former.as_ref(), None, &Time(now));
         let description = former.as_ref().map_or_else(String::new, |operation| {
@@ -66,11 +67,11 @@ fn a_joining_member_does_not_change_the_reason_of_the_operation() {
         ],
         expect![[r#"
             VolumeLost true VolumeLost since 0, RemoveMember
-            ScalingOut true VolumeLost since 0, Adopt
-            ScalingOut true VolumeLost since 0, AddLearner
-            Beginning true VolumeLost since 0, Assign
+            ReplacingMember true VolumeLost since 0, Adopt
+            ReplacingMember true VolumeLost since 0, AddLearner
+            ReplacingMember true VolumeLost since 0, Assign
             CatchingUp true VolumeLost since 0, Assign
-            ScalingOut true VolumeLost since 0, Promote
+            ReplacingMember true VolumeLost since 0, Promote
             AsWanted false"#]],
     );
     // Its pod has not reported the volume's content yet. Then another operation starts.
@@ -125,5 +126,44 @@ fn an_unreachable_member_does_not_start_an_operation() {
             MemberHalted true MemberHalted since 0, Restart
             MemberAway true MemberHalted since 0, Restart
             MemberAway false"#]],
+    );
+}
+
+#[test]
+fn the_replacement_of_the_last_member_is_told_from_growth() {
+    let joins = [
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 empty",
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 empty joining",
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 learner unreachable empty joining",
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 learner joining",
+    ];
+    let after = |first| [&[first], &joins[..]].concat();
+    check(
+        &after("replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter unreachable empty"),
+        expect![[r#"
+            VolumeLost true VolumeLost since 0, RemoveMember
+            ReplacingMember true VolumeLost since 0, Adopt
+            ReplacingMember true VolumeLost since 0, AddLearner
+            ReplacingMember true VolumeLost since 0, Assign
+            ReplacingMember true VolumeLost since 0, Promote"#]],
+    );
+    // A user has removed the member.
+    check(
+        &after("replicas 3 bootstrapped; 0 voter leader; 1 voter; 2"),
+        expect![[r#"
+        ReplacingMember true ReplacingMember since 0, Discard
+        ReplacingMember true ReplacingMember since 0, Adopt
+        ReplacingMember true ReplacingMember since 0, AddLearner
+        ReplacingMember true ReplacingMember since 0, Assign
+        ReplacingMember true ReplacingMember since 0, Promote"#]],
+    );
+    check(
+        &after("replicas 3 bootstrapped; 0 voter leader; 1 voter"),
+        expect![[r#"
+        ScalingOut true ScalingOut since 0, Scale
+        ScalingOut true ScalingOut since 0, Adopt
+        ScalingOut true ScalingOut since 0, AddLearner
+        Beginning true ScalingOut since 0, Assign
+        ScalingOut true ScalingOut since 0, Promote"#]],
     );
 }

@@ -35,7 +35,7 @@ fn the_loss_of_volumes_is_unknown_while_no_pod_can_mount_them() {
     check_lost(
         "replicas 3 bootstrapped no-quorum; 0 empty; 1 terminating overdue unready; 2 unready",
         expect![
-            "None WaitingForPods: it is unknown whether the volumes of orders-1 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-1 pod/orders-1 -n shop --wait=false`. When most volumes are lost, this condition describes how to recover the cluster from orders-2; the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume"
+            "None WaitingForPods: it is unknown whether the volumes of orders-1 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-1 pod/orders-1 -n shop --wait=false`. When most volumes are lost, this condition describes how to recover the cluster from orders-2; the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down and does not have this taint yet, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume"
         ],
     );
     check_lost(
@@ -65,9 +65,9 @@ fn the_loss_of_a_zone_is_known_without_a_node_for_new_pods() {
         |observed| summary(&find_condition(observed, ConditionType::QuorumLost)),
         expect![[r#"
             replicas 3 bootstrapped no-quorum; 0 unready node-down remote on=a1; 1 unready; 2 unready node-down remote on=a1
-                => None WaitingForPods: it is unknown whether the volumes of orders-0, orders-2 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop --wait=false`, `kubectl delete pvc/data-orders-2 pod/orders-2 -n shop --wait=false`. When most volumes are lost, this condition describes how to recover the cluster from orders-1; the unreachable node a1 prevents the pod of orders-0 from terminating. If the node is permanently shut down, `kubectl taint node a1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
+                => None WaitingForPods: it is unknown whether the volumes of orders-0, orders-2 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop --wait=false`, `kubectl delete pvc/data-orders-2 pod/orders-2 -n shop --wait=false`. When most volumes are lost, this condition describes how to recover the cluster from orders-1; the unreachable node a1 prevents the pod of orders-0 from terminating. If the node is permanently shut down and does not have this taint yet, `kubectl taint node a1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
             replicas 3 bootstrapped no-quorum; 0 unready node-down remote on=a1; 1 unready; 2 unready node-down remote on=a2
-                => None WaitingForPods: it is unknown whether the volumes of orders-0, orders-2 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop --wait=false`, `kubectl delete pvc/data-orders-2 pod/orders-2 -n shop --wait=false`. When most volumes are lost, this condition describes how to recover the cluster from orders-1; the unreachable node a1 prevents the pod of orders-0 from terminating. If the node is permanently shut down, `kubectl taint node a1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume; likewise for a2, `kubectl taint node a2 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`
+                => None WaitingForPods: it is unknown whether the volumes of orders-0, orders-2 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop --wait=false`, `kubectl delete pvc/data-orders-2 pod/orders-2 -n shop --wait=false`. When most volumes are lost, this condition describes how to recover the cluster from orders-1; the unreachable node a1 prevents the pod of orders-0 from terminating. If the node is permanently shut down and does not have this taint yet, `kubectl taint node a1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume; likewise for a2, `kubectl taint node a2 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`
             // A user has deleted the claims.
             replicas 3 bootstrapped no-quorum; 0 unknown unschedulable unbound; 1 unready; 2 unknown unschedulable unbound
                 => Some(true) VolumeLost: the volumes of orders-0, orders-2 are lost: the cluster rejects writes, and no member is replaced; unless it has restarted since, orders-1 can still provide a snapshot (`etcdctl snapshot save`); `kubectl metastore recover orders orders-1 -n shop` shows what a recovery from it would lose; to recover, add `--yes`, or create a MetaStoreTask with `recoverQuorum: {survivor: 1, confirm: 6f1c}`
@@ -125,7 +125,7 @@ fn a_recovery_stops_no_survivor_that_could_not_start_again() {
             replicas 3 bootstrapped no-quorum; 0 empty; 1 unready on=b1; 2 empty; node b1 cordoned
                 => Some(false) Refused: the recovery has to stop all members, and the volume of orders-1 is on the node b1, which is cordoned or tainted
             replicas 3 bootstrapped no-quorum; 0 empty node-down remote on=a1; 1 unready; 2 empty
-                => Some(false) Refused: the recovery has to stop all members, and the node of orders-0 does not seem to respond; the unreachable node a1 prevents the pod of orders-0 from terminating. If the node is permanently shut down, `kubectl taint node a1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
+                => Some(false) Refused: the recovery has to stop all members, and the node of orders-0 does not seem to respond; the unreachable node a1 prevents the pod of orders-0 from terminating. If the node is permanently shut down and does not have this taint yet, `kubectl taint node a1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
         "#]],
     );
 }
@@ -204,23 +204,25 @@ fn the_recovery_records_the_revision_and_the_time_of_the_loss() {
     let mut observed = observed(text);
     let log_id = |index| LastLogId { term: 5, index };
     observed.last_log_ids = [(3, log_id(90)), (4, log_id(92))].into();
-    let condition = |available: &str| -> Condition {
+    let condition = |type_: &str, status: &str, day: u8| -> Condition {
         let text = format!(
-            "{{type: Available, status: '{available}', reason: NoQuorum, message: '', lastTransitionTime: '2026-01-02T03:04:05Z'}}"
+            "{{type: {type_}, status: '{status}', reason: NoQuorum, message: '', lastTransitionTime: '2026-01-0{day}T03:04:05Z'}}"
         );
         serde_yaml::from_str(&text).unwrap()
     };
-    let unavailable = condition("False");
+    // The pods were unready for a day before the quorum was lost.
+    let unavailable = condition("Available", "False", 1);
+    let no_quorum = condition("FaultTolerant", "Unknown", 2);
     let expected = RecoveryStatus {
         survivor: "orders-3".into(),
         revision: Some(7),
         behind: Some(2),
-        quorum_lost_at: Some(unavailable.last_transition_time.clone()),
+        quorum_lost_at: Some(no_quorum.last_transition_time.clone()),
         // The other members have no data.
         kept_claims: vec!["data-orders-4".into()],
     };
     assert_eq!(
-        recovery_status(&observed, 3, Some(7), &[unavailable]),
+        recovery_status(&observed, 3, Some(7), &[unavailable, no_quorum]),
         expected
     );
 
@@ -230,7 +232,7 @@ fn the_recovery_records_the_revision_and_the_time_of_the_loss() {
 
     // The loss was not detected yet, and the survivor is unreachable.
     observed.last_log_ids.clear();
-    let status = recovery_status(&observed, 4, None, &[condition("True")]);
+    let status = recovery_status(&observed, 4, None, &[condition("FaultTolerant", "True", 1)]);
     let expected = RecoveryStatus {
         survivor: "orders-4".into(),
         kept_claims: vec!["data-orders-3".into()],
@@ -298,7 +300,7 @@ fn a_recovery_reports_that_it_waits_for_a_pod_on_an_unreachable_node() {
         "replicas 3 bootstrapped no-quorum; 0 empty; 1 terminating overdue; 2 unready",
         "recoverQuorum: {survivor: 2, confirm: 6f1c}",
         expect![
-            "Some(false) Refused: enough members have data for a quorum, or may have: if a volume is permanently lost, delete its claim and pod first, so that the next pod gets an empty one; the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume"
+            "Some(false) Refused: enough members have data for a quorum, or may have: if a volume is permanently lost, delete its claim and pod first, so that the next pod gets an empty one; the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down and does not have this taint yet, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume"
         ],
     );
 }
@@ -322,7 +324,7 @@ fn other_members_rejoin_after_the_recovery() {
         replicas 3 bootstrapped no-quorum survivor=2 recovered; 0 empty; 1 empty; 2 unready
             => (NoQuorum)
         replicas 3 bootstrapped survivor=2; 0 empty; 1 empty; 2 voter leader
-            => Adopt { ordinal: 0, volume: "new-0" } (ScalingOut)
+            => Adopt { ordinal: 0, volume: "new-0" } (ReplacingMember)
     "#]]);
 }
 
@@ -340,7 +342,7 @@ fn data_from_before_a_recovery_is_retained_until_its_claims_are_deleted() {
         replicas 3 bootstrapped; 0 voter leader; 1 foreign retained; 2 voter
             => (DataKept)
         replicas 3 bootstrapped; 0 voter leader; 1 foreign; 2 voter
-            => Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)
+            => Discard { ordinal: 1, claim: "claim-1" } (ReplacingMember)
     "#]]);
     // The cluster was recreated since, and its status has no record of the recovery.
     let mut recreated = observed("replicas 3 bootstrapped; 0 voter leader; 1 foreign; 2 voter");

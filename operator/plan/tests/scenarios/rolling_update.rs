@@ -83,7 +83,7 @@ fn a_template_change_waits_for_members_that_can_return_without_it() {
 fn the_exit_of_a_removed_member_does_not_fail_the_rollout() {
     check_steps(expect![[r#"
         replicas 3 bootstrapped; 0 voter leader outdated; 1 foreign unready failing; 2 voter outdated
-            => Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)
+            => Discard { ordinal: 1, claim: "claim-1" } (ReplacingMember)
         replicas 2 bootstrapped changed no-quorum; 0 unready outdated; 1 unready outdated; 2 unready failing outdated
             => (NoQuorum)
         // It is unknown whether this pod still has a member: the others serve, but the operator cannot reach them.
@@ -485,7 +485,7 @@ fn a_pod_on_an_unreachable_node_is_deleted_only_after_fencing() {
             text,
             |observed| observed.fenced = fenced.map(str::to_owned),
             expect![
-                "Nothing NodeUnreachable: the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume, and a MetaStoreTask with `replaceMember: {ordinal: 1, fenced: true}` creates a new member"
+                "Nothing NodeUnreachable: the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down and does not have this taint yet, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume, and a MetaStoreTask with `replaceMember: {ordinal: 1, fenced: true}` creates a new member"
             ],
         );
     }

@@ -84,7 +84,7 @@ fn an_initial_member_that_loses_its_volume_joins_later() {
 fn a_removed_initial_member_does_not_bootstrap_the_cluster_again() {
     check(
         "replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 empty initial",
-        expect![[r#"Adopt { ordinal: 2, volume: "new-2" } (ScalingOut)"#]],
+        expect![[r#"Adopt { ordinal: 2, volume: "new-2" } (ReplacingMember)"#]],
     );
     let mut observed =
         observed("replicas 3 bootstrapped no-quorum; 0 unready; 1 unready; 2 empty initial");
@@ -106,17 +106,17 @@ fn a_member_with_a_lost_volume_is_replaced_with_the_same_ordinal() {
         replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable empty; 2 voter
             => RemoveMember { member: 101 } (VolumeLost)
         replicas 3 bootstrapped; 0 voter leader; 1 empty; 2 voter
-            => Adopt { ordinal: 1, volume: "new-1" } (ScalingOut)
+            => Adopt { ordinal: 1, volume: "new-1" } (ReplacingMember)
         replicas 3 bootstrapped; 0 voter leader; 1 empty joining; 2 voter
-            => AddLearner { ordinal: 1 } (ScalingOut)
+            => AddLearner { ordinal: 1 } (ReplacingMember)
         replicas 3 bootstrapped; 0 voter leader; 1 learner unreachable empty joining; 2 voter
-            => Assign { ordinal: 1, pod: "pod-1", volume: "new-1", mode: ExistingCluster({0, 1, 2}) } (Beginning)
+            => Assign { ordinal: 1, pod: "pod-1", volume: "new-1", mode: ExistingCluster({0, 1, 2}) } (ReplacingMember)
         replicas 3 bootstrapped; 0 voter leader; 1 learner unreachable empty joining assigned; 2 voter
             => (CatchingUp)
         replicas 3 bootstrapped; 0 voter leader; 1 learner lagging joining; 2 voter
             => (CatchingUp)
         replicas 3 bootstrapped; 0 voter leader; 1 learner joining; 2 voter
-            => Promote { member: 101 } (ScalingOut)
+            => Promote { member: 101 } (ReplacingMember)
         replicas 3 bootstrapped; 0 voter leader; 1 voter joining; 2 voter
             => (AsWanted)
     "#]]);
@@ -130,7 +130,7 @@ fn all_members_with_lost_volumes_are_removed_before_new_ones_join() {
         replicas 5 bootstrapped; 0 voter leader; 1 empty; 2 voter unreachable empty; 3 voter; 4 voter
             => RemoveMember { member: 102 } (VolumeLost)
         replicas 5 bootstrapped; 0 voter leader; 1 empty; 2 empty; 3 voter; 4 voter
-            => Adopt { ordinal: 1, volume: "new-1" } (ScalingOut)
+            => Adopt { ordinal: 1, volume: "new-1" } (ReplacingMember)
     "#]]);
 }
 
@@ -138,7 +138,7 @@ fn all_members_with_lost_volumes_are_removed_before_new_ones_join() {
 fn a_joining_member_gets_the_updated_member_list() {
     check_steps(expect![[r#"
         replicas 3 bootstrapped; 0 voter leader; 1 learner unreachable empty joining assigned outdated-peers; 2 voter
-            => Assign { ordinal: 1, pod: "pod-1", volume: "new-1", mode: ExistingCluster({0, 1, 2}) } (Beginning)
+            => Assign { ordinal: 1, pod: "pod-1", volume: "new-1", mode: ExistingCluster({0, 1, 2}) } (ReplacingMember)
         // The member has joined, so its initial cluster no longer matters.
         replicas 3 bootstrapped; 0 voter leader; 1 learner lagging empty joining assigned outdated-peers; 2 voter
             => (CatchingUp)
@@ -196,7 +196,7 @@ fn a_volume_of_a_former_member_is_not_reused() {
         replicas 3 bootstrapped set=2; 0 voter leader; 1 voter; 2 no-pod
             => Discard { ordinal: 2, claim: "claim-2" } (ScalingOut)
         replicas 3 bootstrapped; 0 voter leader; 1 voter; 2
-            => Discard { ordinal: 2, claim: "claim-2" } (ScalingOut)
+            => Discard { ordinal: 2, claim: "claim-2" } (ReplacingMember)
     "#]]);
 }
 
@@ -223,7 +223,7 @@ fn a_volume_of_a_deleted_cluster_is_retained() {
     adopted.cluster.created = 1;
     check_observed(
         &adopted,
-        expect![[r#"Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)"#]],
+        expect![[r#"Discard { ordinal: 1, claim: "claim-1" } (ReplacingMember)"#]],
     );
 }
 
@@ -293,7 +293,7 @@ fn a_leader_transfers_leadership_before_its_pod_is_deleted() {
         replicas 3 bootstrapped; 0 voter leader terminating; 1 voter; 2 voter
             => MoveLeader { from: 100, to: 101 } (LeaderEnding)
         replicas 3 bootstrapped; 0 voter terminating; 1 voter leader; 2 voter
-            => (AsWanted)
+            => (PodNotReady)
         replicas 3 bootstrapped; 0 voter leader unreachable terminating; 1 voter; 2 voter
             => (MemberAway)
     "#]]);
@@ -331,9 +331,9 @@ fn a_new_cluster_that_cannot_start_accepts_a_change() {
 fn a_volume_with_the_data_of_a_removed_member_is_not_used_for_the_next() {
     check_steps(expect![[r#"
         replicas 3 bootstrapped; 0 voter leader; 1 learner unreachable foreign; 2 voter
-            => Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)
+            => Discard { ordinal: 1, claim: "claim-1" } (ReplacingMember)
         replicas 3 bootstrapped; 0 voter leader; 1 empty joining assigned; 2 voter
-            => Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)
+            => Discard { ordinal: 1, claim: "claim-1" } (ReplacingMember)
     "#]]);
 }
 
@@ -410,7 +410,7 @@ fn conditions_describe_the_observed_state() {
     check_conditions(
         "replicas 3 bootstrapped no-quorum; 0 terminating overdue; 1 unready; 2",
         expect![[r#"
-            Degraded: NoQuorum: No quorum of members is reachable; the unreachable node worker-0 prevents the pod of orders-0 from terminating. If the node is permanently shut down, `kubectl taint node worker-0 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
+            Degraded: NoQuorum: No quorum of members is reachable; the unreachable node worker-0 prevents the pod of orders-0 from terminating. If the node is permanently shut down and does not have this taint yet, `kubectl taint node worker-0 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
             UpToDate: AsWanted: 3 of 3 members run the current spec"#]],
     );
     // Hibernation is no failure.

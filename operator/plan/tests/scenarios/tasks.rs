@@ -142,7 +142,7 @@ fn a_member_is_replaced_once() {
     // From here on the steps are the same as after a volume loss.
     check_task(
         &at_next_pass("replicas 3 bootstrapped; 0 voter leader; 1 foreign; 2 voter"),
-        expect![[r#"Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)"#]],
+        expect![[r#"Discard { ordinal: 1, claim: "claim-1" } (ReplacingMember)"#]],
         expect!["None Requested: orders-1 joins as a new member"],
     );
     let mut joined = at_next_pass(STABLE);
@@ -172,7 +172,7 @@ fn a_member_whose_node_is_gone_is_replaced_with_its_claim() {
     removed.pods.get_mut(&1).unwrap().created = STARTED_AT + 30;
     check_task(
         &removed,
-        expect![[r#"Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)"#]],
+        expect![[r#"Discard { ordinal: 1, claim: "claim-1" } (ReplacingMember)"#]],
         expect!["None Requested: orders-1 joins as a new member"],
     );
     // The next pod has not reported its volume's content yet.
@@ -223,7 +223,7 @@ fn a_replacement_reports_that_it_waits_for_a_pod_on_an_unreachable_node() {
         &removed,
         expect!["(NodeUnreachable)"],
         expect![
-            "None Requested: orders-1 joins as a new member; the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume"
+            "None Requested: orders-1 joins as a new member; the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down and does not have this taint yet, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume"
         ],
     );
 }

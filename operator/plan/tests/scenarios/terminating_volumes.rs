@@ -13,11 +13,11 @@ fn no_member_starts_on_a_volume_that_is_being_deleted() {
     check_steps(expect![[r#"
         // A user scaled the StatefulSet just when the claim of a former member was deleted.
         replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 empty deleted
-            => Discard { ordinal: 2, claim: "claim-2" } (ScalingOut)
+            => Discard { ordinal: 2, claim: "claim-2" } (ReplacingMember)
         replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 unknown unready deleted
-            => Discard { ordinal: 2, claim: "claim-2" } (ScalingOut)
+            => Discard { ordinal: 2, claim: "claim-2" } (ReplacingMember)
         replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 empty joining deleted
-            => Discard { ordinal: 2, claim: "claim-2" } (ScalingOut)
+            => Discard { ordinal: 2, claim: "claim-2" } (ReplacingMember)
         replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 learner unreachable empty joining deleted
             => RemoveMember { member: 102 } (VolumeLeaving)
     "#]]);
@@ -41,7 +41,7 @@ fn a_member_on_a_terminating_volume_is_replaced_while_its_pod_runs() {
         replicas 3 bootstrapped; 0 voter leader deleted; 1 voter; 2 voter
             => MoveLeader { from: 100, to: 101 } (VolumeLeaving)
         replicas 3 bootstrapped; 0 voter leader; 1 deleted; 2 voter
-            => Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)
+            => Discard { ordinal: 1, claim: "claim-1" } (ReplacingMember)
         // Hibernation would delete its pod.
         replicas 3 bootstrapped hibernated; 0 voter leader; 1 voter deleted; 2 voter
             => RemoveMember { member: 101 } (VolumeLeaving)
@@ -56,7 +56,7 @@ fn members_on_terminating_volumes_are_replaced_one_at_a_time() {
     check_steps(expect![[r#"
         // The first of them was removed from its volume and has not joined again yet.
         replicas 3 bootstrapped; 0 voter leader; 1 empty joining; 2 voter deleted
-            => AddLearner { ordinal: 1 } (ScalingOut)
+            => AddLearner { ordinal: 1 } (ReplacingMember)
         replicas 3 bootstrapped; 0 voter leader; 1 learner lagging; 2 voter deleted
             => (VolumeLeaving)
         // Removing an unreachable member does not leave the other one without redundancy.
@@ -68,7 +68,7 @@ fn members_on_terminating_volumes_are_replaced_one_at_a_time() {
 #[test]
 fn the_pod_of_the_only_member_is_kept_and_a_solution_is_reported() {
     let single = "replicas 1 bootstrapped; 0 voter leader deleted";
-    check(single, expect!["(AsWanted)"]);
+    check(single, expect!["(VolumeLeaving)"]);
     check_degraded(
         &observed(single),
         expect![

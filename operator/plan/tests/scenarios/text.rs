@@ -25,6 +25,7 @@
 //!                              operator may not read nodes. An ordinal is `on=<node>` with its volume, unless that is `remote`, and its
 //!                              pod can report `node-down`. The cluster has `own-nodes`, `even-zones`, `replace-after=<seconds>`, and the
 //!                              time `now=<seconds>` since everything else happened.
+//!                              A node that is `out-of-service` has that taint.
 //! ```
 
 use std::collections::BTreeSet;
@@ -139,6 +140,7 @@ fn add_node(observed: &mut ObservedCluster, words: &[&str], flags: &[&str]) {
         is_selected: !words.contains(&"unselected"),
         is_cordoned: words.contains(&"cordoned"),
         not_ready_since: words.contains(&"down").then_some(0),
+        is_out_of_service: words.contains(&"out-of-service"),
     };
     nodes.by_name.insert(words[0].into(), node);
 }

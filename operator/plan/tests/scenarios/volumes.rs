@@ -291,7 +291,7 @@ fn members_move_to_the_new_storage_class_one_at_a_time() {
             &[],
             "fast",
         ),
-        expect![[r#"Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)"#]],
+        expect![[r#"Discard { ordinal: 1, claim: "claim-1" } (ReplacingMember)"#]],
     );
     check_observed(
         &with_classes(

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{
     Node, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume, PodSpec, Taint, Toleration,
 };
 use kube::ResourceExt as _;
-use metastore_plan::names::{CLUSTER_LABEL, ZONE_LABEL};
+use metastore_plan::names::{CLUSTER_LABEL, OUT_OF_SERVICE_TAINT, ZONE_LABEL};
 
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// Labels that identify one node, without their prefix. Storage drivers have their own, such as `topology.topolvm.io/node`.
@@ -63,6 +63,10 @@ impl NodeFacts {
             is_selected: self.is_selected_by(pod),
             is_cordoned: !self.taints.iter().all(is_tolerated),
             not_ready_since: self.not_ready_since,
+            is_out_of_service: self
+                .taints
+                .iter()
+                .any(|taint| taint.key == OUT_OF_SERVICE_TAINT),
         }
     }
 

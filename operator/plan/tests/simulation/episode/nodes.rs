@@ -137,6 +137,7 @@ impl Episode<'_> {
             is_selected: true,
             is_cordoned: node.is_cordoned,
             not_ready_since: node.down_since,
+            is_out_of_service: false,
         };
         self.observed.record.outdated_since = world.node_policy.changed_at;
         self.observed.nodes = (!world.nodes.is_empty()).then(|| Nodes {

@@ -12,6 +12,24 @@ use crate::TIMEOUT;
 /// Time in which the operator must not replace members, after the node is considered lost.
 const OBSERVATION_PERIOD: Duration = Duration::from_secs(15);
 
+/// Checks that the status reports that the Service leads to no member, although they have a quorum.
+fn expect_no_endpoint(cluster: &Cluster) -> Result<()> {
+    let slices = format!("--selector=kubernetes.io/service-name={}", cluster.name());
+    let output = "--output=jsonpath={.items[*].endpoints[*].conditions.ready}";
+    wait_until("a Service without a ready endpoint", TIMEOUT, || {
+        let ready = kubectl(&["get", "endpointslices", &slices, output])?;
+        Ok((ready.trim() == "false false false").then_some(()))
+    })?;
+
+    let message = cluster.wait_for_reason("Available", "PodNotReady", TIMEOUT)?;
+    ensure!(message.contains("is not ready"), "{message}");
+    for condition in ["Available=False", "Ready=False", "Degraded=True"] {
+        cluster.wait_for(&format!("condition={condition}"), TIMEOUT)?;
+    }
+    cluster.wait_for_reason("Progressing", "NodeDown", TIMEOUT)?;
+    Ok(())
+}
+
 #[test]
 #[ignore = "needs the lab's node: its kubelet hangs"]
 fn a_kubelet_that_hangs_for_a_minute_causes_no_loss() -> Result<()> {
@@ -21,10 +39,12 @@ fn a_kubelet_that_hangs_for_a_minute_causes_no_loss() -> Result<()> {
     let paused = PausedKubelet::pause()?;
     let node = ["wait", "nodes", "--all", "--timeout=120s"];
     kubectl(&[&node[..], &["--for=condition=Ready=Unknown"]].concat())?;
+    expect_no_endpoint(&cluster)?;
     sleep(OBSERVATION_PERIOD);
     drop(paused);
     kubectl(&[&node[..], &["--for=condition=Ready"]].concat())?;
     cluster.wait_until_settled(3, TIMEOUT)?;
+    cluster.wait_for("condition=Ready", TIMEOUT)?;
     writer.finish()?;
     ensure!(cluster.members()? == members, "{:?}", cluster.members()?);
     ensure!(cluster.runs(3)? == runs, "pods were restarted for it");

@@ -1,0 +1,73 @@
+//! Tells the replacement of a member from the growth of a cluster. Both take the same steps, so
+//! this changes only the reason of a plan.
+
+use crate::{ObservedCluster, Ordinal, Plan, Reason, StartMode, Step};
+
+/// Kinds of the operations that remove a member in order to add another one in its place.
+const REPLACING_OPERATIONS: [Reason; 8] = [
+    Reason::Corrupt,
+    Reason::DataUnreadable,
+    Reason::MovingMembers,
+    Reason::ReplacingMember,
+    Reason::ReplacingVolumes,
+    Reason::Requested,
+    Reason::VolumeLeaving,
+    Reason::VolumeLost,
+];
+
+/// Gives a step the reason `ReplacingMember` if the new member takes the place of a former one.
+pub(crate) fn with_replacement_reason(observed: &ObservedCluster, plan: Plan) -> Plan {
+    let adds_member = matches!(plan.reason, Reason::ScalingOut | Reason::Beginning);
+    if adds_member && is_replacement(observed, &plan.step) {
+        let reason = Reason::ReplacingMember;
+        return Plan { reason, ..plan };
+    }
+    plan
+}
+
+fn is_replacement(observed: &ObservedCluster, step: &Step) -> bool {
+    let Some(ordinal) = joining_ordinal(observed, step) else {
+        return false;
+    };
+    // A cluster grows at its end, and a claim that is left there is deleted before the pod is added.
+    let pods = observed.set.as_ref().map_or(0, |set| set.replicas);
+    if ordinal >= pods {
+        return false;
+    }
+    if observed
+        .known_members()
+        .any(|member| member.ordinal > ordinal)
+    {
+        return true;
+    }
+
+    let kind = observed.record.operation_kind.as_deref();
+    let is_operation = |reason: &Reason| kind == Some(reason.name());
+    if REPLACING_OPERATIONS.iter().any(is_operation) {
+        return true;
+    }
+
+    // An operation ends while it waits for a user. Then only the former volume shows a replacement.
+    match step {
+        _ if is_operation(&Reason::ScalingOut) => false,
+        Step::DeleteVolume { .. } => true,
+        Step::RecordVolume { .. } => observed.record.volumes.contains_key(&ordinal),
+        _ => false,
+    }
+}
+
+/// Returns the ordinal for which a step prepares or adds a member of a running cluster.
+fn joining_ordinal(observed: &ObservedCluster, step: &Step) -> Option<Ordinal> {
+    match step {
+        Step::DeleteVolume { ordinal, .. }
+        | Step::RecordVolume { ordinal, .. }
+        | Step::AddLearner { ordinal }
+        | Step::AssignVolume {
+            ordinal,
+            mode: StartMode::ExistingCluster(_),
+            ..
+        } => Some(*ordinal),
+        Step::PromoteLearner { member } => Some(observed.member_by_id(*member)?.ordinal),
+        _ => None,
+    }
+}

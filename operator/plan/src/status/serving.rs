@@ -1,0 +1,44 @@
+//! Which members clients can reach. The operator queries each member by its own name, but the
+//! client Service leads only to pods that Kubernetes considers ready.
+
+use crate::{Health, ObservedCluster, Ordinal, Pod};
+
+/// Seconds after the creation of a pod for which its member counts as starting.
+const STARTUP_SECONDS: i64 = 120;
+
+/// Returns the number of voters that respond, and to which the client Service leads.
+pub fn serving_members(observed: &ObservedCluster) -> usize {
+    responding_pods(observed)
+        .filter(|(_, pod)| pod.is_ready && !pod.is_terminating)
+        .count()
+}
+
+/// Returns the voters that respond although their pods are not ready.
+fn unready_voters(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &Pod)> {
+    responding_pods(observed).filter(|(_, pod)| !pod.is_ready && !pod.is_terminating)
+}
+
+/// Returns those of the unready voters that have not just started.
+pub(crate) fn stalled_voters(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
+    unready_voters(observed)
+        .filter(|(_, pod)| !is_starting(observed, pod))
+        .map(|(ordinal, _)| ordinal)
+}
+
+/// Returns whether there are unready voters, and all of them have just started.
+pub(crate) fn are_voters_starting(observed: &ObservedCluster) -> bool {
+    unready_voters(observed).next().is_some() && stalled_voters(observed).next().is_none()
+}
+
+/// Returns whether time alone explains why a pod is not ready.
+pub(crate) fn is_starting(observed: &ObservedCluster, pod: &Pod) -> bool {
+    let is_recent = observed.maintenance.now - pod.created < STARTUP_SECONDS;
+    is_recent && pod.failure.is_none() && !pod.is_node_down
+}
+
+fn responding_pods(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &Pod)> {
+    observed
+        .voters()
+        .filter(|voter| voter.health != Health::Unreachable)
+        .filter_map(|voter| Some((voter.ordinal, observed.pods.get(&voter.ordinal)?)))
+}
