@@ -9,16 +9,19 @@
 //! For S3, other variables contain what the arguments do not: AWS_REGION, AWS_DEFAULT_REGION, AWS_ENDPOINT_URL_S3 and
 //! AWS_ENDPOINT_URL.
 //!
-//! Without credentials the command fails, unless the pod has a cloud identity of its own: it must never use the permissions of its
-//! node, which the user who requests a backup may not have.
+//! Without credentials the command fails, unless it is told to use the cloud identity of the pod.
+//! For S3 and Azure that is never the identity of the node: see [`credentials`]. Google Cloud has
+//! one metadata server for both, so there it depends on the configuration of the node.
 
 mod aws;
+mod content_md5;
+mod credentials;
 
 use std::env;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{Context as _, bail, ensure};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
@@ -26,15 +29,8 @@ use object_store::{ClientOptions, ObjectStore};
 use reqwest::Certificate;
 
 use crate::http_client::{BucketConnector, retry_config};
-use aws::{s3_builder_from_env, s3_store};
-
-/// Variables of a pod whose service account has an identity in AWS; one of them is set.
-const AWS_IDENTITY_ENV: [&str; 2] = [
-    "AWS_WEB_IDENTITY_TOKEN_FILE",
-    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-];
-/// The same for Azure. Google Cloud sets no variable; its metadata server responds to every pod.
-const AZURE_IDENTITY_ENV: [&str; 1] = ["AZURE_FEDERATED_TOKEN_FILE"];
+use aws::s3_store;
+use credentials::{azure_builder, key, s3_builder};
 
 /// The provider of a bucket, and how to connect to it. Region, endpoint, style and encryption apply where the provider
 /// supports them.
@@ -71,22 +67,15 @@ pub(crate) fn open(
     let no_file = || format!("{url} names no file");
     let (scheme, location) = url.split_once("://").with_context(no_file)?;
     let (first, rest) = location.split_once('/').with_context(no_file)?;
-    let own_identity = service.own_identity;
     let (store, path) = match scheme {
         "s3" => {
-            if own_identity {
-                require_identity_env(&AWS_IDENTITY_ENV)?;
-            } else {
-                key("AWS_ACCESS_KEY_ID", "accessKeyId")?;
-                key("AWS_SECRET_ACCESS_KEY", "secretAccessKey")?;
-            }
             let service = service.or_variables(variable);
-            let builder = s3_builder_from_env().with_retry(retry_config());
+            let builder = s3_builder(&service)?.with_retry(retry_config());
             (s3_store(builder, first, &service)?, rest)
         }
         "gs" => {
             let mut builder = GoogleCloudStorageBuilder::new().with_retry(retry_config());
-            if !own_identity {
+            if !service.own_identity {
                 let key = key("GOOGLE_SERVICE_ACCOUNT_KEY", "serviceAccountKey")?;
                 builder = builder.with_service_account_key(key);
             }
@@ -94,15 +83,7 @@ pub(crate) fn open(
         }
         "azure" => {
             let (container, path) = rest.split_once('/').with_context(no_file)?;
-            let builder = if own_identity {
-                require_identity_env(&AZURE_IDENTITY_ENV)?;
-                MicrosoftAzureBuilder::from_env()
-            } else {
-                let key = key("AZURE_STORAGE_ACCOUNT_KEY", "accountKey")
-                    .or_else(|missing| variable("AZURE_STORAGE_KEY").ok_or(missing))?;
-                MicrosoftAzureBuilder::new().with_access_key(key)
-            };
-            let builder = builder.with_retry(retry_config());
+            let builder = azure_builder(service)?.with_retry(retry_config());
             (azure_store(builder, (first, container), service)?, path)
         }
         _ => bail!("{url}: unsupported scheme {scheme}"),
@@ -113,23 +94,6 @@ pub(crate) fn open(
 /// Returns the value of a variable that is set and not empty.
 fn variable(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
-}
-
-/// Returns the key in a variable. `field` is the other name that it can have in a Secret.
-fn key(name: &str, field: &str) -> anyhow::Result<String> {
-    variable(name)
-        .ok_or_else(|| anyhow!("the key in {name} is missing: the Secret needs {field} or {name}"))
-}
-
-/// Without this check the libraries would use the identity of the node.
-fn require_identity_env(variables: &[&str]) -> anyhow::Result<()> {
-    let is_set = variables.iter().any(|name| env::var_os(name).is_some());
-    ensure!(
-        is_set,
-        "this pod's service account has no cloud identity: {} is not set",
-        variables.join(" or ")
-    );
-    Ok(())
 }
 
 fn options(service: &BucketArgs) -> ClientOptions {

@@ -8,6 +8,7 @@ use rustix::fs::Mode;
 use rustix::process::umask;
 
 use crate::changes::{self, ChangeArchive};
+use crate::error_message::error_message;
 use crate::location::LocationArgs;
 use crate::{archive_changes, copy, detach, find, migrate, prepare, restore, save, verify};
 
@@ -89,7 +90,7 @@ pub async fn run() -> ExitCode {
     };
     let (code, message) = match result {
         Ok(message) => (ExitCode::SUCCESS, message),
-        Err(error) => (ExitCode::FAILURE, format!("{error:#}")),
+        Err(error) => (ExitCode::FAILURE, error_message(&error)),
     };
     eprintln!("metastore-archive: {message}");
     match std::fs::write(&arguments.report, message) {

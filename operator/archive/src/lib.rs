@@ -29,6 +29,7 @@ mod command;
 mod compression;
 mod copy;
 mod detach;
+mod error_message;
 mod find;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;

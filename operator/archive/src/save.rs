@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::archive_changes::store;
 use crate::changes::ChangeArchive;
 use crate::compression::{BackupOrigin, FileDigest};
+use crate::error_message::error_message;
 use crate::location::{BackupLocation, LocationArgs};
 use crate::member::{ClusterArgs, Member, choose_member};
 use crate::metastore::{SnapshotStatus, snapshot_status};
@@ -110,7 +111,9 @@ async fn follow(args: &SaveArgs, revision: i64, every: u32, scratch: &Path) -> I
         changes.remove().await?;
         store(&args.cluster, revision, every, &changes, scratch, pending()).await
     };
-    let reason = archiving.await.unwrap_or_else(|error| format!("{error:#}"));
+    let reason = archiving
+        .await
+        .unwrap_or_else(|error| error_message(&error));
     eprintln!("changes are not archived while the backup is written: {reason}");
     pending().await
 }

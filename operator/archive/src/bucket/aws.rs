@@ -1,11 +1,11 @@
 //! Buckets of S3: regions of AWS and their partitions, and other services.
 
-use std::env;
 use std::sync::Arc;
 
 use object_store::ObjectStore;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 
+use super::content_md5::{ContentMd5Connector, Signer};
 use super::{BucketArgs, connector, options};
 
 /// Region of an S3 bucket if none is configured.
@@ -50,21 +50,6 @@ fn aws_url(service: &str, region: &str) -> Option<String> {
     aws_domain(region).map(|domain| format!("https://{service}.{region}.{domain}"))
 }
 
-/// Returns a builder with the settings of all variables `AWS_*` except `AWS_ENDPOINT_URL_S3`, which `object_store` would
-/// prefer to the configured endpoint.
-pub(super) fn s3_builder_from_env() -> AmazonS3Builder {
-    let settings = env::vars_os().filter_map(|(name, value)| {
-        let name = name.to_str().filter(|name| name.starts_with("AWS_"))?;
-        let key: AmazonS3ConfigKey = name.to_ascii_lowercase().parse().ok()?;
-        Some((key, value.into_string().ok()?))
-    });
-    settings
-        .filter(|(key, _)| *key != AmazonS3ConfigKey::S3Endpoint)
-        .fold(AmazonS3Builder::new(), |builder, (key, value)| {
-            builder.with_config(key, value)
-        })
-}
-
 /// Returns a bucket; `builder` has the credentials.
 pub(super) fn s3_store(
     builder: AmazonS3Builder,
@@ -89,7 +74,7 @@ pub(super) fn s3_store(
         }
     }
     if service.endpoint.is_none() {
-        // AWS requires a checksum for uploads to buckets with object lock; other providers may not support it.
+        // Buckets with object lock require a checksum. Other providers may not support this one.
         store = store.with_checksum_algorithm(Checksum::SHA256);
     }
     // It exchanges the token of a service account for credentials.
@@ -105,7 +90,37 @@ pub(super) fn s3_store(
         Some(endpoint) => store.with_endpoint(endpoint),
         None => store,
     };
+    if needs_content_md5(&store) {
+        store = with_content_md5(store, service, region)?;
+    }
     Ok(Arc::new(store.build()?))
+}
+
+/// Returns whether uploads have no other checksum. Directory buckets support neither object lock
+/// nor `Content-MD5`.
+fn needs_content_md5(store: &AmazonS3Builder) -> bool {
+    let checksum = store.get_config_value(&AmazonS3ConfigKey::Checksum);
+    let express = store.get_config_value(&AmazonS3ConfigKey::S3Express);
+    checksum.is_none() && express.as_deref() == Some("false")
+}
+
+fn with_content_md5(
+    store: AmazonS3Builder,
+    service: &BucketArgs,
+    region: &str,
+) -> anyhow::Result<AmazonS3Builder> {
+    // Only a finished store reveals its credentials. Building one sends no request.
+    let credentials = store.clone().build()?.credentials().clone();
+    let connector = ContentMd5Connector {
+        inner: connector(service)?,
+        signer: Signer {
+            credentials: credentials.clone(),
+            region: region.to_owned(),
+        },
+    };
+    Ok(store
+        .with_credentials(credentials)
+        .with_http_connector(connector))
 }
 
 /// Returns the URL of a service that addresses buckets by host name.
