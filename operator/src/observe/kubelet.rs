@@ -35,6 +35,12 @@ pub(crate) fn is_ready(pod: &Pod) -> bool {
     condition(pod, "Ready").is_some_and(|condition| condition.status == "True")
 }
 
+/// Returns whether the pod is ready apart from its readiness gates.
+pub(crate) fn has_ready_containers(pod: &Pod) -> bool {
+    let containers = condition(pod, "ContainersReady");
+    containers.is_some_and(|condition| condition.status == "True") && !is_node_down(pod)
+}
+
 /// Returns whether it has been ready for so long that it is unlikely to crash soon.
 pub(crate) fn is_available(pod: &Pod, now: Timestamp) -> bool {
     is_ready(pod) && readiness_age(pod, now) >= MIN_READY_SECONDS

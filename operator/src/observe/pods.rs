@@ -83,7 +83,8 @@ pub(super) fn isolation_pod(pod: &Pod) -> IsolationPod {
     IsolationPod {
         uid: pod.uid().unwrap_or_default(),
         may_start: gates.is_none_or(Vec::is_empty),
-        is_ready: is_ready(pod),
+        // A readiness gate may keep the pod itself from being ready, so that it gets no requests.
+        is_ready: kubelet::has_ready_containers(pod),
         is_terminating: pod.metadata.deletion_timestamp.is_some(),
     }
 }

@@ -54,9 +54,9 @@ const PROXY_ENV: [&str; 4] = ["HTTPS_PROXY", "HTTP_PROXY", "ALL_PROXY", "NO_PROX
 const JOB_LABELS: [&str; 2] = ["job-name", "controller-uid"];
 const JOB_LABEL_PREFIX: &str = "batch.kubernetes.io/";
 /// Prefix of annotations that name a container. Kubernetes rejects them in a pod without this container.
-const APPARMOR_PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
-/// A condition that the pods of Jobs never have.
-const SERVES_CONDITION: &str = "metastore.io/serves-clients";
+pub(super) const APPARMOR_PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
+/// A condition that the pods of Jobs and of a recovery never have.
+pub(super) const SERVES_CONDITION: &str = "metastore.io/serves-clients";
 /// Ordinal of the member that restores a backup for its cluster.
 const FIRST_ORDINAL: Ordinal = 0;
 const DAY_SECONDS: u32 = 24 * 3600;

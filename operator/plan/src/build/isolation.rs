@@ -1,11 +1,13 @@
 //! The pod in which the surviving member becomes the only member. It is a member's pod that runs once with
-//! `--force-new-cluster`. No service selects it, so clients cannot write to it. A scheduling gate holds it back:
+//! `--force-new-cluster`. No service sends it requests, so clients cannot write to it. A scheduling gate holds it back:
 //! nothing else could keep a pod that an outdated request created from running next to the member itself.
 
-use serde_json::{Value, json};
+use metastore_crd::{RESERVED_LABELS, RESERVED_PREFIX};
+use serde_json::{Map, Value, json};
 
+use super::backup_jobs::{APPARMOR_PREFIX, SERVES_CONDITION};
 use super::password_port::PROXY_CONTAINER;
-use super::{cluster_object, pod};
+use super::{NAME_LABEL, cluster_object, pod};
 use crate::{ClusterObject, Ordinal};
 
 pub fn isolation_pod_name(cluster: &ClusterObject) -> String {
@@ -48,10 +50,48 @@ pub fn isolation_pod(
         &mut spec["volumes"],
         json!({ "name": "data", "persistentVolumeClaim": claim }),
     );
+    with_metadata(cluster, spec)
+}
+
+/// Returns the pod with the labels and annotations that the user gives the members, because
+/// policies may require them. They are those of the current spec, so that the user can correct
+/// them during the outage. The operator's own labels would make the pod count as a member.
+fn with_metadata(cluster: &ClusterObject, mut spec: Value) -> Value {
+    let metadata = &pod::template(cluster)["metadata"];
+    let mut labels = user_entries(&metadata["labels"]);
+    let mut annotations = user_entries(&metadata["annotations"]);
+    annotations.retain(|name, _| {
+        let container = name.strip_prefix(APPARMOR_PREFIX);
+        container.is_none_or(|container| has_container(&spec, container))
+    });
+    if !labels.is_empty() {
+        // A Service may select the members by these labels. It ignores a pod that is not ready.
+        spec["readinessGates"] = json!([{ "conditionType": SERVES_CONDITION }]);
+    }
+
     let name = isolation_pod_name(cluster);
+    labels.insert(NAME_LABEL.into(), json!(name));
     let mut object = cluster_object(cluster, "v1", "Pod", &name, json!({ "spec": spec }));
-    object["metadata"]["labels"] = json!({ "app.kubernetes.io/name": name });
+    object["metadata"]["labels"] = json!(labels);
+    if !annotations.is_empty() {
+        object["metadata"]["annotations"] = json!(annotations);
+    }
     object
+}
+
+/// Returns labels or annotations without those of the operator.
+fn user_entries(entries: &Value) -> Map<String, Value> {
+    let mut entries = entries.as_object().cloned().unwrap_or_default();
+    entries.retain(|name, _| {
+        !name.starts_with(RESERVED_PREFIX) && !RESERVED_LABELS.contains(&name.as_str())
+    });
+    entries
+}
+
+fn has_container(spec: &Value, name: &str) -> bool {
+    let lists = ["initContainers", "containers"].map(|list| spec[list].as_array());
+    let mut containers = lists.into_iter().flatten().flatten();
+    containers.any(|container| container["name"] == name)
 }
 
 fn remove_containers(list: &mut Value, names: &[&str]) {

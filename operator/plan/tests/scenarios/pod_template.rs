@@ -104,7 +104,30 @@ fn the_pod_of_a_recovery_keeps_the_containers_of_the_patch() {
     assert_eq!(names(&spec["initContainers"]), ["prepare"]);
     assert_eq!(names(&spec["containers"]), ["metastore", "exporter"]);
     assert_eq!(spec["containers"][0]["env"][0]["value"], "orders-1");
-    assert_eq!(spec["readinessGates"], json!([]));
+    // Only the operator's own gate is left, which is there for the label of the patch.
+    let gates = json!([{ "conditionType": "metastore.io/serves-clients" }]);
+    assert_eq!(spec["readinessGates"], gates);
+}
+
+#[test]
+fn the_pod_of_a_recovery_has_the_metadata_of_the_user_and_gets_no_requests() {
+    let last = template(&cluster("{version: 1.0.0}"));
+    let cluster = cluster(
+        "{version: 1.0.0, pod: {labels: {team: shop}, annotations: {sidecar: 'false',
+          container.apparmor.security.beta.kubernetes.io/metastore: runtime/default,
+          container.apparmor.security.beta.kubernetes.io/identity: runtime/default}}}",
+    );
+    let pod = isolation_pod(&cluster, 1, Some(last), None);
+
+    let labels = json!({ "app.kubernetes.io/name": "orders-recovery", "team": "shop" });
+    assert_eq!(pod["metadata"]["labels"], labels);
+    let annotations = json!({
+        "sidecar": "false",
+        "container.apparmor.security.beta.kubernetes.io/metastore": "runtime/default",
+    });
+    assert_eq!(pod["metadata"]["annotations"], annotations);
+    let gates = json!([{ "conditionType": "metastore.io/serves-clients" }]);
+    assert_eq!(pod["spec"]["readinessGates"], gates);
 }
 
 fn invalid_patches() -> Vec<String> {

@@ -13,7 +13,9 @@ const BUMP: i64 = 5_000_000;
 
 #[test]
 fn a_cluster_is_recovered_from_the_selected_member() -> Result<()> {
-    let cluster = Cluster::start("ruined", json!({}))?;
+    // With such a label, the pod of the recovery never becomes ready.
+    let pod = json!({ "labels": { "team": "shop" } });
+    let cluster = Cluster::start("ruined", json!({ "pod": pod }))?;
     let before = cluster.members()?;
     let available_since = wait_until_available()?;
     cluster.etcdctl(&["put", "greeting", "hello"])?;
