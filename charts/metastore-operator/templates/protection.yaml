@@ -2,14 +2,29 @@
 CRDs, and remain with them. The operator tests each with a dry run, and recognizes the words `has deletionProtection`. */}}
 {{- if and .Values.crds.create (dig "deletionPolicies" true .Values.crds) }}
 {{- range $target, $cluster := dict "cluster" "oldObject" "namespace" "params" }}
-{{- $name := printf "%s-%s-%s-deletion" $.Release.Namespace (include "metastore-operator.name" $) $target }}
+{{- $own := printf "%s-%s-%s-deletion" $.Release.Namespace (include "metastore-operator.name" $) $target }}
+{{- $names := list $own }}
+{{- /* Helm cannot take over the policies that an earlier release has left, but it deletes what has the name of a hook. So each becomes a
+hook that runs when those of this release exist. Without access to Kubernetes, `lookup` finds nothing. */}}
+{{- range (lookup "admissionregistration.k8s.io/v1" "ValidatingAdmissionPolicy" "" "").items }}
+{{- $isOfChart := eq (dig "metadata" "labels" "app.kubernetes.io/name" "" .) $.Chart.Name }}
+{{- $release := dig "metadata" "annotations" "meta.helm.sh/release-name" "" . }}
+{{- if and $isOfChart $release (hasSuffix (printf "-%s-deletion" $target) .metadata.name) (ne .metadata.name $own) }}
+{{- $names = append $names .metadata.name }}
+{{- end }}
+{{- end }}
+{{- range $name := $names }}
+{{- $annotations := "{ helm.sh/resource-policy: keep }" }}
+{{- if ne $name $own }}
+{{- $annotations = toJson (dict "helm.sh/hook" "post-install,post-upgrade" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded") }}
+{{- end }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}
   labels: {{- include "metastore-operator.labels" $ | nindent 4 }}
-  annotations: { helm.sh/resource-policy: keep }
+  annotations: {{ $annotations }}
 spec:
   {{- if eq $target "namespace" }}
   # Otherwise no namespace could be deleted without the CRD.
@@ -43,7 +58,7 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: {{ $name }}
   labels: {{- include "metastore-operator.labels" $ | nindent 4 }}
-  annotations: { helm.sh/resource-policy: keep }
+  annotations: {{ $annotations }}
 spec:
   policyName: {{ $name }}
   validationActions: [Deny]
@@ -51,5 +66,6 @@ spec:
   # All clusters in the namespace of the request.
   paramRef: { selector: {}, parameterNotFoundAction: Allow }
   {{- end }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -57,6 +57,21 @@ fn another_release_takes_over_the_crds_that_1f7b0e9_has_left() -> Result<()> {
 }
 
 #[test]
+fn another_release_replaces_the_admission_policies_that_are_left() -> Result<()> {
+    let namespace = "--namespace=e2e-reinstalled";
+    let _uninstalled_chart = UninstalledChart::uninstall()?;
+    install_operator(&[namespace, "--create-namespace", "--set=replicas=1"])?;
+    helm(&["uninstall", OPERATOR, namespace, "--wait"])?;
+
+    let kinds = "validatingadmissionpolicies,validatingadmissionpolicybindings";
+    let selector = format!("--selector=app.kubernetes.io/name={OPERATOR}");
+    let names = kubectl(&["get", kinds, &selector, "--output=name"])?;
+    let is_replaced = names.lines().all(|name| name.contains("/e2e-reinstalled-"));
+    ensure!(is_replaced && names.lines().count() == 4, "{names}");
+    kubectl(&["delete", "namespace", "e2e-reinstalled", "--wait=false"]).map(drop)
+}
+
+#[test]
 fn the_manifests_work_in_any_namespace() -> Result<()> {
     let name = "e2e-applied";
     let namespace = format!("--namespace={name}");
