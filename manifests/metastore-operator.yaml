@@ -8891,6 +8891,14 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [list, create, patch]
+  # This lease names the operator that manages a namespace. A creation cannot be limited to a name.
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    verbs: [create]
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    resourceNames: [operator.metastore.io]
+    verbs: [get, list, watch, update]
 
 ---
 # Source: metastore-operator/templates/rights.yaml

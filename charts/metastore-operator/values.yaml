@@ -69,7 +69,7 @@ affinity: {}
 priorityClassName: ""
 
 # Names of the Deployment and all other objects: by default the name of the release, followed by that of the chart if the release's
-# name does not contain it. `nameOverride` takes the place of the chart's name, `fullnameOverride` of the whole. Choose them before
-# the first installation: an upgrade that changes them runs two operators at the same time until the old one has exited.
+# name does not contain it. `nameOverride` takes the place of the chart's name, `fullnameOverride` of the whole. After an upgrade that
+# changes them, the new operator takes over about 30 seconds after the old one has exited.
 nameOverride: ""
 fullnameOverride: ""

@@ -40,6 +40,7 @@ use crate::arguments::Arguments;
 use crate::events::{publish, recorder};
 use crate::members::MemberClient;
 use crate::metrics::Metrics;
+use crate::namespace_lease::NamespaceLeases;
 use crate::observe::{
     Caches, ClusterEvents, Reader, is_password_port_open, operator_identity, operator_user,
     reachable_cluster,
@@ -58,6 +59,7 @@ const MAX_MISSING_CLUSTERS: usize = 8;
 struct Context {
     client: Client,
     caches: Arc<Caches>,
+    leases: Arc<NamespaceLeases>,
     metrics: Metrics,
     recorder: Recorder,
     reconcile_cache: ReconcileCache<AccessInputs, IdleAccess>,
@@ -81,12 +83,14 @@ pub(crate) async fn run_controller(
     metrics: Metrics,
     caches: Arc<Caches>,
     events: ClusterEvents,
+    leases: &Arc<NamespaceLeases>,
 ) {
     let context = Arc::new(Context {
         recorder: recorder(client.clone(), arguments),
         metrics,
         client,
         caches,
+        leases: leases.clone(),
         reconcile_cache: ReconcileCache::default(),
     });
     let (event_context, result_context) = (context.clone(), &context.clone());
@@ -97,7 +101,7 @@ pub(crate) async fn run_controller(
     let missing = missing_clusters(context.caches.clone(), controller.store(), records);
     controller
         .reconcile_on(missing)
-        .run(reconcile, error_policy, context)
+        .run(leases.guard(reconcile), error_policy, context)
         .for_each_concurrent(MAX_MISSING_CLUSTERS, |result| async move {
             match result {
                 Err(ControllerError::ObjectNotFound(cluster)) => {

@@ -23,6 +23,7 @@ use crate::apply::{change_job, create_job, write_status};
 use crate::arguments::Arguments;
 use crate::change_archive::reconcile_change_archive;
 use crate::conditions::{condition, readiness_conditions};
+use crate::namespace_lease::NamespaceLeases;
 use crate::observe::{
     Reader, cluster, cluster_for_jobs, completed_backup_file, job_state, reachable_cluster,
     reachable_members,
@@ -36,13 +37,21 @@ const REQUEUE_INTERVAL: Duration = Duration::from_secs(10);
 const NO_MEMBER_MESSAGE: &str = "the cluster has no members to back up";
 
 /// Runs the controller for backups until the process shuts down.
-pub(crate) async fn run_controller(client: Client, arguments: &Arguments) {
+pub(crate) async fn run_controller(
+    client: Client,
+    arguments: &Arguments,
+    leases: &Arc<NamespaceLeases>,
+) {
     let controller = new_controller::<MetaStoreBackup>(&client, arguments)
         .owns(
             namespaced_api::<Job>(&client, arguments),
             watcher::Config::default(),
         )
-        .run(reconcile, error_policy, JobContext::new(client, arguments));
+        .run(
+            leases.guard(reconcile),
+            error_policy,
+            JobContext::new(client, arguments),
+        );
     drive_controller(controller, "reconciling a backup again").await;
 }
 

@@ -9,7 +9,9 @@ use metastore_plan::backup::change_archive::{
     ChangeArchive, archive_condition, archive_ended_condition, needs_new_job, succeeding_backup,
 };
 use metastore_plan::backup::job::AfterFailure;
-use metastore_plan::backup::{BackupPhase, ScheduledBackup, has_succeeded, is_recreated};
+use metastore_plan::backup::{
+    BackupPhase, ScheduledBackup, failure_message, has_succeeded, is_recreated,
+};
 use metastore_plan::build::backup_jobs::{
     change_archive_job, change_archive_job_name, has_former_certificate,
 };
@@ -53,10 +55,12 @@ fn without_recreated(mut backups: Vec<MetaStoreBackup>) -> Vec<MetaStoreBackup> 
 pub(crate) fn to_scheduled_backup(backup: &MetaStoreBackup) -> ScheduledBackup {
     let replacement = backup.labels().get(REPLACEMENT_LABEL);
     let replacement = replacement.and_then(|number| number.parse().ok());
+    let failure = backup.status.as_ref().and_then(failure_message);
     ScheduledBackup {
         name: backup.name_any(),
         started_at: created(backup),
         succeeded: has_succeeded(backup.status.as_ref()),
+        failure: failure.map(str::to_owned),
         progress: BackupPhase::of(backup.status.as_ref()),
         changes: ChangeArchive::for_backup(backup),
         replacement: replacement.unwrap_or_default(),

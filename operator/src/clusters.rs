@@ -24,6 +24,7 @@ use crate::arguments::Arguments;
 use crate::events::recorder;
 use crate::failpoint;
 use crate::metrics::Metrics;
+use crate::namespace_lease::{CHECK_INTERVAL, NamespaceLeases};
 use crate::observe::{
     Caches, Certificates, ClusterEvents, KnownObjects, Observation, Reader, cluster, observe,
     requeue_after,
@@ -49,6 +50,7 @@ struct Context {
     failures: Mutex<HashMap<(String, String), u32>>,
     known: KnownObjects,
     caches: Arc<Caches>,
+    leases: Arc<NamespaceLeases>,
     reconcile_cache: ReconcileCache<MemberInputs, IdleCluster>,
 }
 
@@ -80,6 +82,7 @@ pub(crate) async fn run_controller(
     metrics: Metrics,
     caches: Arc<Caches>,
     events: ClusterEvents,
+    leases: &Arc<NamespaceLeases>,
 ) {
     let context = Arc::new(Context {
         recorder: recorder(client.clone(), arguments),
@@ -89,6 +92,7 @@ pub(crate) async fn run_controller(
         failures: Mutex::default(),
         known: KnownObjects::default(),
         caches,
+        leases: leases.clone(),
         reconcile_cache: ReconcileCache::default(),
         metrics,
         client,
@@ -117,12 +121,19 @@ pub(crate) async fn run_controller(
 
 /// Reconciles a cluster if that is due. The metrics are updated even if the pass fails.
 async fn reconcile(object: Arc<MetaStoreCluster>, context: Arc<Context>) -> Result<Action, Error> {
+    let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+    if !context.leases.is_managed(&namespace).await {
+        // The other operator also exports the metrics of the cluster.
+        context.forget_cluster(&namespace, &name);
+        context.leases.report_other_operator(&object).await;
+        return Ok(Action::requeue(CHECK_INTERVAL));
+    }
+
     let started = Instant::now();
     let trigger = match context.reconcile_cache.start(&object, started) {
         Ok(trigger) => trigger,
         Err(pause) => return Ok(Action::requeue(pause)),
     };
-    let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
     context
         .metrics
         .reconcile_started(&namespace, &name, unix_seconds());

@@ -14,8 +14,10 @@ use crate::arguments::Arguments;
 use crate::check::check_installation;
 use crate::lease::Election;
 use crate::metrics::{self, Metrics};
+use crate::namespace_lease::NamespaceLeases;
 use crate::observe::{Caches, NodeCache};
 use crate::runtime::{FIELD_MANAGER, raise_file_limit, shutdown_signal};
+use crate::schedules::{RestoreCache, RestoreCaches};
 use crate::{access, backups, clusters, schedules, tasks};
 
 /// Read timeout for the API server. It ends a watch a little earlier than that.
@@ -87,8 +89,15 @@ fn new_client(mut config: kube::Config) -> anyhow::Result<Client> {
 async fn run_controllers(client: Client, arguments: &Arguments, metrics: Metrics) {
     let namespaces = arguments.per_namespace();
     let nodes = arguments.watch_nodes.then(Arc::<NodeCache>::default);
+    let restores = Arc::new(RestoreCaches::new(namespaces.len()));
     let work = |arguments| {
-        run_namespace_controllers(client.clone(), arguments, metrics.clone(), nodes.clone())
+        run_namespace_controllers(
+            client.clone(),
+            arguments,
+            metrics.clone(),
+            nodes.clone(),
+            restores.clone(),
+        )
     };
     let controllers = join_all(namespaces.iter().map(work));
     match &nodes {
@@ -113,9 +122,16 @@ async fn run_namespace_controllers(
     arguments: &Arguments,
     metrics: Metrics,
     nodes: Option<Arc<NodeCache>>,
+    restores: Arc<RestoreCaches>,
 ) {
     let (caches, events, reflectors) = Caches::start(&client, &arguments.namespace, nodes).await;
     let caches = Arc::new(caches);
+    if let Some(tasks) = caches.tasks() {
+        let clusters = events.clusters.clusters();
+        restores.add(RestoreCache { clusters, tasks });
+    }
+    let leases = &NamespaceLeases::new(client.clone(), arguments);
+
     let controllers = async {
         tokio::join!(
             clusters::run_controller(
@@ -123,17 +139,26 @@ async fn run_namespace_controllers(
                 arguments,
                 metrics.clone(),
                 caches.clone(),
-                events.clusters
+                events.clusters,
+                leases
             ),
-            access::run_controller(client.clone(), arguments, metrics, caches, events.access),
-            backups::run_controller(client.clone(), arguments),
-            schedules::run_controller(client.clone(), arguments),
-            tasks::run_controller(client.clone(), arguments),
+            access::run_controller(
+                client.clone(),
+                arguments,
+                metrics,
+                caches,
+                events.access,
+                leases
+            ),
+            backups::run_controller(client.clone(), arguments, leases),
+            schedules::run_controller(client.clone(), arguments, leases, restores),
+            tasks::run_controller(client.clone(), arguments, leases),
         );
     };
     tokio::select! {
         () = controllers => {}
         () = reflectors => {}
+        () = leases.watch(arguments) => {}
     }
 }
 

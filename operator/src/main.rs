@@ -22,6 +22,7 @@ mod failpoint;
 mod lease;
 mod members;
 mod metrics;
+mod namespace_lease;
 mod observe;
 mod reconcile_cache;
 mod rejection;

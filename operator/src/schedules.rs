@@ -1,6 +1,9 @@
 //! Controller for backup schedules: creates backups when they are due, has them copied, and deletes expired ones, each
 //! after its file.
 
+mod references;
+mod retention;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,29 +15,30 @@ use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher;
 use kube::{Api, Client, ResourceExt as _};
 use metastore_crd::{
-    BackupRetention, Copies, MetaStoreBackup, MetaStoreBackupSchedule, MetaStoreBackupSpec,
-    MetaStoreCluster, ScheduleStatus,
+    Copies, MetaStoreBackup, MetaStoreBackupSchedule, MetaStoreBackupSpec, MetaStoreCluster,
+    ScheduleStatus,
 };
-use metastore_plan::backup::job::AfterFailure;
+use metastore_plan::backup::in_use::with_kept_backups;
 use metastore_plan::backup::{
-    REMOVE_CONTAINER, ScheduledBackup, backup_condition, change_archive, copies, expired,
-    has_succeeded, is_needed_for_former_cluster, is_superseded, retry_time, schedule_condition,
-    scheduled_name, with_blocked_backup,
+    ScheduledBackup, backup_condition, change_archive, copies, has_succeeded, is_superseded,
+    retry_time, schedule_condition, scheduled_name, with_blocked_backup,
 };
-use metastore_plan::build::backup_jobs::{remove, remove_name};
 use metastore_plan::cron::next;
 use metastore_plan::status::readiness::Readiness;
-use metastore_plan::{ClusterObject, ConditionUpdate, JobInputs, Reason};
+use metastore_plan::{ConditionUpdate, Reason};
 
-use crate::apply::{change_job, create_job, ignore_not_found, write_status};
+use crate::apply::{ignore_not_found, write_status};
 use crate::arguments::Arguments;
 use crate::change_archive::{
     REPLACEMENT_LABEL, SCHEDULE_LABEL, backups_of_schedule, to_scheduled_backup,
 };
 use crate::conditions::{condition, readiness_conditions};
-use crate::observe::{Reader, cluster_for_jobs, created, job_state};
+use crate::namespace_lease::NamespaceLeases;
 use crate::rejection::rejection_message;
 use crate::runtime::{JobContext, drive_controller, namespaced_api, new_controller};
+use retention::{delete_expired, expired_backups};
+
+pub(crate) use references::{RestoreCache, RestoreCaches};
 
 /// Maximum time between two reconcile passes of a schedule, in seconds.
 const RESYNC_INTERVAL: u64 = 60;
@@ -43,24 +47,39 @@ const MISSING_CLUSTER_REQUEUE: u64 = 10;
 /// The same while backups are expired. The Jobs that delete their files trigger no pass.
 const DELETION_REQUEUE: u64 = 15;
 
+struct Context {
+    jobs: Arc<JobContext>,
+    restores: Arc<RestoreCaches>,
+}
+
 /// Runs the controller for schedules until the process shuts down.
-pub(crate) async fn run_controller(client: Client, arguments: &Arguments) {
+pub(crate) async fn run_controller(
+    client: Client,
+    arguments: &Arguments,
+    leases: &Arc<NamespaceLeases>,
+    restores: Arc<RestoreCaches>,
+) {
     let backups = namespaced_api::<MetaStoreBackup>(&client, arguments);
     let scheduled = watcher::Config::default().labels(SCHEDULE_LABEL);
+    let jobs = JobContext::new(client.clone(), arguments);
     let controller = new_controller::<MetaStoreBackupSchedule>(&client, arguments)
         .watches(backups, scheduled, |backup| {
             let schedule =
                 ObjectRef::<MetaStoreBackupSchedule>::new(backup.labels().get(SCHEDULE_LABEL)?);
             Some(schedule.within(&backup.namespace()?))
         })
-        .run(reconcile, error_policy, JobContext::new(client, arguments));
+        .run(
+            leases.guard(reconcile),
+            error_policy,
+            Arc::new(Context { jobs, restores }),
+        );
     drive_controller(controller, "reconciling a backup schedule again").await;
 }
 
 fn error_policy(
     schedule: Arc<MetaStoreBackupSchedule>,
     error: &kube::Error,
-    _: Arc<JobContext>,
+    _: Arc<Context>,
 ) -> Action {
     tracing::warn!(schedule = schedule.name_any(), %error, "failed to reconcile a backup schedule");
     Action::requeue(Duration::from_secs(10))
@@ -68,14 +87,15 @@ fn error_policy(
 
 async fn reconcile(
     schedule: Arc<MetaStoreBackupSchedule>,
-    context: Arc<JobContext>,
+    context: Arc<Context>,
 ) -> kube::Result<Action> {
     if schedule.metadata.deletion_timestamp.is_some() {
         return Ok(Action::await_change());
     }
-    let (client, now) = (&context.client, Timestamp::now());
+    let (client, now) = (&context.jobs.client, Timestamp::now());
     let api = Api::namespaced(client.clone(), &schedule.namespace().unwrap_or_default());
     let (backups, copies) = backups_of_schedule(client.clone(), &schedule).await?;
+    let all: Vec<_> = backups.iter().chain(&copies).collect();
     let states: Vec<_> = backups.iter().map(to_scheduled_backup).collect();
     let copy_states: Vec<_> = copies.iter().map(to_scheduled_backup).collect();
     let all_states: [&[ScheduledBackup]; 2] = [&states, &copy_states];
@@ -104,7 +124,6 @@ async fn reconcile(
                 }
             }
             if rejection.is_none() && !schedule.spec.suspended {
-                let all: Vec<_> = backups.iter().chain(&copies).collect();
                 rejection = delete_superseded(&api, &schedule, &all).await?;
             }
         }
@@ -114,7 +133,6 @@ async fn reconcile(
         condition = change_archive::archive_warning(&states, now.as_second()).unwrap_or(condition);
     }
     let mut expired = expired_backups(&backups, &states, &schedule.spec.retention);
-    expired.retain(|backup| !copies::has_pending_copy(&copy_states, &backup.name_any()));
     if let Some(copy_spec) = &schedule.spec.copies {
         let rejected_copy = copy_next(&api, &schedule, &backups, all_states).await?;
         rejection = rejection.or(rejected_copy);
@@ -126,11 +144,12 @@ async fn reconcile(
         }
     }
     expired.retain(|backup| !is_superseded(&schedule, backup));
-    if !expired.is_empty() {
+    let deletions = delete_expired(&schedule, expired, &all, all_states, &context).await?;
+    if deletions.is_in_progress {
         pause = pause.min(DELETION_REQUEUE);
     }
-    let failed_deletion = delete_expired(&schedule, expired, all_states, &context).await?;
-    condition = rejection.or(failed_deletion).unwrap_or(condition);
+    condition = rejection.or(deletions.problem).unwrap_or(condition);
+    condition = with_kept_backups(condition, &deletions.kept);
     let has_cluster = has_cluster(client.clone(), &schedule).await?;
     if !has_cluster {
         pause = pause.min(MISSING_CLUSTER_REQUEUE);
@@ -308,92 +327,6 @@ async fn delete_object(
 
 fn backup_problem(message: String) -> ConditionUpdate {
     backup_condition(Some(false), Reason::BackupFailed, message)
-}
-
-/// Returns the expired ones of the backups; `states` has the same backups.
-fn expired_backups<'a>(
-    backups: &'a [MetaStoreBackup],
-    states: &[ScheduledBackup],
-    retention: &BackupRetention,
-) -> Vec<&'a MetaStoreBackup> {
-    let expired = expired(states, retention, Timestamp::now().as_second());
-    let is_expired = |backup: &&MetaStoreBackup| {
-        let name = backup.name_any();
-        expired.iter().any(|state| state.name == name)
-    };
-    backups.iter().filter(is_expired).collect()
-}
-
-/// Deletes expired backups: a Job deletes the file, and then the object is deleted. `states` are the states of all backups and
-/// of all copies. Returns the problem, if there is one.
-async fn delete_expired(
-    schedule: &MetaStoreBackupSchedule,
-    mut expired: Vec<&MetaStoreBackup>,
-    states: [&[ScheduledBackup]; 2],
-    context: &JobContext,
-) -> kube::Result<Option<ConditionUpdate>> {
-    if expired.is_empty() {
-        return Ok(None);
-    }
-    let (client, namespace) = (&context.client, schedule.namespace().unwrap_or_default());
-    let clusters: Api<MetaStoreCluster> = Api::namespaced(client.clone(), &namespace);
-    let Some(object) = clusters.get_opt(&schedule.spec.cluster_name).await? else {
-        // Without its cluster no new backup is created, and the old ones may be the only remaining data.
-        return Ok(None);
-    };
-    let times = (created(&object), Timestamp::now().as_second());
-    expired.retain(|backup| !is_last_of_former_cluster(schedule, backup, states, times));
-    let reader = Reader::new(client.clone());
-    let (image, assigns_ids) = (&context.member_image, context.assigns_ids);
-    let cluster = cluster_for_jobs(&reader, &object, image, assigns_ids).await?;
-    let mut failure = None;
-    for backup in expired {
-        failure = delete_backup(client, &cluster, backup).await?.or(failure);
-    }
-    Ok(failure)
-}
-
-fn is_last_of_former_cluster(
-    schedule: &MetaStoreBackupSchedule,
-    backup: &MetaStoreBackup,
-    [backups, copies]: [&[ScheduledBackup]; 2],
-    times: (i64, i64),
-) -> bool {
-    let (states, retention) = match (&backup.spec.copy_of, &schedule.spec.copies) {
-        (Some(_), Some(copy_spec)) => (copies, &copy_spec.retention),
-        _ => (backups, &schedule.spec.retention),
-    };
-    is_needed_for_former_cluster(&backup.name_any(), states, retention, times)
-}
-
-/// Takes the next step to delete a backup. Returns the problem, if there is one.
-async fn delete_backup(
-    client: &Client,
-    cluster: &ClusterObject,
-    backup: &MetaStoreBackup,
-) -> kube::Result<Option<ConditionUpdate>> {
-    let (namespace, uid) = (&cluster.namespace, backup.uid().unwrap_or_default());
-    let name = backup.name_any();
-    let file_problem =
-        |error: String| backup_problem(format!("the file of {name} could not be deleted: {error}"));
-    let reader = Reader::new(client.clone());
-    let Some(job) = job_state(&reader, namespace, &remove_name(&uid)).await? else {
-        let created = create_job(client.clone(), cluster, &remove(cluster, backup)).await;
-        return Ok(rejection_message(created)?.map(file_problem));
-    };
-    if let Some(change) = job.next_change(&JobInputs::for_cluster(cluster), AfterFailure::Retry) {
-        change_job(client.clone(), namespace, &change).await?;
-    }
-    match job.result {
-        None => Ok(job.pending_reason.map(file_problem)),
-        Some(Ok(())) => delete_object(&Api::namespaced(client.clone(), namespace), backup).await,
-        // The failed Job expires after a day, and the next one tries again.
-        Some(Err(error)) => {
-            let container = job.container_results.get(REMOVE_CONTAINER);
-            let error = container.map_or(error, |container| container.message.clone());
-            Ok(Some(file_problem(error)))
-        }
-    }
 }
 
 async fn write_schedule_status(

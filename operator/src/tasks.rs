@@ -17,6 +17,7 @@ use metastore_plan::task::history;
 use crate::apply::{ignore_not_found, precondition_uid, write_status};
 use crate::arguments::Arguments;
 use crate::conditions::task_conditions;
+use crate::namespace_lease::NamespaceLeases;
 use crate::observe::{created, finished_at, history_of, rejection};
 use crate::runtime::{drive_controller, new_controller};
 
@@ -25,9 +26,13 @@ const REQUEUE_INTERVAL: Duration = Duration::from_secs(60);
 /// When a finished task is checked again whose end its cluster has not recorded yet.
 const RECORD_PERIOD: Duration = Duration::from_secs(5);
 
-pub(crate) async fn run_controller(client: Client, arguments: &Arguments) {
+pub(crate) async fn run_controller(
+    client: Client,
+    arguments: &Arguments,
+    leases: &Arc<NamespaceLeases>,
+) {
     let tasks = new_controller::<MetaStoreTask>(&client, arguments);
-    let controller = tasks.run(reconcile, error_policy, Arc::new(client));
+    let controller = tasks.run(leases.guard(reconcile), error_policy, Arc::new(client));
     drive_controller(controller, "reconciling a task again").await;
 }
 

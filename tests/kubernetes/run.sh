@@ -22,7 +22,7 @@ set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
 . "$root/scripts/packages.sh"
-namespaces=(e2e e2e-abandoned e2e-application e2e-applied e2e-moved e2e-original e2e-passing e2e-published e2e-quota e2e-restricted e2e-several e2e-several-more e2e-upgraded)
+namespaces=(e2e e2e-abandoned e2e-application e2e-applied e2e-moved e2e-original e2e-passing e2e-published e2e-quota e2e-reinstalled e2e-restricted e2e-second e2e-several e2e-several-more e2e-upgraded)
 scratch="$(mktemp -d)"
 export LAB_NUMBER=0
 

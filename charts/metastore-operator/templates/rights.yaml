@@ -104,6 +104,14 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [list, create, patch]
+  # This lease names the operator that manages a namespace. A creation cannot be limited to a name.
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    verbs: [create]
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    resourceNames: [operator.metastore.io]
+    verbs: [get, list, watch, update]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ if $.Values.allNamespaces }}ClusterRoleBinding{{ else }}RoleBinding{{ end }}

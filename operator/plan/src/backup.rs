@@ -2,6 +2,7 @@
 
 pub mod change_archive;
 pub mod copies;
+pub mod in_use;
 pub mod job;
 mod managed;
 mod search;
@@ -12,7 +13,9 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
-use metastore_crd::{BackupRetention, BackupStatus, ConditionType, Destination, MetaStoreBackup};
+use metastore_crd::{
+    BackupRetention, BackupSource, BackupStatus, ConditionType, Destination, MetaStoreBackup,
+};
 use serde::Deserialize;
 
 use crate::backup::change_archive::ChangeArchive;
@@ -112,6 +115,16 @@ pub fn file_in(directory: &Destination, name: &str) -> Destination {
         *path = format!("{parent}{separator}{name}");
     }
     file
+}
+
+/// Returns the location that a source names instead of a MetaStoreBackup.
+pub fn source_location(source: &BackupSource) -> Destination {
+    Destination {
+        s3: source.s3.clone(),
+        gcs: source.gcs.clone(),
+        azure: source.azure.clone(),
+        claim: source.claim.clone(),
+    }
 }
 
 /// Returns the location as a URL: `s3://bucket/path`, `gs://bucket/path`, `azure://account/container/path` or
@@ -222,6 +235,12 @@ pub fn blocked_message(status: &BackupStatus) -> Option<&str> {
     Some(&blocked.message)
 }
 
+/// Returns why a backup has failed, according to its status.
+pub fn failure_message(status: &BackupStatus) -> Option<&str> {
+    let failed = file_conditions(status).find(|condition| condition.status == "False")?;
+    Some(&failed.message)
+}
+
 /// Returns the conditions about the file of a backup: `Succeeded` and `Verified`.
 pub(crate) fn file_conditions(status: &BackupStatus) -> impl Iterator<Item = &Condition> {
     let types = [ConditionType::Succeeded, ConditionType::Verified].map(ConditionType::name);
@@ -276,6 +295,8 @@ pub struct ScheduledBackup {
     pub started_at: i64,
     /// Its result: see [`has_succeeded`].
     pub succeeded: Option<bool>,
+    /// Why it has failed: see [`failure_message`].
+    pub failure: Option<String>,
     pub progress: BackupPhase,
     /// State of its change archive.
     pub changes: ChangeArchive,
@@ -394,7 +415,10 @@ pub fn schedule_condition(backups: &[ScheduledBackup], now: i64) -> ConditionUpd
             format!("{} succeeded", last.name),
         ),
         Some(last) => {
-            let message = format!("{} failed; see its conditions", last.name);
+            let message = match &last.failure {
+                Some(cause) => format!("{} failed: {cause}", last.name),
+                None => format!("{} failed; see its conditions", last.name),
+            };
             (Some(false), Reason::BackupFailed, message)
         }
     };
@@ -439,24 +463,40 @@ fn stalled_condition(backups: &[ScheduledBackup], now: i64) -> Option<ConditionU
     })
 }
 
-/// Returns the condition of a cluster from those of its schedules, by name; `None` without a schedule.
-pub fn cluster_backup_condition(schedules: &[(String, Option<bool>)]) -> Option<ConditionUpdate> {
-    let schedules_with = |result: Option<bool>| {
-        let names = schedules.iter().filter(|(_, status)| *status == result);
-        let names: Vec<_> = names.map(|(name, _)| name.as_str()).collect();
+/// The condition `BackupHealthy` of a schedule.
+#[derive(Clone, Debug)]
+pub struct ScheduleHealth {
+    pub name: String,
+    pub status: Option<bool>,
+    pub message: String,
+}
+
+/// Returns the condition of a cluster from those of its schedules; `None` without a schedule.
+pub fn cluster_backup_condition(schedules: &[ScheduleHealth]) -> Option<ConditionUpdate> {
+    let with_status = |status: Option<bool>| {
+        let schedules = schedules.iter();
+        schedules.filter(move |schedule| schedule.status == status)
+    };
+    let names_with = |status: Option<bool>| {
+        let names = with_status(status).map(|schedule| schedule.name.as_str());
+        let names: Vec<_> = names.collect();
         (!names.is_empty()).then(|| names.join(", "))
     };
-    if let Some(names) = schedules_with(Some(false)) {
-        let message =
-            format!("the last backup failed or is stalled, or changes are not archived: {names}");
+
+    // One cause is enough to act on, and keeps the message short.
+    if let Some(first) = with_status(Some(false)).next() {
+        let mut message = format!("schedule {}: {}", first.name, first.message);
+        for other in with_status(Some(false)).skip(1) {
+            message += &format!("; also see the schedule {}", other.name);
+        }
         return Some(backup_condition(Some(false), Reason::BackupFailed, message));
     }
-    if let Some(names) = schedules_with(None) {
+    if let Some(names) = names_with(None) {
         let message =
             format!("no backup has finished yet, or the change archive is behind: {names}");
         return Some(backup_condition(None, Reason::BackingUp, message));
     }
-    let names = schedules_with(Some(true))?;
+    let names = names_with(Some(true))?;
     let message = format!("the last backup succeeded: {names}");
     Some(backup_condition(Some(true), Reason::AsWanted, message))
 }

@@ -70,6 +70,9 @@ fn all_recorded_clusters(
 pub(super) async fn report_missing_cluster(context: &Context, cluster: &ObjectRef<DynamicObject>) {
     let namespace = cluster.namespace.as_deref().unwrap_or_default();
     let name = cluster.name.as_str();
+    if !context.leases.is_managed(namespace).await {
+        return;
+    }
     let mut pauses = RETRY_PAUSES.into_iter();
     while let Err(error) = clean_up(context, namespace, name).await {
         tracing::warn!(namespace, cluster = name, %error, "failed to clean up after a missing cluster");

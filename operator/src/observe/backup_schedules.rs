@@ -2,7 +2,7 @@
 
 use kube::ResourceExt as _;
 use metastore_crd::{ConditionType, MetaStoreBackupSchedule};
-use metastore_plan::backup::cluster_backup_condition;
+use metastore_plan::backup::{ScheduleHealth, cluster_backup_condition};
 use metastore_plan::cron::deadline;
 use metastore_plan::{ClusterObject, ConditionUpdate};
 
@@ -31,7 +31,7 @@ pub(crate) async fn backups_of(
     let (mut states, mut deadlines) = (Vec::new(), Vec::new());
     let mut newest: Option<i64> = None;
     for schedule in active {
-        states.push((schedule.name_any(), is_healthy(schedule)));
+        states.push(health(schedule));
         let status = schedule.status.as_ref();
         let last = status.and_then(|status| status.last_successful_time.as_ref());
         let last = last.map(|time| time.0.as_second());
@@ -49,7 +49,12 @@ pub(crate) async fn backups_of(
     })
 }
 
-fn is_healthy(schedule: &MetaStoreBackupSchedule) -> Option<bool> {
+fn health(schedule: &MetaStoreBackupSchedule) -> ScheduleHealth {
     let conditions = schedule.status.iter().flat_map(|status| &status.conditions);
-    ConditionType::BackupHealthy.is_true_in(conditions)
+    let condition = ConditionType::BackupHealthy.find_in(conditions);
+    ScheduleHealth {
+        name: schedule.name_any(),
+        status: ConditionType::BackupHealthy.is_true_in(condition),
+        message: condition.map_or_else(String::new, |condition| condition.message.clone()),
+    }
 }

@@ -149,6 +149,10 @@ impl Caches {
         }
     }
 
+    pub(crate) fn tasks(&self) -> Cache<Store<MetaStoreTask>> {
+        self.tasks.clone()
+    }
+
     /// Returns whether the objects of a namespace are cached.
     pub(super) fn has_namespace(&self, namespace: &str) -> bool {
         self.namespace.is_empty() || self.namespace == namespace

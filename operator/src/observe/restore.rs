@@ -8,6 +8,7 @@ use metastore_crd::{BackupSource, Destination, MetaStoreBackup, MetaStoreTask, R
 use metastore_plan::backup::change_archive::ChangeArchive;
 use metastore_plan::backup::{
     FIND_CONTAINER, RESTORE_CONTAINER, file_in, has_succeeded, is_restorable, location,
+    source_location,
 };
 use metastore_plan::build::backup_jobs::{
     backup_destination, migration_objects, restore, restore_job_name, restore_name,
@@ -114,16 +115,6 @@ async fn source_backup_file(
         until: source.until.clone(),
         ..file_of(backup)
     }))
-}
-
-/// Returns the location that a source names instead of a MetaStoreBackup.
-fn source_location(source: &BackupSource) -> Destination {
-    Destination {
-        s3: source.s3.clone(),
-        gcs: source.gcs.clone(),
-        azure: source.azure.clone(),
-        claim: source.claim.clone(),
-    }
 }
 
 /// Returns the existing Jobs for the initial data and for the active task. The caller reads them after their progress, so that

@@ -34,6 +34,10 @@ pub(crate) struct ClusterEvents {
 }
 
 impl ClusterEvents {
+    pub(crate) fn clusters(&self) -> Store<MetaStoreCluster> {
+        self.clusters.clone()
+    }
+
     /// Returns a controller for the clusters. `record` receives each change, and returns the cluster if the controller must
     /// check immediately whether a pass is due.
     pub(crate) fn into_controller(

@@ -1,5 +1,4 @@
-//! Copies of a schedule's backups at a second location: which backup is copied next, and which must be retained until
-//! its copy is complete.
+//! Copies of a schedule's backups at a second location: which backup is copied next.
 
 use crate::backup::{BackupPhase, COPY_SUFFIX, ScheduledBackup, successful_backups};
 
@@ -32,11 +31,4 @@ pub fn next<'a>(
     let mut copies = copies.iter();
     let is_copied = copies.any(|copy| copy.name == expected_name || is_newer(copy));
     (!is_copied).then_some(newest)
-}
-
-/// Returns whether the copy of this backup is incomplete, so that the backup must be retained.
-pub fn has_pending_copy(copies: &[ScheduledBackup], backup: &str) -> bool {
-    let expected_name = copy_name(backup);
-    let mut pending = copies.iter().filter(|copy| copy.succeeded.is_none());
-    pending.any(|copy| copy.name == expected_name)
 }

@@ -76,9 +76,14 @@ pub(super) fn with_job_problem(
 /// Returns what a user can do about a restore that has stopped the members, as an addition to a message.
 fn stopped_advice(observed: &ObservedCluster) -> String {
     let claim = format!("data-{}", observed.name_of(0));
-    format!(
-        ". If the volume of {claim} is permanently lost, delete this claim. If you delete the task, the members return with their data"
-    )
+    let about_volume = if keeps_first_volume(observed) {
+        format!(". If the volume of {claim} is permanently lost, delete this claim")
+    } else if delete_lost_volume(observed).is_some() {
+        format!(". The operator replaces {claim} with an empty volume")
+    } else {
+        String::new()
+    };
+    format!("{about_volume}. If you delete the task, the members return with their data")
 }
 
 fn in_progress(message: &str, steps: Vec<Plan>) -> State {
@@ -140,6 +145,9 @@ fn replace_data(
         let deletion = delete_lost_volume(observed);
         let advice = match deletion {
             Some(_) => ", so it is replaced with an empty one".into(),
+            None if observed.is_volume_gone(0) => {
+                ". The operator replaces it unless the node returns".into()
+            }
             None => new_volume_advice(observed, 0),
         };
         let message = format!("waiting until the members can be stopped: {blocker}{advice}");

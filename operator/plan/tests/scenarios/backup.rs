@@ -5,8 +5,9 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::jiff::Timestamp;
 use metastore_crd::{BackupRetention, Destination, MetaStoreBackup};
 use metastore_plan::backup::{
-    BackupPhase, SAVE_CONTAINER, ScheduledBackup, VERIFY_CONTAINER, backup_file,
-    cluster_backup_condition, conditions, expired, has_succeeded, location, schedule_condition,
+    BackupPhase, SAVE_CONTAINER, ScheduleHealth, ScheduledBackup, VERIFY_CONTAINER, backup_file,
+    cluster_backup_condition, conditions, expired, failure_message, has_succeeded, location,
+    schedule_condition,
 };
 use metastore_plan::build::backup_jobs::{backup_destination, remove, save};
 use metastore_plan::cron::{deadline, next};
@@ -493,7 +494,11 @@ fn the_last_completed_backup_determines_the_condition() {
     let cluster_status = |states: &[Option<bool>]| {
         let schedules: Vec<_> = states
             .iter()
-            .map(|state| ("daily".to_owned(), *state))
+            .map(|status| ScheduleHealth {
+                name: "daily".into(),
+                status: *status,
+                message: String::new(),
+            })
             .collect();
         cluster_backup_condition(&schedules).map(|condition| condition.status)
     };
@@ -504,6 +509,29 @@ fn the_last_completed_backup_determines_the_condition() {
         Some(Some(false))
     );
     assert_eq!(cluster_status(&[Some(true), Some(true)]), Some(Some(true)));
+}
+
+#[test]
+fn the_cause_of_a_failed_backup_reaches_the_condition_of_its_cluster() {
+    let failed = json!({ "conditions": [{
+        "type": "Succeeded", "status": "False", "reason": "BackupFailed",
+        "message": "No space left on device", "lastTransitionTime": "1970-01-01T00:10:00Z",
+    }]});
+    let status = serde_json::from_value(failed).unwrap();
+    let backup = ScheduledBackup {
+        failure: failure_message(&status).map(str::to_owned),
+        ..scheduled("daily-1", 0, Some(false))
+    };
+    let of_schedule = schedule_condition(&[backup], 0);
+    let schedules = ["daily", "hourly"].map(|name| ScheduleHealth {
+        name: name.into(),
+        status: of_schedule.status,
+        message: of_schedule.message.clone(),
+    });
+    expect![
+        "schedule daily: daily-1 failed: No space left on device; also see the schedule hourly"
+    ]
+    .assert_eq(&cluster_backup_condition(&schedules).unwrap().message);
 }
 
 #[test]

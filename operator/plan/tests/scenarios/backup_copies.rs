@@ -3,7 +3,7 @@
 use expect_test::{Expect, expect};
 use k8s_openapi::api::batch::v1::Job;
 use metastore_crd::RecoveryTarget;
-use metastore_plan::backup::copies::{has_pending_copy, next};
+use metastore_plan::backup::copies::next;
 use metastore_plan::backup::{
     BackupPhase, FETCH_CONTAINER, SAVE_CONTAINER, ScheduledBackup, conditions,
 };
@@ -194,10 +194,4 @@ fn a_schedule_copies_the_newest_backup_that_has_succeeded_one_at_a_time() {
     };
     let copies = [running];
     assert_eq!(next(&copies), None);
-    assert!(has_pending_copy(&copies, "a"), "its original has to stay");
-    assert!(!has_pending_copy(&copies, "b"));
-    assert!(!has_pending_copy(
-        &[scheduled("a-copy", 2, Some(true))],
-        "a"
-    ));
 }

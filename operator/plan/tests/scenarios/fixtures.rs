@@ -59,6 +59,7 @@ pub(crate) fn scheduled(name: &str, started_at: i64, succeeded: Option<bool>) ->
         name: name.into(),
         started_at,
         succeeded,
+        failure: None,
         progress: BackupPhase::default(),
         changes: ChangeArchive::Disabled,
         replacement: 0,

@@ -268,7 +268,7 @@ fn a_first_volume_that_was_lost_with_its_node_is_replaced_before_members_are_sto
                 => Scale { from: 3, to: 0 } (Restoring); None Restoring: members are being stopped
             // The kubelet may register again.
             replicas 3 bootstrapped no-quorum; 0 unready on=a1; 1 unready on=b1; 2 unready on=c1; node d1
-                => (VolumeStranded); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is deleted
+                => (VolumeStranded); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is deleted. The operator replaces it unless the node returns
         "#]],
     );
 }
@@ -279,7 +279,7 @@ fn a_restore_starts_again_on_a_new_volume_and_fails_if_its_job_cannot_start() {
         |observed| step_and_message(observed, "done"),
         expect![[r#"
             replicas 3 bootstrapped no-quorum set=0; 0 no-pod on=a1; 1 no-pod on=b1; node b1
-                => ChangeJob { change: JobChange { job: "restore-1", uid: "", action: Delete } } (Restoring); None Restoring: waiting: the volume of orders-0 is on the node a1, which is deleted. If the volume of data-orders-0 is permanently lost, delete this claim. If you delete the task, the members return with their data
+                => ChangeJob { change: JobChange { job: "restore-1", uid: "", action: Delete } } (Restoring); None Restoring: waiting: the volume of orders-0 is on the node a1, which is deleted. The operator replaces data-orders-0 with an empty volume. If you delete the task, the members return with their data
             replicas 3 bootstrapped no-quorum set=0; 0 no-pod deleted; 1 no-pod
                 => ChangeJob { change: JobChange { job: "restore-1", uid: "", action: Delete } } (Restoring); None Restoring: the backup is being restored on the volume of orders-0
             replicas 3 bootstrapped no-quorum set=0; 0 no-pod on=a1; 1 no-pod on=b1; node a1 down; node b1
@@ -292,7 +292,7 @@ fn a_restore_starts_again_on_a_new_volume_and_fails_if_its_job_cannot_start() {
             replicas 3 bootstrapped no-quorum set=0; 0 no-pod; 1 no-pod
                 => (JobBlocked); None JobBlocked: the Job cannot start of the cluster. If the volume of data-orders-0 is permanently lost, delete this claim. If you delete the task, the members return with their data
             replicas 3 bootstrapped no-quorum set=0; 1 no-pod
-                => ChangeJob { change: JobChange { job: "restore-1", uid: "", action: Delete } } (Restoring); None JobBlocked: the Job cannot start of the cluster. If the volume of data-orders-0 is permanently lost, delete this claim. If you delete the task, the members return with their data
+                => ChangeJob { change: JobChange { job: "restore-1", uid: "", action: Delete } } (Restoring); None JobBlocked: the Job cannot start of the cluster. If you delete the task, the members return with their data
             replicas 3 bootstrapped no-quorum set=0 now=300; 0 no-pod; 1 no-pod
                 => ChangeJob { change: JobChange { job: "restore-1", uid: "", action: Abort { cause: "the Job cannot start" } } } (Restoring); None JobBlocked: the Job cannot start of the cluster. If the volume of data-orders-0 is permanently lost, delete this claim. If you delete the task, the members return with their data
         "#]],

@@ -9,6 +9,7 @@ mod applied_again;
 mod assigned_ids;
 mod backup;
 mod backup_copies;
+mod backups_in_use;
 mod budget;
 mod ca_rotation;
 mod causes;

@@ -297,3 +297,45 @@ fn a_schedule_keeps_as_many_backups_as_it_says() -> Result<()> {
     ])
     .map(drop)
 }
+
+#[test]
+fn an_expired_backup_is_kept_while_a_restore_waits_for_its_node() -> Result<()> {
+    claim("awaited")?;
+    let cluster = Cluster::start("awaited", json!({ "replicas": 1 }))?;
+    cluster.etcdctl(&["put", "greeting", "hello"])?;
+    let destination = json!({ "claim": { "name": "awaited" } });
+    for name in ["awaited-old", "awaited-new"] {
+        cluster.back_up(name, &destination)?;
+        let label = "metastore.io/schedule=awaited";
+        kubectl(&["label", "metastorebackup", name, label])?;
+    }
+    let spec = json!({
+        "replicas": 1,
+        "scheduling": { "nodeSelector": { "pool": "missing" } },
+        "bootstrap": { "restore": { "backupName": "awaited-old" } },
+    });
+    let waiting = Cluster::create("waiting-for-node", spec)?;
+
+    apply(&json!({
+        "apiVersion": "metastore.io/v1alpha1",
+        "kind": "MetaStoreBackupSchedule",
+        "metadata": { "name": "awaited" },
+        "spec": {
+            "clusterName": cluster.name(),
+            "schedule": "0 0 1 1 *",
+            "destination": destination,
+            "retention": { "count": 1 },
+        },
+    }))?;
+    wait_until("a status that names the restore", TIMEOUT, || {
+        let status = get("metastorebackupschedule/awaited")?["status"].to_string();
+        let is_named = status.contains("awaited-old has expired, and is kept")
+            && status.contains(waiting.name());
+        Ok(is_named.then_some(()))
+    })?;
+
+    waiting.change(&json!({ "scheduling": null }))?;
+    waiting.wait_until_settled(1, 2 * TIMEOUT)?;
+    ensure!(waiting.content()? == cluster.content()?, "other keys");
+    wait("metastorebackup/awaited-old", "delete", TIMEOUT)
+}

@@ -11,5 +11,6 @@ mod operator_crashes;
 mod operator_failover;
 mod pages;
 mod release_upgrade;
+mod two_operators;
 mod unreachable_node;
 mod volume_loss;

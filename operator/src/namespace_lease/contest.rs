@@ -1,0 +1,192 @@
+//! Decides what an operator does with the Lease of one namespace. Only its own clock counts.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use k8s_openapi::jiff::Timestamp;
+use tokio::time::Instant;
+
+/// Time between two checks of a Lease that another operator holds.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// Time for which the holder may leave a challenge unanswered. A failover between its replicas
+/// takes less.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for which a namespace is managed without its Lease before that is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// Number of consecutive answers after which the holder is reported. An operator that is being
+/// replaced may still answer once.
+const MIN_ANSWERS: u32 = 2;
+/// Time between two events about a cluster. Kubernetes deletes an event after an hour.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1800);
+
+/// The content of a Lease.
+pub(super) struct LeaseState {
+    /// Empty if there is no Lease, or no holder.
+    pub(super) holder: String,
+    pub(super) renewed: Option<Timestamp>,
+    pub(super) is_challenged: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LeaseAction {
+    /// This operator holds the Lease.
+    Keep,
+    /// Write this operator as the holder, and remove the challenge.
+    Take,
+    /// Ask the holder whether it still manages the namespace.
+    Challenge,
+    /// The holder still has time to answer.
+    Wait,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Standing {
+    #[default]
+    Unknown,
+    Held,
+    /// Another operator holds the Lease; it is checked again at this time.
+    Foreign(Instant),
+    /// The Lease cannot be read or written; it is tried again at this time.
+    Unusable(Instant),
+}
+
+/// Another operator that holds the Lease.
+struct Holder {
+    name: String,
+    renewed: Option<Timestamp>,
+    /// Time since which it is known to be silent.
+    silent_since: Instant,
+    /// Number of consecutive checks that have found an answer.
+    answers: u32,
+}
+
+#[derive(Default)]
+pub(super) struct Contest {
+    standing: Standing,
+    holder: Option<Holder>,
+    /// Time of the last event, by the name of the cluster.
+    reported: HashMap<String, Instant>,
+}
+
+impl Contest {
+    pub(super) fn is_held(&self) -> bool {
+        self.standing == Standing::Held
+    }
+
+    pub(super) fn may_act(&self) -> bool {
+        // The standing is unknown if the watch has withdrawn it during a check.
+        matches!(self.standing, Standing::Held | Standing::Unusable(_))
+    }
+
+    /// Returns whether the caller must check the Lease. Callers that come meanwhile rely on the
+    /// last result, if there is one.
+    pub(super) fn start_check(&mut self, now: Instant) -> bool {
+        match &mut self.standing {
+            Standing::Unknown => true,
+            Standing::Held => false,
+            Standing::Foreign(due) | Standing::Unusable(due) => {
+                let is_due = *due <= now;
+                if is_due {
+                    *due = now + CHECK_INTERVAL;
+                }
+                is_due
+            }
+        }
+    }
+
+    pub(super) fn decide(
+        &mut self,
+        lease: &LeaseState,
+        operator: &str,
+        now: Instant,
+    ) -> LeaseAction {
+        if lease.holder == operator && !lease.is_challenged {
+            return LeaseAction::Keep;
+        }
+        if lease.holder == operator || lease.holder.is_empty() {
+            self.holder = None;
+            return LeaseAction::Take;
+        }
+
+        let silence = self.observe_holder(lease, now);
+        if !lease.is_challenged {
+            LeaseAction::Challenge
+        } else if silence >= ANSWER_TIMEOUT {
+            LeaseAction::Take
+        } else {
+            LeaseAction::Wait
+        }
+    }
+
+    /// Returns for how long the holder has not renewed the Lease.
+    fn observe_holder(&mut self, lease: &LeaseState, now: Instant) -> Duration {
+        let former = self
+            .holder
+            .take()
+            .filter(|known| known.name == lease.holder);
+        let mut holder = Holder {
+            name: lease.holder.clone(),
+            renewed: lease.renewed,
+            silent_since: now,
+            answers: 0,
+        };
+        if let Some(former) = former {
+            if former.renewed == lease.renewed {
+                holder.silent_since = former.silent_since;
+            } else if now - former.silent_since < ANSWER_TIMEOUT {
+                holder.answers = former.answers.saturating_add(1);
+            }
+        }
+        now - self.holder.insert(holder).silent_since
+    }
+
+    /// Records that an action has succeeded.
+    pub(super) fn record(&mut self, action: LeaseAction, now: Instant) {
+        if matches!(action, LeaseAction::Keep | LeaseAction::Take) {
+            self.record_held();
+            return;
+        }
+        self.standing = Standing::Foreign(now + CHECK_INTERVAL);
+        if action == LeaseAction::Challenge
+            && let Some(holder) = &mut self.holder
+        {
+            holder.silent_since = now;
+        }
+    }
+
+    pub(super) fn record_held(&mut self) {
+        *self = Self {
+            standing: Standing::Held,
+            ..Self::default()
+        };
+    }
+
+    /// Makes the next caller check a Lease that this operator has held.
+    pub(super) fn doubt_held(&mut self) {
+        if self.is_held() {
+            self.standing = Standing::Unknown;
+        }
+    }
+
+    /// A failed check leaves the namespace to another operator only while that is known to run.
+    pub(super) fn record_failure(&mut self, now: Instant) {
+        let holder = self.holder.as_ref();
+        self.standing = if holder.is_some_and(|holder| now - holder.silent_since < ANSWER_TIMEOUT) {
+            Standing::Foreign(now + CHECK_INTERVAL)
+        } else {
+            Standing::Unusable(now + RETRY_INTERVAL)
+        };
+    }
+
+    /// Returns the name of the holder if an event about this cluster is due.
+    pub(super) fn start_report(&mut self, cluster: &str, now: Instant) -> Option<String> {
+        self.reported
+            .retain(|_, time| now - *time < REPORT_INTERVAL);
+        let holder = self.holder.as_ref()?;
+        if holder.answers < MIN_ANSWERS || self.reported.contains_key(cluster) {
+            return None;
+        }
+        self.reported.insert(cluster.to_owned(), now);
+        Some(holder.name.clone())
+    }
+}
