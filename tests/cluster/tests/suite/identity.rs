@@ -1,5 +1,8 @@
 //! Several processes, or several quorums, with the same ids. Only one of them keeps serving.
 
+mod moves;
+mod sole_voter;
+
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
@@ -16,6 +19,8 @@ use metastore_proto::etcdserverpb::{self, MemberAddRequest, MemberListRequest};
 use crate::runbooks::back_up;
 
 const WAIT: Duration = Duration::from_secs(60);
+/// Longer than the pause between two dials, and than the confirmation of another quorum.
+const LONGER_THAN_RETRIES: Duration = Duration::from_secs(5);
 const COPY: &str = "this data directory is a copy";
 const MEMBER_UPDATE: &str = "etcdctl member update";
 const RESTORED_ALONE: &str = "was restored as a cluster of its own";
@@ -172,8 +177,8 @@ async fn grow(cluster: &mut Cluster) -> Result<()> {
     .await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_emptied_founders_of_five_stop_when_the_quorum_returns() -> Result<()> {
+/// Grows a cluster to five members and kills them. Two founders then serve an empty store.
+async fn start_emptied_founders() -> Result<Cluster> {
     let flags = ["--strict-reconfig-check=false", "--auto-repair"];
     let mut cluster = Cluster::start(&spec(3).with_flags(flags)).await?;
     grow(&mut cluster).await?;
@@ -189,8 +194,10 @@ async fn two_emptied_founders_of_five_stop_when_the_quorum_returns() -> Result<(
     }
     cluster.start_members(0..2).await?;
     write(cluster.member(0).client_url(), "key", "beside").await?;
-    cluster.start_members(2..5).await?;
+    Ok(cluster)
+}
 
+async fn expect_only_real_quorum(cluster: &mut Cluster) -> Result<()> {
     for index in 0..2 {
         let member = cluster.member(index);
         wait_for_log(member, "this member differs from a quorum").await?;
@@ -198,7 +205,29 @@ async fn two_emptied_founders_of_five_stop_when_the_quorum_returns() -> Result<(
         ensure!(member.data_dir().join("member/IDENTITY").exists());
     }
     write(cluster.member(2).client_url(), "key", "newest").await?;
-    same_hashes(&urls(&cluster)[2..]).await?;
+    same_hashes(&urls(cluster)[2..]).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_real_member_of_five_waits_for_a_late_quorum() -> Result<()> {
+    let mut cluster = start_emptied_founders().await?;
+
+    let first = cluster.member(2);
+    first.launch()?;
+    wait_for_log(first, "have different data").await?;
+    let process = first.process()?;
+    let exit = process.wait(LONGER_THAN_RETRIES).await;
+    ensure!(exit.is_err(), "{exit:?}\n{}", process.tail(20));
+
+    cluster.start_members(3..5).await?;
+    expect_only_real_quorum(&mut cluster).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_emptied_founders_of_five_stop_when_the_quorum_returns() -> Result<()> {
+    let mut cluster = start_emptied_founders().await?;
+    cluster.start_members(2..5).await?;
+    expect_only_real_quorum(&mut cluster).await?;
 
     // The two must not form their quorum again, even without a witness.
     let has_marker = |member: &Member| member.data_dir().join("member/state/OUTDATED").exists();

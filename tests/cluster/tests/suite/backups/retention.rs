@@ -1,11 +1,14 @@
 //! Backups that stay beyond their limits. The cases with a full disk are in `privileged::backups`.
 
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::client::write;
-use metastore_harness::{Cluster, Engine, Process, Spec, Target, eventually, metastore_binary};
+use metastore_harness::{
+    Cluster, Engine, Member, Process, Spec, Target, eventually, metastore_binary,
+};
 
 use super::{
     WAIT, directory, set_reserve, snapshot, snapshot_path, snapshots, start, wait_for_snapshot,
@@ -71,9 +74,9 @@ async fn a_shortage_below_the_reserve_pauses_the_backups_and_deletes_none() -> R
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_with_lost_changes_stays_although_the_member_writes_past_it() -> Result<()> {
-    let mut cluster = start(Engine::Memory, 1, &[]).await?;
+/// Stops the member, and replaces its data by a copy that lacks the last archived change. Returns
+/// the number of the backup with that change.
+async fn lose_archived_change(cluster: &mut Cluster) -> Result<u64> {
     let older = cluster.directory().join("older");
     let member = cluster.member(0);
     let backups = directory(member);
@@ -96,13 +99,12 @@ async fn a_backup_with_lost_changes_stays_although_the_member_writes_past_it() -
     let lost = *snapshots(&backups).last().context("a backup")?;
     fs::remove_dir_all(&files)?;
     fs::rename(&older, &files)?;
-    member.start().await?;
-    wait_for_snapshot(&backups, lost + 1).await?;
-    for _ in 0..3 {
-        write(member.client_url(), "later", "value").await?;
-    }
-    member.stop().await?;
+    Ok(lost)
+}
 
+/// Starts the member with a short retention, and checks that only the later backup expires.
+async fn expect_kept(member: &mut Member, lost: u64) -> Result<()> {
+    let backups = directory(member);
     member.add_flag("--backup-retention=1s");
     member.start().await?;
     eventually("the next backup does not expire", async || {
@@ -119,7 +121,50 @@ async fn a_backup_with_lost_changes_stays_although_the_member_writes_past_it() -
         .await?;
     let files = snapshot_path(&backups, lost)?.with_extension("*");
     ensure!(line.contains(&*files.to_string_lossy()), "{line}");
+    ensure!(files.with_extension("keep").exists(), "it has no mark");
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_with_lost_changes_stays_although_the_member_writes_past_it() -> Result<()> {
+    let mut cluster = start(Engine::Memory, 1, &[]).await?;
+    let lost = lose_archived_change(&mut cluster).await?;
+    let member = cluster.member(0);
+
+    member.start().await?;
+    wait_for_snapshot(&directory(member), lost + 1).await?;
+    for _ in 0..3 {
+        write(member.client_url(), "later", "value").await?;
+    }
+    member.stop().await?;
+
+    expect_kept(member, lost).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_with_lost_changes_stays_although_no_revision_shows_the_loss() -> Result<()> {
+    let mut cluster = start(Engine::Memory, 1, &[]).await?;
+    let lost = lose_archived_change(&mut cluster).await?;
+    let member = cluster.member(0);
+
+    // The member writes past the end of its backup before it can compare their revisions.
+    let flags = member.flags_mut().clone();
+    let environment = std::mem::take(member.environment_mut());
+    let is_other_flag = |flag: &OsString| !flag.to_string_lossy().starts_with("--backup-dir");
+    member.flags_mut().retain(is_other_flag);
+    member.start().await?;
+    for _ in 0..3 {
+        write(member.client_url(), "later", "value").await?;
+    }
+    member.stop().await?;
+
+    *member.flags_mut() = flags;
+    *member.environment_mut() = environment;
+    member.start().await?;
+    wait_for_snapshot(&directory(member), lost + 1).await?;
+    member.stop().await?;
+
+    expect_kept(member, lost).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
