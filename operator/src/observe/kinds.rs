@@ -42,7 +42,7 @@ pub(super) trait Watched:
         Some(cluster.within(self.meta().namespace.as_deref()?))
     }
 
-    /// Returns whether a change of this object needs a pass at once, even if others of its kind can wait.
+    /// Returns whether this change needs a pass at once, even if others of its kind can wait.
     fn is_urgent(&self) -> bool {
         false
     }

@@ -30,7 +30,7 @@ fn summary_table(
     let status = cluster.status.clone().unwrap_or_default();
     let progressing = ConditionType::Progressing.find_in(&status.conditions);
     let state = progressing.map(|condition| {
-        let message = printed.add(&condition.message);
+        let message = printed.add("status", &condition.message);
         format!("{}: {message}", condition.reason)
     });
     let permanent = [
@@ -158,7 +158,7 @@ fn condition_table(
         let message = if condition.message == Reason::AsWanted.sentence() {
             String::new()
         } else {
-            printed.add(&condition.message)
+            printed.add(&condition.type_, &condition.message)
         };
         rows.push(vec![
             condition.type_.clone(),
@@ -171,7 +171,8 @@ fn condition_table(
     table(rows)
 }
 
-/// Returns whether a condition reports an active alarm. The cluster rejects writes until the alarm is disarmed.
+/// Returns whether a condition reports an active alarm. The cluster rejects writes until the alarm
+/// is disarmed.
 fn is_alarm(condition: &Condition) -> bool {
     let alarms = [Reason::NoSpace.name(), Reason::Corrupt.name()];
     condition.type_ == ConditionType::Degraded.name() && alarms.contains(&condition.reason.as_str())
@@ -251,10 +252,10 @@ mod tests {
             orders-1   unreachable   1.0.0     -          -        -              -          -
 
             CONDITION     STATUS   SINCE   REASON        MESSAGE
-            Available     False    3d      NoQuorum      no quorum of members answers (and see above)
-            Progressing   True     3d      OutOfMemory   (see above)
+            Available     False    3d      NoQuorum      no quorum of members answers (see also status)
+            Progressing   True     3d      OutOfMemory   (see status)
             Degraded      True     3d      NoSpace       writes are refused
-            Ready         False    3d      OutOfMemory   (see above)
+            Ready         False    3d      OutOfMemory   (see status)
         "#]]
         .assert_eq(&format_cluster(
             &orders,

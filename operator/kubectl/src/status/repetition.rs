@@ -1,34 +1,47 @@
 //! Prints each long sentence once. The operator appends the same cause to several conditions,
 //! after a semicolon, because other tools show only one of them.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 /// A shorter clause is easier to read again than to look up.
 const MIN_LONG_CLAUSE_BYTES: usize = 30;
 const SEPARATOR: &str = "; ";
 
-/// The clauses of the messages on a page.
+/// The clauses of the messages on a page, each with the name of the first row that has it.
 #[derive(Default)]
-pub(super) struct PrintedMessages(BTreeSet<String>);
+pub(super) struct PrintedMessages(BTreeMap<String, String>);
 
 impl PrintedMessages {
-    /// Records a message, and returns it without what earlier messages have said.
-    pub(super) fn add(&mut self, message: &str) -> String {
-        let clauses = message.split(SEPARATOR);
-        let (repeated, new): (Vec<_>, Vec<_>) =
-            clauses.partition(|clause| self.0.contains(&normalize(clause)));
-        self.0.extend(new.iter().copied().map(normalize));
+    /// Records the message of a row. Returns it with references in place of what earlier rows say.
+    pub(super) fn add(&mut self, row: &str, message: &str) -> String {
+        let mut new = Vec::new();
+        let mut references = Vec::new();
+        let mut repeats_long_clause = false;
+        for clause in message.split(SEPARATOR) {
+            let first_row = self
+                .0
+                .entry(normalize(clause))
+                .or_insert_with(|| row.to_owned());
+            if first_row == row {
+                new.push(clause);
+                continue;
+            }
+            if clause.len() >= MIN_LONG_CLAUSE_BYTES {
+                repeats_long_clause = true;
+            }
+            if !references.contains(first_row) {
+                references.push(first_row.clone());
+            }
+        }
 
-        if repeated
-            .iter()
-            .all(|clause| clause.len() < MIN_LONG_CLAUSE_BYTES)
-        {
+        if !repeats_long_clause {
             return message.to_owned();
         }
+        let references = references.join(" and ");
         if new.is_empty() {
-            return "(see above)".into();
+            return format!("(see {references})");
         }
-        format!("{} (and see above)", new.join(SEPARATOR))
+        format!("{} (see also {references})", new.join(SEPARATOR))
     }
 }
 
@@ -42,20 +55,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_long_repetitions_are_left_out() {
+    fn long_repetitions_refer_to_the_rows_that_have_them() {
         let mut printed = PrintedMessages::default();
         let cause = "no node can run orders-1 with its volume; add a node";
-        for (message, expected) in [
-            (cause, cause),
-            (cause, "(see above)"),
-            ("No node can run orders-1 with its volume.", "(see above)"),
+        let sentence = "No node can run orders-1 with its volume.";
+        let degraded = format!("unreachable: orders-1; {cause}");
+        for (row, message, expected) in [
+            ("status", cause, cause),
+            ("Progressing", cause, "(see status)"),
+            ("Available", sentence, "(see status)"),
             (
-                &format!("unreachable: orders-1; {cause}"),
-                "unreachable: orders-1 (and see above)",
+                "Degraded",
+                &degraded,
+                "unreachable: orders-1 (see also status)",
             ),
-            ("unreachable: orders-1", "unreachable: orders-1"),
+            ("Ready", &degraded, "(see Degraded and status)"),
+            ("Stalled", "unreachable: orders-1", "unreachable: orders-1"),
         ] {
-            assert_eq!(printed.add(message), expected);
+            assert_eq!(printed.add(row, message), expected);
         }
     }
 }

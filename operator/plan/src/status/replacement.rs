@@ -29,7 +29,7 @@ fn is_replacement(observed: &ObservedCluster, step: &Step) -> bool {
     let Some(ordinal) = joining_ordinal(observed, step) else {
         return false;
     };
-    // A cluster grows at its end, and a claim that is left there is deleted before the pod is added.
+    // A cluster grows at its end. A claim that is left there is deleted before the pod is added.
     let pods = observed.set.as_ref().map_or(0, |set| set.replicas);
     if ordinal >= pods {
         return false;

@@ -32,8 +32,8 @@ pub fn recovery_status(
     // A member whose last log entry is unknown may have the greatest.
     let is_known = members_without_log_id(observed).next().is_none();
     let greatest = logs.values().max().filter(|_| is_known);
-    // `FaultTolerant` is unknown exactly while no quorum responds. `Available` may have become false
-    // earlier, while the members still acknowledged writes.
+    // `FaultTolerant` is unknown exactly while no quorum responds. `Available` may have become
+    // false earlier, while the members still acknowledged writes.
     let tolerance = ConditionType::FaultTolerant.find_in(conditions);
     let no_quorum = tolerance.filter(|condition| condition.status == "Unknown");
     RecoveryStatus {
