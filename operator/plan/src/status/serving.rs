@@ -37,8 +37,10 @@ pub(crate) fn is_starting(observed: &ObservedCluster, pod: &Pod) -> bool {
 }
 
 fn responding_pods(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &Pod)> {
-    observed
-        .voters()
-        .filter(|voter| voter.health != Health::Unreachable)
-        .filter_map(|voter| Some((voter.ordinal, observed.pods.get(&voter.ordinal)?)))
+    let responds = |ordinal: Ordinal| {
+        let member = observed.member(ordinal);
+        member.is_some_and(|member| !member.is_learner && member.health != Health::Unreachable)
+    };
+    let pods = observed.pods.iter().map(|(ordinal, pod)| (*ordinal, pod));
+    pods.filter(move |(ordinal, _)| responds(*ordinal))
 }
