@@ -61,7 +61,7 @@ pub(crate) fn to_scheduled_backup(backup: &MetaStoreBackup) -> ScheduledBackup {
         started_at: created(backup),
         succeeded: has_succeeded(backup.status.as_ref()),
         failure: failure.map(str::to_owned),
-        progress: BackupPhase::of(backup.status.as_ref()),
+        progress: BackupPhase::of(backup.status.as_ref()).observed_since(crate::contact::since()),
         changes: ChangeArchive::for_backup(backup),
         replacement: replacement.unwrap_or_default(),
     }

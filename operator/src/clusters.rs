@@ -1,5 +1,6 @@
 //! Controller for clusters: triggers and carries out their reconcile passes.
 
+mod announce;
 mod idle;
 mod rejected_step;
 mod report;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use k8s_openapi::jiff::Timestamp;
 use kube::runtime::controller::{Action, Error as ControllerError};
-use kube::runtime::events::Recorder;
+use kube::runtime::events::{Recorder, Reporter};
 use kube::{Api, Client, ResourceExt as _};
 use metastore_crd::MetaStoreCluster;
 use metastore_plan::writes::{Write, writes};
@@ -21,7 +22,7 @@ use tokio::time::Instant;
 
 use crate::apply::{self, Outcome, Pass};
 use crate::arguments::Arguments;
-use crate::events::recorder;
+use crate::events::{recorder, reporter};
 use crate::failpoint;
 use crate::metrics::Metrics;
 use crate::namespace_lease::{CHECK_INTERVAL, NamespaceLeases};
@@ -46,6 +47,7 @@ struct Context {
     runbooks: String,
     metrics: Metrics,
     recorder: Recorder,
+    reporter: Reporter,
     /// Consecutive failures of each cluster, by namespace and name.
     failures: Mutex<HashMap<(String, String), u32>>,
     known: KnownObjects,
@@ -86,6 +88,7 @@ pub(crate) async fn run_controller(
 ) {
     let context = Arc::new(Context {
         recorder: recorder(client.clone(), arguments),
+        reporter: reporter(arguments),
         member_image: arguments.member_image.clone(),
         assigns_ids: arguments.assigned_ids,
         runbooks: arguments.runbooks.clone(),
@@ -235,6 +238,7 @@ async fn execute_and_report(
     plan: &Plan,
 ) -> Result<Outcome, Error> {
     let client = &context.client;
+    announce::announce_deletions(context, object, &observation.observed).await;
     let updated = if writes_status(&plan.step) {
         Some(write_cluster_status(client.clone(), object, observation, &outcome, plan).await?)
     } else {

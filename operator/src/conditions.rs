@@ -80,8 +80,10 @@ pub(crate) fn readiness_conditions(
 }
 
 fn has_waited_long(conditions: &[Condition], now: &Time) -> bool {
-    let seconds =
-        |condition: &Condition| now.0.as_second() - condition.last_transition_time.0.as_second();
+    let seconds = |condition: &Condition| {
+        let since = condition.last_transition_time.0.as_second();
+        now.0.as_second() - since.max(crate::contact::since())
+    };
     ConditionType::Stalled.find_in(conditions).is_some()
         || ConditionType::Reconciling
             .find_in(conditions)

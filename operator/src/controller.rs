@@ -18,7 +18,7 @@ use crate::namespace_lease::NamespaceLeases;
 use crate::observe::{Caches, NodeCache};
 use crate::runtime::{FIELD_MANAGER, raise_file_limit, shutdown_signal};
 use crate::schedules::{RestoreCache, RestoreCaches};
-use crate::{access, backups, clusters, schedules, tasks};
+use crate::{access, backups, clusters, contact, schedules, tasks};
 
 /// Read timeout for the API server. It ends a watch a little earlier than that.
 const API_READ_TIMEOUT: Duration = Duration::from_secs(295);
@@ -51,6 +51,7 @@ pub(crate) async fn run_operator(arguments: Arguments) -> anyhow::Result<()> {
         () = shutdown_signal() => return Ok(()),
         ended = pages => return ended?.context("the metrics server"),
     };
+    contact::start(election.contact_since());
     metrics.set_leader();
     tracing::info!(
         identity = arguments.identity,

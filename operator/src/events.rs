@@ -13,11 +13,14 @@ const MAX_NOTE_BYTES: usize = 1024;
 
 /// Returns a recorder that publishes events in the name of this operator.
 pub(crate) fn recorder(client: Client, arguments: &Arguments) -> Recorder {
-    let reporter = Reporter {
+    Recorder::new(client, reporter(arguments))
+}
+
+pub(crate) fn reporter(arguments: &Arguments) -> Reporter {
+    Reporter {
         controller: FIELD_MANAGER.into(),
         instance: Some(arguments.identity.clone()),
-    };
-    Recorder::new(client, reporter)
+    }
 }
 
 /// Publishes an event about a cluster. A long note is shortened; the conditions contain the whole message. A failure is

@@ -10,20 +10,25 @@ use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ObjectMeta, PostParams};
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt as _};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use crate::contact::{CONTACT_ANNOTATION, Contact, MAX_GAP_SECONDS};
 
 const DURATION_SECONDS: u16 = 15;
 /// Time after the start of the last successful renewal at which the holder gives up. Other operators wait for the whole
 /// duration from that start, so two operators never run at the same time.
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 const _: () = assert!(RENEW_DEADLINE.as_secs() + 5 <= DURATION_SECONDS as u64);
+const _: () = assert!(RENEW_DEADLINE.as_secs() == MAX_GAP_SECONDS.unsigned_abs());
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
 pub(crate) struct Election {
     leases: Api<Lease>,
     name: String,
     identity: String,
+    contact: Mutex<Contact>,
 }
 
 /// What this operator may do with the lease.
@@ -62,7 +67,14 @@ impl Election {
             leases: Api::namespaced(client, namespace),
             name,
             identity,
+            contact: Mutex::default(),
         }
+    }
+
+    /// Returns the Unix time since which this operator, or one that held the lease before, has reached the API server without
+    /// interruption.
+    pub(crate) fn contact_since(&self) -> i64 {
+        self.contact.lock().since
     }
 
     /// Waits until this operator holds the lease. Returns the earliest time from which its duration may count.
@@ -125,10 +137,14 @@ impl Election {
         &self,
         observed: &mut (Option<LeaseSpec>, Instant),
     ) -> kube::Result<bool> {
-        let Some(mut lease) = self.leases.get_opt(&self.name).await? else {
+        let lease = self.leases.get_opt(&self.name).await?;
+        let contact = self.record_contact(lease.as_ref());
+        let annotation = (CONTACT_ANNOTATION.to_owned(), contact.annotation());
+        let Some(mut lease) = lease else {
             let lease = Lease {
                 metadata: ObjectMeta {
                     name: Some(self.name.clone()),
+                    annotations: Some([annotation].into()),
                     ..ObjectMeta::default()
                 },
                 spec: Some(self.lease_spec(&LeaseSpec::default())),
@@ -143,7 +159,19 @@ impl Election {
             return Ok(false);
         }
         lease.spec = Some(self.lease_spec(&spec));
+        lease.annotations_mut().extend([annotation]);
         write_result(self.replace(&lease).await)
+    }
+
+    /// Records that the API server has responded with this lease. Returns the period of contact.
+    fn record_contact(&self, lease: Option<&Lease>) -> Contact {
+        let annotation = lease.and_then(|lease| lease.annotations().get(CONTACT_ANNOTATION));
+        let mut contact = self.contact.lock();
+        *contact = contact.extended_to(Timestamp::now().as_second());
+        if let Some(of_holder) = annotation.and_then(|annotation| Contact::parse(annotation)) {
+            *contact = contact.continuing(of_holder);
+        }
+        *contact
     }
 
     async fn replace(&self, lease: &Lease) -> kube::Result<Lease> {

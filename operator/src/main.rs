@@ -16,6 +16,7 @@ mod change_archive;
 mod check;
 mod clusters;
 mod conditions;
+mod contact;
 mod controller;
 mod events;
 mod failpoint;

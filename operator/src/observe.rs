@@ -45,7 +45,7 @@ mod workload;
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
 use metastore_crd::{MetaStoreCluster, MetaStoreTask};
 use metastore_plan::build::{HALTED_ANNOTATION, TEMPLATE_ANNOTATION, VERSION_LABEL, template_hash};
@@ -179,8 +179,8 @@ pub(crate) async fn observe(
         cluster,
     };
     let mut observed = with_rollout_record(observed, object, set.as_ref(), &pods);
-    nodes::observe_nodes(reader, &mut observed, set.as_ref(), &workload.claims).await;
-    observe_causes(reader, &mut observed, &pods).await;
+    nodes::observe_nodes(reader, &mut observed, set.as_ref(), &pods, &workload.claims).await?;
+    observe_causes(reader, &mut observed, &pods, &workload.claims).await;
     let mut objects = observe_objects(reader, object, &mut observed, tls).await?;
     objects.claim_metadata = volumes::claim_metadata(&observed.cluster, workload.claims);
     objects.current = known.applied.current(reader, &observed, runbooks).await?;
@@ -215,8 +215,9 @@ async fn observe_causes(
     reader: &Reader,
     observed: &mut ObservedCluster,
     pods: &BTreeMap<Ordinal, Pod>,
+    claims: &[PersistentVolumeClaim],
 ) {
-    warnings::observe_warnings(reader, observed, pods).await;
+    warnings::observe_warnings(reader, observed, pods, claims).await;
     if observed.members.is_none() && !observed.cluster.spec.hibernated {
         observed.actual_domain = domain::actual_domain(&observed.cluster).await;
     }

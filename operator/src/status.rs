@@ -1,5 +1,6 @@
 //! Writes the observed state and the result of a reconcile pass into the statuses of the cluster and its tasks.
 
+mod stranded;
 mod tasks;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -121,6 +122,7 @@ fn status(
             before.filter(|_| observed.restoration.is_none())
         }),
         kept_claims: retained_claim_names(before, observed),
+        stranded_volumes: stranded::stranded_volumes(observed),
         // Until a new StatefulSet exists.
         let_go: before.let_go.clone().filter(|former| {
             let current = outcome.set(observation).and_then(|set| set.uid());

@@ -39,6 +39,9 @@ pub enum ConditionType {
     Continuous,
     /// The API server enforces `deletionProtection`. It exists only while the spec requests that.
     DeletionProtected,
+    /// No autoscaler removes a node with a local volume that the cluster cannot lose. It exists only for hibernated clusters and
+    /// those of one or two members, on local volumes.
+    VolumesProtected,
 }
 
 impl ConditionType {
@@ -60,6 +63,7 @@ impl ConditionType {
             Self::Verified => "Verified",
             Self::Continuous => "Continuous",
             Self::DeletionProtected => "DeletionProtected",
+            Self::VolumesProtected => "VolumesProtected",
         }
     }
 

@@ -66,7 +66,7 @@ pub use schedule::{
 };
 pub use status::{
     CertificateStatus, MemberRole, MemberStatus, MetaStoreClusterStatus, MigrationStatus,
-    Operation, RevisionAtTime, VolumeStatus,
+    Operation, RevisionAtTime, StrandedCause, StrandedVolume, VolumeStatus,
 };
 pub use task::{
     Compact, DefragmentMembers, DetachCopy, MetaStoreTask, MetaStoreTaskSpec, MoveLeader,

@@ -32,6 +32,10 @@ pub struct MetaStoreClusterStatus {
     /// UIDs of claims with data from before a recovery. The operator never deletes them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept_claims: Vec<String>,
+    /// Volumes of members that cannot run on their nodes, and when the operator deletes them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["ordinal".into()]))]
+    pub stranded_volumes: Vec<StrandedVolume>,
     /// Progress of the migration from another cluster (`bootstrap.migrate`); absent at all other times.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub migration: Option<MigrationStatus>,
@@ -117,6 +121,43 @@ pub struct VolumeStatus {
     /// Number of initial members, if this is one of them; absent if it joined later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub founders: Option<i32>,
+}
+
+/// The volume of a member that cannot run on its node.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct StrandedVolume {
+    /// Ordinal of the member's pod.
+    pub ordinal: i32,
+    /// Name of the volume's claim.
+    pub claim: String,
+    /// UID of the volume's claim.
+    pub claim_uid: String,
+    /// Why the member cannot run there.
+    pub cause: StrandedCause,
+    /// Time from which the delay counts. It moves forward by the time that does not count.
+    pub since: Time,
+    /// Time since which the delay does not count, for example because there is no quorum.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_at: Option<Time>,
+    /// Earliest time at which the volume is deleted; absent while it is kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delete_at: Option<Time>,
+}
+
+/// Why a member cannot run on its node.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StrandedCause {
+    /// The Node is deleted.
+    NodeDeleted,
+    /// The node is not ready.
+    NodeDown,
+    /// The pod is pending, because the node does not accept it.
+    Excluded,
+    /// The pod serves, and has to restart. The node would not accept the next one.
+    Misplaced,
+    /// The kubelet reports that the volume's path does not exist.
+    PathMissing,
 }
 
 /// The expiry of a certificate.

@@ -265,6 +265,15 @@ pub enum BackupPhase {
 }
 
 impl BackupPhase {
+    /// Returns the phase without the time before the operator's contact with the API server, in which no progress could be reported.
+    #[must_use]
+    pub fn observed_since(mut self, contact: i64) -> Self {
+        if let Self::Running { since, .. } = &mut self {
+            *since = contact.max(*since);
+        }
+        self
+    }
+
     /// Returns the progress according to a backup's status.
     pub fn of(status: Option<&BackupStatus>) -> Self {
         let started_at = status.and_then(|status| status.started_at.as_ref());

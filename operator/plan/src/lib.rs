@@ -46,11 +46,11 @@ pub use input::{PlanInput, Rejections};
 pub use observed::{
     AcceptedSchemes, Alarm, AlarmKind, BackupFile, BackupJob, BackupSearch, Claim, ClusterObject,
     ConflictCause, ContainerResult, Damage, DataHash, DatabaseSize, DiskUsage, ExpiredCertificates,
-    Health, InPlaceRestore, IsolationPod, IssuerChange, JobInputs, LastLogId, MaintenanceState,
-    Member, MigrationPod, MigrationReport, Node, Nodes, ObjectConflict, ObservedCluster, Ordinal,
-    PeerScheme, Pod, PodProblem, RecordedState, RestoreProgress, RevisionAt, StatefulSetState,
-    Task, TaskKind, TaskPriority, TemplateRevision, TlsRollout, VolumeContent, VolumeIdentity,
-    is_node_down,
+    FreeVolume, Health, InPlaceRestore, IsolationPod, IssuerChange, JobInputs, LastLogId,
+    MaintenanceState, Member, MigrationPod, MigrationReport, Node, Nodes, ObjectConflict,
+    ObservedCluster, Ordinal, PeerScheme, Pod, PodProblem, RecordedState, RestoreProgress,
+    RevisionAt, StatefulSetState, Task, TaskKind, TaskPriority, TemplateRevision, TlsRollout,
+    VolumeContent, VolumeIdentity, is_node_down,
 };
 pub use status::conditions::{conditions, even_members};
 pub use status::details::reason_details;

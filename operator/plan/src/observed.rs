@@ -14,6 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metastore_crd::{MetaStoreClusterSpec, RolloutStatus, TaskRecord};
 
+use crate::members::countdown::Countdown;
+
 pub use conflict::{ConflictCause, ObjectConflict};
 pub use issuer::{ExpiredCertificates, IssuerChange};
 pub(crate) use issuer::{has_no_serving_member, starts_with_new_certificates};
@@ -22,7 +24,7 @@ pub(crate) use maintenance::is_stable_member;
 pub use maintenance::{
     Alarm, AlarmKind, DataHash, DatabaseSize, DiskUsage, MaintenanceState, RevisionAt,
 };
-pub use node::{Node, Nodes, is_node_down};
+pub use node::{FreeVolume, Node, Nodes, is_node_down};
 pub use pod::{Claim, Damage, IsolationPod, Pod, PodProblem, StatefulSetState, VolumeContent};
 pub(crate) use restore::is_data_being_replaced;
 pub use restore::{
@@ -149,8 +151,8 @@ pub struct RecordedState {
     pub had_operation: bool,
     /// The kind of that operation, which is the name of a reason.
     pub operation_kind: Option<String>,
-    /// Unix time since which not all members run the current spec.
-    pub outdated_since: Option<i64>,
+    /// For how long members have been unable to run on their nodes, and the announced deletions of their volumes.
+    pub countdowns: BTreeMap<Ordinal, Countdown>,
     /// The last template that all members ran, a change that has failed since, and the templates of earlier operator
     /// versions.
     pub rollout: RolloutStatus,

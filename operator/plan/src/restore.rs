@@ -57,7 +57,7 @@ fn in_place_change(observed: &ObservedCluster, job: &BackupJob) -> Option<JobCha
     if is_idle && !keeps_first_volume(observed) {
         return Some(job.change(JobAction::Delete));
     }
-    let is_overdue = observed.maintenance.now - job.created >= START_TIMEOUT_SECONDS;
+    let is_overdue = observed.seconds_since(job.created) >= START_TIMEOUT_SECONDS;
     let cause = job.pending_reason.clone().filter(|_| is_overdue)?;
     Some(job.change(JobAction::Abort { cause }))
 }

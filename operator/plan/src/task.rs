@@ -178,7 +178,7 @@ fn task_state(observed: &ObservedCluster, task: &Task) -> State {
     // An unreachable node may be what the task waits for.
     state.message = append_unreachable_node(observed, state.message);
     let since = task.started_at.unwrap_or(observed.maintenance.now);
-    if !task.kind().is_emergency() && observed.maintenance.now - since > TIMEOUT_SECONDS {
+    if !task.kind().is_emergency() && observed.seconds_since(since) > TIMEOUT_SECONDS {
         let message = format!("not finished within an hour: {}", state.message);
         return State::finished(false, Reason::TimedOut, message);
     }

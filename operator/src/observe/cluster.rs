@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use kube::ResourceExt as _;
-use metastore_crd::{ConditionType, MetaStoreCluster};
+use metastore_crd::{MetaStoreCluster, StrandedVolume};
 use metastore_plan::build::INCARNATION_ANNOTATION;
+use metastore_plan::members::countdown::Countdown;
 use metastore_plan::user_annotations::{APPROVE_ISSUER, APPROVE_ROLLOUT, FINISH_MIGRATION};
 use metastore_plan::{
     ClusterObject, IssuerChange, Ordinal, RecordedState, TemplateRevision, TlsRollout,
@@ -78,13 +79,21 @@ pub(crate) fn recorded_state(object: &MetaStoreCluster) -> RecordedState {
             .operation
             .as_ref()
             .map(|operation| operation.kind.clone()),
-        outdated_since: ConditionType::UpToDate
-            .find_in(&status.conditions)
-            .filter(|condition| condition.status == "False")
-            .map(|condition| condition.last_transition_time.0.as_second()),
+        countdowns: status.stranded_volumes.iter().map(countdown).collect(),
         rollout: status.rollout.clone().unwrap_or_default(),
         tasks: status.task_history.clone(),
     }
+}
+
+fn countdown(volume: &StrandedVolume) -> (Ordinal, Countdown) {
+    let countdown = Countdown {
+        claim: volume.claim_uid.clone(),
+        cause: volume.cause,
+        since: volume.since.0.as_second(),
+        paused_at: volume.paused_at.as_ref().map(|time| time.0.as_second()),
+        delete_at: volume.delete_at.as_ref().map(|time| time.0.as_second()),
+    };
+    (volume.ordinal, countdown)
 }
 
 /// Returns whether the status was written for the current spec.

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{
     Container, PersistentVolumeClaim, Pod, PodSecurityContext, PodSpec, Secret,
@@ -117,6 +117,7 @@ cached_compactly! {
 }
 
 // An idle cluster needs none of these.
+impl Readable for ControllerRevision {}
 impl Readable for Job {}
 impl Readable for PodDisruptionBudget {}
 impl Readable for MetaStoreBackup {}

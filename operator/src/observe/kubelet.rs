@@ -31,6 +31,20 @@ const VOLUME_CONTAINERS: [&str; 3] = ["volume", "identity", "metastore"];
 /// Parts of the errors of a member with another history.
 const DIVERGED_ERRORS: [&str; 2] = [exit::DIFFERS_FROM_QUORUM, exit::WRONGLY_ALONE];
 
+/// The time for deadlines.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Clock {
+    pub(super) now: Timestamp,
+    /// Unix time before which the kubelet may have been unable to receive a pod, or to report on it.
+    pub(super) observed_since: i64,
+}
+
+impl Clock {
+    fn observed_seconds(self) -> i64 {
+        self.now.as_second() - self.observed_since
+    }
+}
+
 pub(crate) fn is_ready(pod: &Pod) -> bool {
     condition(pod, "Ready").is_some_and(|condition| condition.status == "True")
 }
@@ -47,9 +61,10 @@ pub(crate) fn is_available(pod: &Pod, now: Timestamp) -> bool {
 }
 
 /// Returns the node of a pod that should have terminated long ago, or cannot because the node is down.
-pub(crate) fn unreachable_node(pod: &Pod, now: Timestamp) -> Option<String> {
+pub(super) fn unreachable_node(pod: &Pod, clock: Clock) -> Option<String> {
     let end = pod.metadata.deletion_timestamp.as_ref()?;
-    let is_overdue = now.as_second() - end.0.as_second() >= NODE_UNREACHABLE_SECONDS;
+    let late = clock.now.as_second() - end.0.as_second();
+    let is_overdue = late.min(clock.observed_seconds()) >= NODE_UNREACHABLE_SECONDS;
     pod.spec
         .as_ref()?
         .node_name
@@ -66,13 +81,13 @@ pub(crate) fn deadline<'a>(pods: impl Iterator<Item = &'a Pod>, least: i64) -> i
 
 /// Returns why a pod does not run: the error of a container, or that `deadline` has passed. The message contains no
 /// time, so that it does not change by itself.
-pub(crate) fn failure_reason(pod: &Pod, deadline: i64, now: Timestamp) -> Option<String> {
+pub(super) fn failure_reason(pod: &Pod, deadline: i64, clock: Clock) -> Option<String> {
     if is_ready(pod) || pod.metadata.deletion_timestamp.is_some() {
         return None;
     }
-    let age = readiness_age(pod, now);
+    let age = readiness_age(pod, clock.now).min(clock.observed_seconds());
     let error = containers(pod).find_map(|container| {
-        crash_message(container, now).or_else(|| missing_dependency(container, age))
+        crash_message(container, clock.now).or_else(|| missing_dependency(container, age))
     });
     let timeout = || (age >= deadline).then(|| format!("not ready within {deadline} seconds"));
     let text = error.or_else(timeout)?;
@@ -148,6 +163,39 @@ pub(super) fn is_stuck_pending(pod: &Pod, now: Timestamp) -> bool {
     let created = pod.metadata.creation_timestamp.as_ref();
     let age = created.map_or(0, |created| now.as_second() - created.0.as_second());
     age >= PENDING_GRACE_SECONDS && !is_ready(pod) && !containers(pod).any(has_started)
+}
+
+/// Returns whether the kubelet has created the sandbox of a pod, which it does after it has mounted all volumes.
+pub(super) fn has_sandbox(pod: &Pod) -> bool {
+    let sandbox = condition(pod, "PodReadyToStartContainers");
+    sandbox.is_some_and(|condition| condition.status == "True")
+}
+
+/// Returns the time of the last start of any container of a pod.
+pub(super) fn last_start(pod: &Pod) -> Option<Timestamp> {
+    let states =
+        containers(pod).flat_map(|container| container.state.iter().chain(&container.last_state));
+    let starts = states.filter_map(|state| match (&state.running, &state.terminated) {
+        (Some(running), _) => running.started_at.as_ref(),
+        (None, terminated) => terminated.as_ref()?.started_at.as_ref(),
+    });
+    starts.map(|time| time.0).max()
+}
+
+/// Returns whether the kubelet has to prepare a pod again that has run before, as it must after a reboot.
+pub(super) fn has_lost_its_sandbox(pod: &Pod) -> bool {
+    let is_running = |container: &ContainerStatus| {
+        let state = container.state.as_ref();
+        state.is_some_and(|state| state.running.is_some())
+    };
+    let has_run = |container: &ContainerStatus| {
+        let mut states = container.state.iter().chain(&container.last_state);
+        container.restart_count > 0 || states.any(|state| state.terminated.is_some())
+    };
+    !has_sandbox(pod)
+        && !is_ready(pod)
+        && containers(pod).any(has_run)
+        && !containers(pod).any(is_running)
 }
 
 /// Returns the start of a message of Kubernetes, in a form that can stand within a sentence.
@@ -291,7 +339,33 @@ mod tests {
 
     fn reason(ready: &str, state: Value, restarts: i32, deadline: i64) -> Option<String> {
         let (pod, now) = pod(ready, container(state, restarts));
-        failure_reason(&pod, deadline, now)
+        failure_reason(&pod, deadline, clock(now))
+    }
+
+    fn clock(now: Timestamp) -> Clock {
+        Clock {
+            now,
+            observed_since: 0,
+        }
+    }
+
+    #[test]
+    fn deadlines_start_again_after_an_outage_of_the_api_server() {
+        let waiting =
+            json!({ "waiting": { "reason": "ImagePullBackOff", "message": "not found" } });
+        let (mut pod, now) = pod("False", container(waiting, 0));
+        let returned = |seconds_ago: i64| Clock {
+            now,
+            observed_since: now.as_second() - seconds_ago,
+        };
+        assert_eq!(failure_reason(&pod, 30, returned(29)), None);
+        assert!(failure_reason(&pod, 30, returned(30)).is_some());
+
+        pod.metadata.deletion_timestamp =
+            serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
+        pod.spec.get_or_insert_default().node_name = Some("worker".into());
+        assert_eq!(unreachable_node(&pod, returned(59)), None);
+        assert!(unreachable_node(&pod, returned(60)).is_some());
     }
 
     #[test]
@@ -348,7 +422,7 @@ mod tests {
         assert_eq!(reason("False", waiting.clone(), 0, 600), Some(missing));
         let (pod, _) = pod("False", container(waiting, 0));
         let early = "2026-01-01T00:00:10Z".parse().unwrap();
-        assert_eq!(failure_reason(&pod, 600, early), None);
+        assert_eq!(failure_reason(&pod, 600, clock(early)), None);
     }
 
     #[test]

@@ -61,6 +61,7 @@ pub(crate) async fn observe_maintenance(
     });
     MaintenanceState {
         now: Timestamp::now().as_second(),
+        observed_since: crate::contact::since(),
         revision: statuses.values().filter_map(revision).max().unwrap_or(0),
         database_sizes: statuses
             .iter()

@@ -1,21 +1,23 @@
 //! Observes the nodes, and to which of them the members' volumes are bound.
 
 mod cache;
-mod scheduling;
+mod local_volume;
+mod next_pod;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodSpec};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
-use metastore_plan::{Nodes, ObservedCluster, RestoreProgress, build};
+use metastore_plan::members::next_pod::NextPod;
+use metastore_plan::members::scheduling::{NodeFacts, NodeLabel, needs_even_zones, needs_own_node};
+use metastore_plan::{FreeVolume, Nodes, ObservedCluster, Ordinal, RestoreProgress};
 
 use super::cluster::ordinal;
 use super::reader::Reader;
 pub(crate) use cache::NodeCache;
 pub(super) use cache::NodeWatch;
-use scheduling::{NodeFacts, NodeLabel, needs_even_zones, needs_own_node};
 
 /// Annotation of a claim with the node for which its volume was created.
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
@@ -27,44 +29,47 @@ pub(super) async fn observe_nodes(
     reader: &Reader,
     observed: &mut ObservedCluster,
     set: Option<&StatefulSet>,
+    pods: &BTreeMap<Ordinal, Pod>,
     claims: &[PersistentVolumeClaim],
-) {
+) -> kube::Result<()> {
     let Some(watch) = reader.node_watch() else {
-        return;
+        return Ok(());
     };
     // Subscribes before it reads, so that no change is missed.
     let used = observed.pods.values().filter_map(|pod| pod.node.as_deref());
     watch.subscribe(&observed.cluster, used);
     let Some(mut nodes) = watch.cache.nodes() else {
-        return;
+        return Ok(());
     };
     let prefix = format!("data-{}", observed.cluster.name);
     let local = claims.iter().filter_map(|claim| {
-        let label = watch
+        let volume = watch
             .cache
-            .label_of_volume(claim.spec.as_ref()?.volume_name.as_ref()?)?;
-        Some((ordinal(&claim.name_any(), &prefix)?, (claim, label)))
+            .local_volume(claim.spec.as_ref()?.volume_name.as_ref()?)?;
+        Some((ordinal(&claim.name_any(), &prefix)?, (claim, volume)))
     });
     let local: BTreeMap<_, _> = local.collect();
-    let pod = pod_spec(observed, set);
+    let pod = next_pod::next_pod(reader, observed, set, pods).await?;
     if !reader.uses_caches() {
         let of_pods = observed
             .pods
             .values()
             .filter_map(|pod| Some((pod.node.clone()?, None)));
-        let of_volumes = local
-            .values()
-            .map(|(claim, label)| (node_of_volume(&nodes, claim, label), Some(label)));
+        let of_volumes = local.values().map(|(claim, volume)| {
+            let label = &volume.label;
+            (node_of_volume(&nodes, claim, label), Some(label))
+        });
         let used: BTreeMap<_, _> = of_pods.chain(of_volumes).collect();
         if let Err(error) = confirm_failures(reader, &mut nodes, used, &pod).await {
             tracing::warn!(%error, "failed to read a node; no member leaves its node in this pass");
-            return;
+            return Ok(());
         }
     }
     for (ordinal, state) in &mut observed.claims {
-        state.node = local
-            .get(ordinal)
-            .map(|(claim, label)| node_of_volume(&nodes, claim, label));
+        if let Some((claim, volume)) = local.get(ordinal) {
+            state.node = Some(node_of_volume(&nodes, claim, &volume.label));
+            state.is_hand_made = volume.hand_made.is_some();
+        }
     }
     for state in observed.pods.values_mut() {
         // The pod itself shows this only if it was ready before.
@@ -73,13 +78,43 @@ pub(super) async fn observe_nodes(
     }
     observed.nodes = Some(Nodes {
         of_backup: node_of_backup(reader, observed, &nodes).await,
+        free_volumes: free_volumes(&watch.cache, observed, &nodes),
         by_name: nodes
             .into_iter()
             .map(|(name, node)| (name, node.state_for(&pod)))
             .collect(),
-        needs_own_node: needs_own_node(&pod),
-        needs_even_zones: needs_even_zones(&pod),
+        needs_own_node: needs_own_node(&pod.spec),
+        needs_even_zones: needs_even_zones(&pod.spec),
     });
+    Ok(())
+}
+
+/// Returns the hand-made volumes without a claim by their storage class, if a member may need one.
+fn free_volumes(
+    cache: &NodeCache,
+    observed: &ObservedCluster,
+    nodes: &NodesByName,
+) -> BTreeMap<String, Vec<FreeVolume>> {
+    let mut by_class = BTreeMap::new();
+    if !observed.claims.values().any(|claim| claim.is_hand_made) {
+        return by_class;
+    }
+    cache.for_each_local_volume(|volume| {
+        let Some(hand_made) = &volume.hand_made else {
+            return;
+        };
+        let of_class: &mut Vec<_> = by_class.entry(hand_made.class.clone()).or_default();
+        if hand_made.is_free
+            && let Some(node) = node_with_label(nodes, &volume.label)
+        {
+            of_class.push(FreeVolume {
+                node: node.clone(),
+                capacity: hand_made.capacity,
+                reserved_for: hand_made.reserved_for.clone(),
+            });
+        }
+    });
+    by_class
 }
 
 /// Returns the node of the backup that is about to be restored in place, if it is known to be on a local volume.
@@ -97,27 +132,22 @@ async fn node_of_backup(
     );
     let claim: PersistentVolumeClaim = reader.get(namespace, name).await.ok()??;
     let volume = claim.spec.as_ref()?.volume_name.as_ref()?;
-    let label = reader.node_watch()?.cache.label_of_volume(volume)?;
+    let label = reader.node_watch()?.cache.local_volume(volume)?.label;
     Some(node_of_volume(nodes, &claim, &label))
-}
-
-/// Returns the spec that the next pod of a member will have.
-fn pod_spec(observed: &ObservedCluster, set: Option<&StatefulSet>) -> PodSpec {
-    let current = set.and_then(|set| set.spec.as_ref()?.template.spec.clone());
-    let requested =
-        || serde_json::from_value(build::pod_template(&observed.cluster)["spec"].take()).ok();
-    current.or_else(requested).unwrap_or_default()
 }
 
 /// Returns the name of the node that has the label of a local volume. A node that has only lost the label keeps the volume.
 fn node_of_volume(nodes: &NodesByName, claim: &PersistentVolumeClaim, label: &NodeLabel) -> String {
-    let labelled = nodes.iter().find(|(_, node)| node.has_label(label));
-    let name = labelled
-        .or_else(|| nodes.get_key_value(&label.value))
-        .map(|(name, _)| name);
+    let name = node_with_label(nodes, label);
     name.or(claim.annotations().get(SELECTED_NODE))
         .unwrap_or(&label.value)
         .clone()
+}
+
+fn node_with_label<'a>(nodes: &'a NodesByName, label: &NodeLabel) -> Option<&'a String> {
+    let labelled = nodes.iter().find(|(_, node)| node.has_label(label));
+    let node = labelled.or_else(|| nodes.get_key_value(&label.value));
+    node.map(|(name, _)| name)
 }
 
 /// Reads those of the `used` nodes again that are missing or accept no pods, so that no volume is given up because of a cache.
@@ -125,7 +155,7 @@ async fn confirm_failures(
     reader: &Reader,
     nodes: &mut NodesByName,
     used: BTreeMap<String, Option<&NodeLabel>>,
-    pod: &PodSpec,
+    pod: &NextPod,
 ) -> kube::Result<()> {
     for (name, label) in used {
         if nodes

@@ -14,7 +14,7 @@ use metastore_plan::{ClusterObject, IsolationPod, Ordinal, VolumeContent, is_nod
 use metastore_proto::etcdserverpb::StatusResponse;
 
 use super::cluster::{created, incarnation, ordinal};
-use super::kubelet::{self, is_ready};
+use super::kubelet::{self, Clock, is_ready};
 use super::members::damage;
 
 /// Returns the state of the pods; `terminating` has the ordinals of those that terminate.
@@ -38,7 +38,12 @@ pub(super) fn pod_states(
 /// `deadline` is the time in seconds within which a member must become ready. It does not apply to halted members and
 /// to those on an empty or copied volume.
 fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
-    let (status, now) = (pod.status.as_ref(), Timestamp::now());
+    let status = pod.status.as_ref();
+    let now = Timestamp::now();
+    let clock = Clock {
+        now,
+        observed_since: crate::contact::since(),
+    };
     let containers = status.and_then(|status| status.init_container_statuses.as_deref());
     let volume = volume(containers.unwrap_or_default());
     let annotation = |name: &str| pod.annotations().get(name).cloned();
@@ -57,11 +62,11 @@ fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
         is_terminating: pod.metadata.deletion_timestamp.is_some(),
         is_ready: is_ready(pod),
         is_available: kubelet::is_available(pod, now),
-        failure: kubelet::failure_reason(pod, deadline, now),
+        failure: kubelet::failure_reason(pod, deadline, clock),
         problem: kubelet::problem(pod, now),
         has_corrupt_data: kubelet::has_corrupt_data(pod),
         damage: None,
-        unreachable_node: kubelet::unreachable_node(pod, now),
+        unreachable_node: kubelet::unreachable_node(pod, clock),
         node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
         is_node_down: is_node_down(pod),
         zone: pod.labels().get(ZONE_LABEL).cloned(),

@@ -17,7 +17,7 @@ use metastore_plan::{Claim, ClusterObject, Ordinal, volumes};
 use super::cluster::{created, ordinal};
 
 /// Returns the storage size in a resource list, in bytes; 0 if there is none.
-fn storage(sizes: Option<&BTreeMap<String, Quantity>>) -> i64 {
+pub(super) fn storage(sizes: Option<&BTreeMap<String, Quantity>>) -> i64 {
     let size = sizes.and_then(|sizes| volumes::parse_quantity(&sizes.get("storage")?.0));
     size.unwrap_or(0)
 }
@@ -107,6 +107,8 @@ fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
             .is_some_and(|uid| uid == cluster),
         host: annotations.get(HOST_ANNOTATION).cloned(),
         node: None,
+        is_hand_made: false,
+        has_missing_path: false,
     })
 }
 
@@ -172,6 +174,8 @@ mod tests {
             recorded_size: None,
             has_source: false,
             node: None,
+            is_hand_made: false,
+            has_missing_path: false,
             records_class: false,
             class: Some("fast".into()),
             actual_class: Some("fast".into()),

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::events::v1::Event;
 use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
 use metastore_plan::{ObservedCluster, Ordinal, PodProblem};
 
-use super::kubelet::{is_stuck_pending, shorten};
+use super::kubelet::{has_lost_its_sandbox, has_sandbox, is_stuck_pending, last_start, shorten};
 use super::reader::Reader;
 
 /// Reasons of the events about a claim without a volume.
@@ -23,32 +24,85 @@ const POD_REASONS: [&str; 3] = [
     "FailedCreatePodSandBox",
 ];
 
-/// Adds the problem of the first pod that is stuck before its first container. Sends no request if there is no such pod.
+/// Seconds for which an event about a missing path is evidence. The kubelet repeats it at least every seven minutes.
+const MAX_EVIDENCE_AGE_SECONDS: i64 = 600;
+
+/// Adds the problems of pods that are stuck before their containers. Sends no request if there is no such pod.
 pub(super) async fn observe_warnings(
     reader: &Reader,
     observed: &mut ObservedCluster,
     pods: &BTreeMap<Ordinal, Pod>,
+    claims: &[PersistentVolumeClaim],
 ) {
     let now = Timestamp::now();
-    let stuck = pods.iter().find(|(_, pod)| is_stuck_pending(pod, now));
-    let Some((ordinal, pod)) =
-        stuck.and_then(|(ordinal, _)| Some((ordinal, observed.pods.get_mut(ordinal)?)))
-    else {
-        return;
-    };
     let namespace = &observed.cluster.namespace;
-    let unbound = observed
-        .claims
-        .get(ordinal)
-        .filter(|claim| claim.capacity == 0);
-    if let Some(claim) = unbound {
-        let events = reader.events(namespace, &claim.uid).await;
-        let problem = message(&events, &CLAIM_REASONS).map(PodProblem::NoVolume);
-        pod.problem = problem.or(pod.problem.take());
-    } else if pod.problem.is_none() {
-        let events = reader.events(namespace, &pod.uid).await;
-        pod.problem = message(&events, &POD_REASONS).map(PodProblem::NotStarted);
+    for (ordinal, pod) in pods {
+        let Some(state) = observed.pods.get_mut(ordinal) else {
+            continue;
+        };
+        if !is_stuck_pending(pod, now) && !has_lost_its_sandbox(pod) {
+            continue;
+        }
+
+        let claim = observed.claims.get_mut(ordinal);
+        if let Some(claim) = claim.as_ref().filter(|claim| claim.capacity == 0) {
+            let events = reader.events(namespace, &claim.uid).await;
+            let problem = message(&events, &CLAIM_REASONS).map(PodProblem::NoVolume);
+            state.problem = problem.or(state.problem.take());
+        } else if state.node.is_some() && !has_sandbox(pod) {
+            let events = since_last_start(reader.events(namespace, &state.uid).await, pod);
+            let missing_path = volume_name(claims, pod)
+                .and_then(|volume| missing_path_error(&events, volume, now));
+            if let Some(claim) = claim {
+                claim.has_missing_path = missing_path.is_some();
+            }
+            // The containers ended with their node, so that is not what keeps them from running now.
+            let error = missing_path.or_else(|| message(&events, &POD_REASONS));
+            state.problem = error.map(PodProblem::NotStarted).or(state.problem.take());
+        }
     }
+}
+
+/// Returns the name of the PersistentVolume with the data of a member's pod.
+fn volume_name<'a>(claims: &'a [PersistentVolumeClaim], pod: &Pod) -> Option<&'a str> {
+    let name = format!("data-{}", pod.name_any());
+    let claim = claims.iter().find(|claim| claim.name_any() == name)?;
+    claim.spec.as_ref()?.volume_name.as_deref()
+}
+
+/// Removes the events that the start of a container has overtaken.
+fn since_last_start(mut events: Vec<Event>, pod: &Pod) -> Vec<Event> {
+    if let Some(start) = last_start(pod) {
+        events.retain(|event| last_seen(event).is_some_and(|time| time > start));
+    }
+    events
+}
+
+fn last_seen(event: &Event) -> Option<Timestamp> {
+    let times = [
+        event
+            .series
+            .as_ref()
+            .map(|series| series.last_observed_time.0),
+        event.event_time.as_ref().map(|time| time.0),
+        event.deprecated_last_timestamp.as_ref().map(|time| time.0),
+    ];
+    times.into_iter().flatten().max()
+}
+
+/// Returns the kubelet's error if it has recently found that the path of this `local` or `hostPath` volume does not exist.
+fn missing_path_error(events: &[Event], volume: &str, now: Timestamp) -> Option<String> {
+    let about_volume = format!("for volume \"{volume}\" : ");
+    let errors = events.iter().filter_map(|event| {
+        let (_, error) = event.note.as_deref()?.split_once(&about_volume)?;
+        let time = last_seen(event)?;
+        (event.reason.as_deref() == Some("FailedMount")).then_some((time, error))
+    });
+    let (time, error) = errors.max()?;
+    let is_missing = error.starts_with("path \"") && error.ends_with("\" does not exist")
+        || error.starts_with("hostPath type check failed") && error.ends_with("is not a directory");
+    let is_recent = now.as_second() - time.as_second() <= MAX_EVIDENCE_AGE_SECONDS;
+    (is_missing && is_recent).then(|| shorten(error))
 }
 
 /// Returns why the kubelet cannot prepare a pod, if an event says so.
@@ -79,6 +133,44 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::testing::from_json;
+
+    /// Returns the error about the volume `pv-1` at 01:00, after containers that started at this minute.
+    fn missing_path(started_at: u8, events: &[(u8, &str, &str)]) -> Option<String> {
+        let time = |minute: u8| format!("2026-01-01T00:{minute:02}:00Z");
+        let event = |(minute, volume, error): &(u8, &str, &str)| {
+            let note = format!(
+                "MountVolume.NewMounter initialization failed for volume \"{volume}\" : {error}"
+            );
+            from_json(
+                json!({ "reason": "FailedMount", "note": note, "deprecatedLastTimestamp": time(*minute) }),
+            )
+        };
+        let container = json!({ "name": "metastore", "lastState": { "terminated": { "startedAt": time(started_at) } } });
+        let pod = from_json(json!({ "status": { "containerStatuses": [container] } }));
+        assert!(has_lost_its_sandbox(&pod));
+        let events = since_last_start(events.iter().map(event).collect(), &pod);
+        missing_path_error(&events, "pv-1", "2026-01-01T01:00:00Z".parse().unwrap())
+    }
+
+    #[test]
+    fn only_a_current_error_about_the_path_of_the_data_volume_shows_that_it_is_missing() {
+        let missing = "path \"/mnt/1\" does not exist";
+        let no_directory = "hostPath type check failed: /mnt/1 is not a directory";
+        let other = "rpc error: volume 7 does not exist";
+        assert_eq!(
+            missing_path(0, &[(50, "pv-1", missing)]).as_deref(),
+            Some(missing)
+        );
+        assert!(missing_path(0, &[(55, "pv-1", no_directory)]).is_some());
+        assert_eq!(missing_path(0, &[(49, "pv-1", missing)]), None);
+        assert_eq!(missing_path(56, &[(55, "pv-1", missing)]), None);
+        assert_eq!(missing_path(0, &[(55, "logs", missing)]), None);
+        assert_eq!(
+            missing_path(0, &[(55, "pv-1", missing), (56, "pv-1", other)]),
+            None
+        );
+    }
 
     #[test]
     fn prefers_the_newest_failure_to_other_events() {

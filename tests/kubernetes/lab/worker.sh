@@ -4,6 +4,8 @@
 #   tests/kubernetes/lab/worker.sh off|on NAME           kills all its processes without a last packet; starts it with its files
 #   tests/kubernetes/lab/worker.sh cut|heal NAME         drops all its packets while it keeps running; ends that
 #   tests/kubernetes/lab/worker.sh delete NAME           powers it off, and deletes its files, its volumes' data and its Node
+#   tests/kubernetes/lab/worker.sh erase NAME            deletes the directories of its volumes, as a new installation does
+#   tests/kubernetes/lab/worker.sh disk NAME             creates a directory for a volume called NAME, and prints its path
 #   tests/kubernetes/lab/worker.sh run NAME COMMAND...   runs a command in it
 # NAME begins with `worker-`, so that the node `lab` stays the first in lists. A worker has the label and the taint pool=POOL: only pods
 # that ask for it run there. Its logs are in $LAB/log/NAME. The kernel is shared, so `off` loses no data that was not synced.
@@ -31,12 +33,14 @@ main() {
     "cut 2") in_first nft add element inet workers cut "{ $(link) }" ;;
     "heal 2") in_first nft delete element inet workers cut "{ $(link) }" ;;
     "delete 2") delete ;;
+    "erase 2") erase ;;
+    "disk 2") mkdir -p "$first/volumes/$name" && echo "$first/volumes/$name" ;;
     run*) is_up || die "$name is off"; in_node "${@:3}" ;;
     *) usage ;;
   esac
 }
 
-usage() { die "usage: worker.sh add worker-NAME POOL ZONE | off|on|cut|heal|delete worker-NAME | run worker-NAME COMMAND..."; }
+usage() { die "usage: worker.sh add worker-NAME POOL ZONE | off|on|cut|heal|delete|erase|disk worker-NAME | run worker-NAME COMMAND..."; }
 in_first() { LAB="$first" is_up && LAB="$first" in_node "$@"; }
 kubectl() { "$binaries/kubectl" --kubeconfig "$first/pki/admin.conf" "$@"; }
 # The name of the worker's link in the first node.
@@ -144,13 +148,17 @@ power_off() {
   halt_node
 }
 
-# The PersistentVolumes remain, as they do when a cloud deletes a machine with local disks.
-delete() {
+erase() {
   local volume node="@.spec.nodeAffinity.required.nodeSelectorTerms[0].matchExpressions[0].values[0]"
-  power_off
   for volume in $(kubectl get persistentvolumes --output=jsonpath="{.items[?($node=='$name')].metadata.name}"); do
     rm -rf "${first:?}/volumes/$volume"
   done
+}
+
+# The PersistentVolumes remain, as they do when a cloud deletes a machine with local disks.
+delete() {
+  power_off
+  erase
   kubectl delete node "$name" --ignore-not-found >/dev/null
   rm -rf "${LAB:?}"
 }

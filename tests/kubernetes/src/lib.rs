@@ -47,7 +47,7 @@ pub use kubectl::{
     NAMESPACE, apply, apply_server_side, copy_secret, find, get, kubectl, node_address, plugin,
     plugin_warnings, wait,
 };
-pub use node::{NetworkPartition, PausedKubelet, copy_volume, run_in_volume};
+pub use node::{NetworkPartition, PausedKubelet, copy_volume, interrupt_api_server, run_in_volume};
 pub use operator_control::{
     Failpoints, NodeWatch, StoppedOperator, TwoOperators, UninstalledChart,
 };

@@ -2,11 +2,14 @@
 //! with `#[ignore]`, and `run.sh` includes them only in the lab.
 
 use std::process::Command;
+use std::thread::sleep;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 
-use crate::kubectl::{NAMESPACE, apply, get};
+use crate::kubectl::{NAMESPACE, apply, get, kubectl};
+use crate::{SHORT_TIMEOUT, wait_until};
 
 /// A suspended kubelet. It continues when this is dropped.
 pub struct PausedKubelet(());
@@ -24,6 +27,16 @@ impl Drop for PausedKubelet {
             eprintln!("the kubelet does not go on: {error}");
         }
     }
+}
+
+/// Kills the API server, starts it again after this time, and waits until it is ready.
+pub fn interrupt_api_server(duration: Duration) -> Result<()> {
+    lab("daemon.sh", &["kill", "kube-apiserver"])?;
+    sleep(duration);
+    lab("daemon.sh", &["start", "kube-apiserver"])?;
+    wait_until("a ready API server", SHORT_TIMEOUT, || {
+        Ok(kubectl(&["get", "--raw=/readyz"]).ok().map(drop))
+    })
 }
 
 /// A network partition between two pods. It ends when this is dropped.

@@ -132,6 +132,45 @@ impl Worker {
         self.control("delete")
     }
 
+    /// Powers it off and deletes its Node, as a cloud controller does for a stopped machine. Its files remain.
+    pub fn deregister(&self) -> Result<()> {
+        self.power_off()?;
+        kubectl(&["delete", &self.object()]).map(drop)
+    }
+
+    /// Starts it again under its name, without the directories of its volumes.
+    pub fn reinstall(&self) -> Result<()> {
+        self.power_off()?;
+        self.control("erase")?;
+        self.power_on()
+    }
+
+    /// Creates a local volume on it, in a storage class without a provisioner.
+    pub fn add_hand_made_volume(&self, class: &str) -> Result<()> {
+        apply(&json!({
+            "apiVersion": "storage.k8s.io/v1",
+            "kind": "StorageClass",
+            "metadata": { "name": class },
+            "provisioner": "kubernetes.io/no-provisioner",
+            "volumeBindingMode": "WaitForFirstConsumer",
+        }))?;
+        let path = lab("worker.sh", &["disk", self.name()])?;
+        let on_node =
+            json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": [self.name()] });
+        apply(&json!({
+            "apiVersion": "v1",
+            "kind": "PersistentVolume",
+            "metadata": { "name": self.name() },
+            "spec": {
+                "accessModes": ["ReadWriteOnce"],
+                "capacity": { "storage": "1Gi" },
+                "storageClassName": class,
+                "local": { "path": path.trim() },
+                "nodeAffinity": { "required": { "nodeSelectorTerms": [{ "matchExpressions": [on_node] }] } },
+            },
+        }))
+    }
+
     pub fn cordon(&self) -> Result<()> {
         kubectl(&["cordon", self.name()]).map(drop)
     }

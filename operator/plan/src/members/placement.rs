@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::volumes::volumes_to_replace;
-use crate::{Node, Nodes, ObservedCluster, Ordinal};
+use crate::{FreeVolume, Node, Nodes, ObservedCluster, Ordinal};
 
 /// Returns whether some node can run the next pod of an ordinal, if it gets a new volume.
 pub fn can_place_new_member(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
@@ -13,6 +13,56 @@ pub fn can_place_new_member(observed: &ObservedCluster, ordinal: Ordinal) -> boo
         let mut names = placement.nodes.by_name.keys();
         names.any(|name| placement.fits(name))
     })
+}
+
+/// What the successor of a member lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shortage {
+    /// No node is known to accept its pod.
+    Node,
+    /// No provisioner creates its volume, and no free one is on a node that is known to accept its pod.
+    Volume,
+}
+
+/// Returns why the next pod of an ordinal is not known to run if its claim is deleted.
+pub(crate) fn shortage(observed: &ObservedCluster, ordinal: Ordinal) -> Option<Shortage> {
+    let placement = Placement::new(observed, ordinal)?;
+    let Some(volumes) = free_volumes(observed, ordinal) else {
+        let mut names = placement.nodes.by_name.keys();
+        let has_node = names.any(|name| placement.is_known_to_fit(name));
+        return (!has_node).then_some(Shortage::Node);
+    };
+
+    let size = observed.set.as_ref().map_or(0, |set| set.storage);
+    let claim = format!(
+        "{}/data-{}",
+        observed.cluster.namespace,
+        observed.name_of(ordinal)
+    );
+    let is_usable = |volume: &FreeVolume| {
+        volume.capacity >= size
+            && volume
+                .reserved_for
+                .as_ref()
+                .is_none_or(|name| *name == claim)
+            && placement.is_known_to_fit(&volume.node)
+    };
+    (!volumes.iter().any(is_usable)).then_some(Shortage::Volume)
+}
+
+/// Returns the volumes of which the next claim of an ordinal must get one; `None` if a provisioner creates its volume.
+fn free_volumes(observed: &ObservedCluster, ordinal: Ordinal) -> Option<&[FreeVolume]> {
+    let claim = observed.claims.get(&ordinal)?;
+    if !claim.is_hand_made {
+        return None;
+    }
+    let next_class = observed.set.as_ref().and_then(|set| set.class.as_ref());
+    let class = match next_class {
+        Some(class) if claim.class.as_ref() != Some(class) => class,
+        _ => claim.actual_class.as_deref().unwrap_or_default(),
+    };
+    let volumes = observed.nodes.as_ref()?.free_volumes.get(class)?;
+    Some(volumes)
 }
 
 pub(crate) fn no_node_message(observed: &ObservedCluster, ordinal: Ordinal) -> String {
@@ -94,6 +144,11 @@ impl<'a> Placement<'a> {
             let is_even = || selected_zone(node).is_some_and(|zone| self.keeps_zones_even(zone));
             node.accepts_pods() && !is_taken && (!self.nodes.needs_even_zones || is_even())
         })
+    }
+
+    fn is_known_to_fit(&self, name: &str) -> bool {
+        let node = self.nodes.by_name.get(name);
+        node.is_some_and(|node| !node.is_uncertain) && self.fits(name)
     }
 
     /// Returns the zones that can take the pod; none if the spec does not restrict them.

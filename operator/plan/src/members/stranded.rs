@@ -1,12 +1,18 @@
 //! Members that cannot run on their nodes: when they give up their volumes, and what the status says until then
 //! (docs/decisions/0080-members-leave-their-nodes.md). The steps are in `stage/leave_nodes.rs`.
 
+use metastore_crd::StrandedCause as Cause;
+
+use crate::members::countdown::{deletion_message, deletion_time, is_due};
 use crate::members::damage::is_replacing;
-use crate::members::placement::{can_place_new_member, fits_node_of_volume, no_node_advice};
+use crate::members::placement::{Shortage, fits_node_of_volume, no_node_advice, shortage};
 use crate::observed::is_stable_member;
 use crate::quorum::quorum_size;
 use crate::rollout::{awaits_approval, outdated_pods};
-use crate::{Health, Member, ObservedCluster, Ordinal, Pod, Reason};
+use crate::{Health, Member, ObservedCluster, Ordinal, Pod, PodProblem, Reason};
+
+/// Seconds for which the volume of a deleted Node is kept, unless the spec allows less. Its kubelet may register again.
+const DELETED_NODE_SECONDS: i64 = 60;
 
 /// An ordinal whose pod or local volume is on a node that cannot run it.
 #[derive(Clone, Copy)]
@@ -15,19 +21,7 @@ pub(crate) struct Stranded<'a> {
     pub(crate) ordinal: Ordinal,
     pub(crate) pod: &'a Pod,
     node: &'a str,
-    cause: Cause,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Cause {
-    /// The Node is deleted.
-    Gone,
-    /// The node is not ready.
-    Down,
-    /// The pod is pending, because the node does not accept it.
-    Excluded,
-    /// The pod serves, and has to restart. The node would not accept the next one.
-    Misplaced,
+    pub(super) cause: Cause,
 }
 
 /// Why a stranded member keeps its volume.
@@ -35,11 +29,25 @@ enum Cause {
 enum Obstacle {
     NoHealthyQuorum,
     StillResponds,
-    NoOtherNode,
+    /// Its successor could not start.
+    Lacks(Shortage),
     NotRequested,
-    /// The time in the spec has not passed.
+    /// The time of the deletion is not announced yet, or has not come.
     TooEarly,
     NotItsTurn,
+}
+
+/// Returns a warning if the spec has a delay and the operator cannot act on it.
+pub(crate) fn ineffective_delay_message(observed: &ObservedCluster) -> Option<String> {
+    let is_requested = observed
+        .cluster
+        .spec
+        .storage
+        .replace_after_seconds
+        .is_some();
+    (is_requested && observed.nodes.is_none()).then(|| {
+        "`storage.replaceAfterSeconds` has no effect, because the operator cannot read nodes: set `watchNodes` in its chart".into()
+    })
 }
 
 pub(crate) fn stranded_members(observed: &ObservedCluster) -> impl Iterator<Item = Stranded<'_>> {
@@ -55,7 +63,7 @@ pub(crate) fn is_misplaced(observed: &ObservedCluster, ordinal: Ordinal) -> bool
 /// Returns whether only a pod on a dead node keeps the volume of a removed member. It can do no harm if it still runs.
 pub(crate) fn is_abandoned(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let is_given_up = |stranded: Stranded<'_>| {
-        stranded.cause == Cause::Down && stranded.pod.is_terminating && stranded.can_leave()
+        stranded.cause == Cause::NodeDown && stranded.pod.is_terminating && stranded.can_leave()
     };
     observed.member(ordinal).is_none()
         && observed.is_volume_terminating(ordinal)
@@ -84,14 +92,17 @@ pub(crate) fn delete_command(observed: &ObservedCluster, ordinal: Ordinal) -> St
 }
 
 impl<'a> Stranded<'a> {
-    fn find(observed: &'a ObservedCluster, ordinal: Ordinal) -> Option<Self> {
+    pub(super) fn find(observed: &'a ObservedCluster, ordinal: Ordinal) -> Option<Self> {
         let (pod, node) = (observed.pods.get(&ordinal)?, observed.node_of(ordinal)?);
         let known = observed.node(node);
         let is_outdated = || outdated_pods(observed).any(|(outdated, _)| outdated == ordinal);
+        let claim = observed.claims.get(&ordinal);
         let cause = if observed.is_volume_gone(ordinal) {
-            Cause::Gone
+            Cause::NodeDeleted
         } else if known.map_or(pod.is_node_down, |node| node.not_ready_since.is_some()) {
-            Cause::Down
+            Cause::NodeDown
+        } else if claim.is_some_and(|claim| claim.has_missing_path) {
+            Cause::PathMissing
         } else if pod.node.is_none() && !fits_node_of_volume(observed, ordinal) {
             Cause::Excluded
         } else if pod.is_ready && is_outdated() && !fits_node_of_volume(observed, ordinal) {
@@ -129,30 +140,73 @@ impl<'a> Stranded<'a> {
         )
     }
 
+    /// Returns whether the member responds although it should be unable to run.
+    pub(super) fn responds(self) -> bool {
+        let is_reachable = |member: &Member| member.health != Health::Unreachable;
+        !self.is_misplaced() && self.member().is_some_and(is_reachable)
+    }
+
+    /// Returns the seconds after which the volume is given up; `None` if time alone does not lead to that.
+    pub(super) fn delay(self) -> Option<i64> {
+        let observed = self.observed;
+        let spec = &observed.cluster.spec;
+        let claim = observed.claims.get(&self.ordinal)?;
+        let is_exempt = spec.paused
+            || spec.halted_member == Some(self.ordinal)
+            || self.ordinal >= observed.desired_members()
+            || self.member().is_none() && observed.is_retained(&claim.uid);
+        let has_quorum =
+            self.is_queued() || self.has_quorum_beside(|voter| voter.health != Health::Unreachable);
+        if is_exempt || !has_quorum || self.shortage().is_some() {
+            return None;
+        }
+        self.requested_delay()
+    }
+
+    fn requested_delay(self) -> Option<i64> {
+        let observed = self.observed;
+        let in_spec = observed.cluster.spec.storage.replace_after_seconds;
+        let in_spec = in_spec.map(i64::from);
+        match self.cause {
+            _ if observed.nodes.is_none() => None,
+            Cause::NodeDeleted => Some(in_spec.unwrap_or(i64::MAX).min(DELETED_NODE_SECONDS)),
+            // The data of a volume that other nodes can mount is not lost with one node's path.
+            Cause::PathMissing if observed.node_of_volume(self.ordinal).is_none() => None,
+            Cause::NodeDown | Cause::Excluded | Cause::Misplaced | Cause::PathMissing => in_spec,
+        }
+    }
+
+    /// Returns what the member's successor lacks, if that is a reason to keep the volume.
+    fn shortage(self) -> Option<Shortage> {
+        match shortage(self.observed, self.ordinal)? {
+            // An autoscaler adds a node only for a pod whose claim has no volume yet.
+            Shortage::Node if self.cause == Cause::NodeDeleted => None,
+            shortage => Some(shortage),
+        }
+    }
+
+    /// Returns whether the member only waits for its turn while another one moves.
+    fn is_queued(self) -> bool {
+        let observed = self.observed;
+        self.is_misplaced() && observed.members.is_some() && observed.tolerates_failure()
+    }
+
     fn obstacle(self) -> Option<Obstacle> {
         let observed = self.observed;
-        let responds = self
-            .member()
-            .is_some_and(|member| member.health != Health::Unreachable);
-        if responds && !self.is_misplaced() {
+        if self.responds() {
             return Some(Obstacle::StillResponds);
         }
-        // While one member moves, the next only waits for its turn.
-        let is_queued =
-            self.is_misplaced() && observed.members.is_some() && observed.tolerates_failure();
-        if !is_queued && !self.has_quorum_beside(|voter| voter.health == Health::Healthy) {
+        if !self.is_queued() && !self.has_quorum_beside(|voter| voter.health == Health::Healthy) {
             return Some(Obstacle::NoHealthyQuorum);
         }
-        // A volume that is gone is given up in any case: only then does an autoscaler add a node for the pod.
-        if self.cause != Cause::Gone {
-            if !can_place_new_member(observed, self.ordinal) {
-                return Some(Obstacle::NoOtherNode);
-            }
-            match self.deadline() {
-                None => return Some(Obstacle::NotRequested),
-                Some(time) if observed.maintenance.now < time => return Some(Obstacle::TooEarly),
-                Some(_) => {}
-            }
+        if let Some(shortage) = self.shortage() {
+            return Some(Obstacle::Lacks(shortage));
+        }
+        if self.delay().is_none() {
+            return Some(Obstacle::NotRequested);
+        }
+        if !is_due(observed, self.ordinal) {
+            return Some(Obstacle::TooEarly);
         }
         let is_stable = self.has_quorum_beside(|voter| is_stable_member(observed, voter));
         (!is_stable || !self.is_next()).then_some(Obstacle::NotItsTurn)
@@ -166,26 +220,19 @@ impl<'a> Stranded<'a> {
         others.count() >= quorum_size(observed.voters().count())
     }
 
-    /// Returns the Unix time from which the spec allows to give up a volume on a node that exists.
-    fn deadline(self) -> Option<i64> {
-        let observed = self.observed;
-        let since = match self.cause {
-            Cause::Down => observed.node(self.node)?.not_ready_since?,
-            Cause::Gone | Cause::Excluded => self.pod.created,
-            Cause::Misplaced => observed.record.outdated_since?,
-        };
-        Some(since + i64::from(observed.cluster.spec.storage.replace_after_seconds?))
-    }
-
     fn is_next(self) -> bool {
         let observed = self.observed;
+        // Two voters must not count on the same free node or volume.
+        let is_alone =
+            self.member().is_none_or(|member| member.is_learner) || !is_replacing(observed);
         match self.cause {
             // Kubernetes deletes the pods of a deleted Node within a minute, unless its kubelet registers again.
-            Cause::Gone => observed.is_volume_lost_with_node(self.ordinal),
-            // Two voters must not count on the same free node.
-            Cause::Down | Cause::Excluded => {
-                self.member().is_none_or(|member| member.is_learner) || !is_replacing(observed)
+            Cause::NodeDeleted => {
+                let claim = observed.claims.get(&self.ordinal);
+                let is_hand_made = claim.is_some_and(|claim| claim.is_hand_made);
+                observed.is_volume_lost_with_node(self.ordinal) && (is_alone || !is_hand_made)
             }
+            Cause::NodeDown | Cause::Excluded | Cause::PathMissing => is_alone,
             Cause::Misplaced => {
                 let set = observed.set.as_ref();
                 set.is_some_and(|set| set.template == observed.template)
@@ -198,53 +245,65 @@ impl<'a> Stranded<'a> {
 
     /// Returns a reason, and a message with the node and what happens next.
     pub(crate) fn describe(self) -> (Reason, String) {
-        let (name, node) = (self.observed.name_of(self.ordinal), self.node);
+        let reason = match self.cause {
+            Cause::NodeDown => Reason::NodeDown,
+            _ => Reason::VolumeStranded,
+        };
+        (reason, format!("{}: {}", self.fact(), self.consequence()))
+    }
+
+    pub(super) fn fact(self) -> String {
+        let name = self.observed.name_of(self.ordinal);
+        let node = self.node;
         let state = match self.observed.node(node) {
             None => "is deleted",
             Some(node) if node.is_cordoned => "is cordoned or tainted",
             Some(_) => "`scheduling` does not allow for it",
         };
         let place = format!("on the node {node}, which {state}");
-        let (reason, fact) = match self.cause {
-            Cause::Down => (
-                Reason::NodeDown,
-                format!("the node {node} of {name} is not ready"),
-            ),
-            Cause::Misplaced => (
-                Reason::VolumeStranded,
-                format!("{name} is not restarted, because its volume is {place}"),
-            ),
-            Cause::Gone | Cause::Excluded => (
-                Reason::VolumeStranded,
-                format!("the volume of {name} is {place}"),
-            ),
-        };
-        (reason, format!("{fact}: {}", self.consequence()))
+        match self.cause {
+            Cause::NodeDown => format!("the node {node} of {name} is not ready"),
+            Cause::Misplaced => format!("{name} is not restarted, because its volume is {place}"),
+            Cause::NodeDeleted | Cause::Excluded => format!("the volume of {name} is {place}"),
+            Cause::PathMissing => match &self.pod.problem {
+                Some(PodProblem::NotStarted(error)) => {
+                    format!("the volume of {name} is missing on the node {node} ({error})")
+                }
+                _ => format!("the volume of {name} is missing on the node {node}"),
+            },
+        }
     }
 
     fn consequence(self) -> String {
+        let observed = self.observed;
         match self.obstacle() {
-            None | Some(Obstacle::NotItsTurn) => {
-                "such members are rebuilt on other nodes, one at a time".into()
-            }
-            Some(Obstacle::TooEarly) => {
-                "it is rebuilt on another node if that lasts for `storage.replaceAfterSeconds`"
-                    .into()
+            None | Some(Obstacle::NotItsTurn | Obstacle::TooEarly) => {
+                let time = deletion_time(observed, self.ordinal);
+                let time = time.unwrap_or(observed.maintenance.now);
+                deletion_message(observed, self.ordinal, time)
             }
             Some(Obstacle::StillResponds) => "the member still responds".into(),
             Some(Obstacle::NoHealthyQuorum) => {
                 "it is not replaced without a healthy quorum of other members".into()
             }
-            Some(Obstacle::NoOtherNode) => {
-                let advice = no_node_advice(self.observed, self.ordinal);
+            Some(Obstacle::Lacks(Shortage::Node)) => {
+                let advice = no_node_advice(observed, self.ordinal);
                 format!("no other node can run it, so {advice}")
             }
-            Some(Obstacle::NotRequested) => self.advice(),
+            Some(Obstacle::Lacks(Shortage::Volume)) => {
+                "its hand-made volume is kept, because no free one is on a node that can run it, so bring back the node with the \
+                 volume, or create a PersistentVolume of the same class on such a node"
+                    .into()
+            }
+            Some(Obstacle::NotRequested) => match ineffective_delay_message(observed) {
+                Some(warning) => format!("{}; {warning}", self.advice()),
+                None => self.advice(),
+            },
         }
     }
 
     fn advice(self) -> String {
-        let needs_fence = self.cause == Cause::Down && self.pod.node.is_some();
+        let needs_fence = self.cause == Cause::NodeDown && self.pod.node.is_some();
         let command = match replace_command(self.observed, self.ordinal) {
             Some(command) if needs_fence => format!("{command} --fenced"),
             Some(command) => command,

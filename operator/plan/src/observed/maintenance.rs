@@ -12,6 +12,8 @@ const MAX_REQUEST_BYTES: i64 = 1536 << 10;
 pub struct MaintenanceState {
     /// The current time. This crate reads no clock.
     pub now: i64,
+    /// Time since which an operator has been in contact with the API server without interruption.
+    pub observed_since: i64,
     /// The highest revision that a member reported; 0 if none did.
     pub revision: i64,
     /// Database sizes of the reachable members.
@@ -77,6 +79,12 @@ impl DatabaseSize {
 }
 
 impl ObservedCluster {
+    /// Returns the seconds that count for a deadline which has started at this time. While the API server is away, Kubernetes
+    /// can neither act nor report, so each deadline starts again when it returns.
+    pub(crate) fn seconds_since(&self, time: i64) -> i64 {
+        self.maintenance.now - time.max(self.maintenance.observed_since)
+    }
+
     /// Returns whether every member is a voter, up to date and recorded in the status, and has a stable pod. Steps that
     /// can wait are taken only then. Their results are recorded in the status as well.
     pub(crate) fn is_stable(&self) -> bool {

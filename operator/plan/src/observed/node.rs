@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Pod;
 
 use crate::{ObservedCluster, Ordinal};
 
-/// All nodes, and how the StatefulSet's current pod template spreads the members over them.
+/// All nodes, and how the members' next pods are spread over them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Nodes {
     pub by_name: BTreeMap<String, Node>,
@@ -16,6 +16,19 @@ pub struct Nodes {
     pub needs_even_zones: bool,
     /// Name of the only node that can mount the backup of an in-place restore, if that is on a local volume.
     pub of_backup: Option<String>,
+    /// For each storage class with hand-made local volumes, those that a new claim could get. They are observed only if a
+    /// member has a hand-made volume.
+    pub free_volumes: BTreeMap<String, Vec<FreeVolume>>,
+}
+
+/// A hand-made local volume without a claim.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FreeVolume {
+    pub node: String,
+    /// Its size in bytes.
+    pub capacity: i64,
+    /// Namespace and name of the only claim that can get it, such as `shop/data-orders-0`.
+    pub reserved_for: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +40,11 @@ pub struct Node {
     pub is_cordoned: bool,
     /// Whether it has the taint with which a user confirms that it is shut down.
     pub is_out_of_service: bool,
+    /// Whether the operator cannot tell if the scheduler would accept a member here. The other fields assume that it would,
+    /// so no member leaves such a node for that reason. No volume is given up in the hope of moving there, either.
+    pub is_uncertain: bool,
+    /// Whether an annotation forbids autoscalers to remove it.
+    pub is_kept: bool,
     /// Unix time.
     pub not_ready_since: Option<i64>,
 }

@@ -161,6 +161,10 @@ pub struct Claim {
     pub host: Option<String>,
     /// Name of the only node that can mount its volume, if the volume is local and the operator may read nodes.
     pub node: Option<String>,
+    /// Whether its local volume existed before it, so that no provisioner is known to create another one.
+    pub is_hand_made: bool,
+    /// Whether the kubelet reports that the path of its volume does not exist.
+    pub has_missing_path: bool,
 }
 
 impl Claim {

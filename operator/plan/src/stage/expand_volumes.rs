@@ -62,8 +62,7 @@ pub(super) fn explain_expansion(observed: &ObservedCluster) -> Vec<Plan> {
 /// Restarts a pod whose file system can only be resized when it is mounted. A pod that was created after the expansion
 /// has mounted it already.
 fn restart_to_resize(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Vec<Plan> {
-    let now = observed.maintenance.now;
-    let is_late = |since: &i64| now - since >= ONLINE_RESIZE_TIMEOUT;
+    let is_late = |since: &i64| observed.seconds_since(*since) >= ONLINE_RESIZE_TIMEOUT;
     let Some(since) = claim.pending_since.filter(is_late) else {
         return Vec::new();
     };

@@ -2,6 +2,7 @@
 
 mod fault_tolerance;
 mod maintenance;
+mod volume_protection;
 
 use metastore_crd::ConditionType;
 
@@ -11,7 +12,7 @@ use crate::members::recovery::{
     is_quorum_lost, is_quorum_possibly_lost, lost_members, members_with_unknown_volume,
     most_up_to_date, no_survivor_advice, uncertain_survivor_reason, with_data,
 };
-use crate::members::stranded::delete_command;
+use crate::members::stranded::{delete_command, ineffective_delay_message};
 use crate::members::unreachable_node::append_unreachable_node;
 use crate::members::zones;
 use crate::quorum::quorum_size;
@@ -28,14 +29,16 @@ use crate::{
 /// Returns all conditions of a cluster, in a fixed order.
 pub fn conditions<'a>(input: impl Into<PlanInput<'a>>, plan: &Plan) -> Vec<ConditionUpdate> {
     let input @ PlanInput { observed, .. } = input.into();
-    vec![
+    let mut conditions = vec![
         available(observed, plan),
         progressing(input, plan),
         degraded(observed, plan),
         quorum_lost(observed),
         up_to_date(input, plan),
         fault_tolerance::fault_tolerant(observed),
-    ]
+    ];
+    conditions.extend(volume_protection::volumes_protected(observed));
+    conditions
 }
 
 fn degraded_condition(status: bool, reason: Reason, message: String) -> ConditionUpdate {
@@ -327,6 +330,7 @@ fn up_to_date(input: PlanInput<'_>, plan: &Plan) -> ConditionUpdate {
         .into_iter()
         .chain(volumes::changed_class_message(observed))
         .chain(zones::unknown_zones_message(observed))
+        .chain(ineffective_delay_message(observed))
         .chain(low_limit_message(observed));
     let all: Vec<_> = [message].into_iter().chain(notes).collect();
     ConditionUpdate::new(ConditionType::UpToDate, is_complete, reason, all.join("; "))

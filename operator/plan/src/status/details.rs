@@ -97,8 +97,9 @@ fn failed_restore_message(observed: &ObservedCluster) -> Option<String> {
 /// Returns what the user can do about a new cluster whose volumes contain data already, if their members do not start
 /// in time.
 fn used_volumes_message(observed: &ObservedCluster) -> Option<String> {
-    let now = observed.maintenance.now;
-    let is_late = |pod: &Pod| !pod.is_terminating && now - pod.created >= MEMBER_RETURN_SECONDS;
+    let is_late = |pod: &Pod| {
+        !pod.is_terminating && observed.seconds_since(pod.created) >= MEMBER_RETURN_SECONDS
+    };
     let pods = observed.pods.iter();
     let used =
         pods.filter(|(_, pod)| matches!(pod.volume, VolumeContent::Member(_)) && is_late(pod));

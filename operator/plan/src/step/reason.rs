@@ -171,6 +171,10 @@ reasons! {
         "The local volume of a member is on a node that is deleted, or cannot run its pod.";
     MovingMembers => "MovingMembers",
         "A member gives up its volume, and is rebuilt on another node.";
+    VolumeExpiring => "VolumeExpiring",
+        "The volume of a member that cannot run on its node will be deleted.";
+    NodesRemovable => "NodesRemovable",
+        "An autoscaler could remove a node with a local volume that the cluster cannot lose.";
     NoSpareMember => "NoSpareMember",
         "The failure of one member would end the quorum.";
     SharedNode => "SharedNode",

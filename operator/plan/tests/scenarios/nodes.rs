@@ -8,7 +8,7 @@ use crate::checks::{check_steps, check_table, find_condition, readiness, summary
 use crate::tasks::{check_task, with_task};
 use crate::text::observed;
 
-fn step_or_message(observed: &ObservedCluster) -> String {
+pub(crate) fn step_or_message(observed: &ObservedCluster) -> String {
     match plan(observed).step {
         Step::NoOp => summary(&find_condition(observed, ConditionType::Progressing)),
         step => step.to_string(),
@@ -24,15 +24,15 @@ fn the_member_of_a_deleted_node_is_replaced_beside_a_healthy_quorum() {
     check_table(
         step_or_message,
         expect![[r#"
-            replicas 3 bootstrapped; 0 voter leader on=a1; 1 voter on=b1; 2 voter unreachable unknown unschedulable on=c1; node a1; node b1
+            replicas 3 bootstrapped now=60; 0 voter leader on=a1; 1 voter on=b1; 2 voter unreachable unknown unschedulable on=c1; node a1; node b1
                 => RemoveMember { member: 102 }
-            replicas 3 bootstrapped; 0 voter leader on=a1; 1 voter on=b1; 2 unknown unschedulable on=c1; node a1; node b1
+            replicas 3 bootstrapped now=60; 0 voter leader on=a1; 1 voter on=b1; 2 unknown unschedulable on=c1; node a1; node b1
                 => Discard { ordinal: 2, claim: "claim-2" }
             replicas 3 bootstrapped; 0 voter leader on=a1; 1 voter lagging on=b1; 2 voter unreachable unknown unschedulable on=c1; node a1; node b1
                 => Some(false) VolumeStranded: the volume of orders-2 is on the node c1, which is deleted: it is not replaced without a healthy quorum of other members
             // The kubelet may register again.
-            replicas 3 bootstrapped; 0 voter leader on=a1; 1 voter on=b1; 2 voter unreachable on=c1; node a1; node b1
-                => Some(true) VolumeStranded: the volume of orders-2 is on the node c1, which is deleted: such members are rebuilt on other nodes, one at a time
+            replicas 3 bootstrapped now=60; 0 voter leader on=a1; 1 voter on=b1; 2 voter unreachable on=c1; node a1; node b1
+                => Some(true) VolumeStranded: the volume of orders-2 is on the node c1, which is deleted: if that lasts, the claim data-orders-2 and its volume are deleted at 1970-01-01 00:01:00 UTC, or as soon as it is its turn, and the member is rebuilt
         "#]],
     );
 }
@@ -45,7 +45,7 @@ fn a_volume_on_a_node_that_exists_is_kept_for_the_time_in_the_spec() {
             replicas 3 bootstrapped now=9999; 0 voter leader on=a1; 1 voter on=b1; 2 voter unreachable unknown unschedulable on=c1; node a1; node b1; node c1 cordoned
                 => Some(false) VolumeStranded: the volume of orders-2 is on the node c1, which is cordoned or tainted: if that is permanent, `kubectl metastore replace-member orders 2 -n shop` rebuilds the member on another node
             replicas 3 bootstrapped replace-after=60 now=59; 0 voter leader on=a1; 1 voter on=b1; 2 voter unreachable unknown unschedulable on=c1; node a1; node b1; node c1 cordoned
-                => Some(true) VolumeStranded: the volume of orders-2 is on the node c1, which is cordoned or tainted: it is rebuilt on another node if that lasts for `storage.replaceAfterSeconds`
+                => Some(true) VolumeStranded: the volume of orders-2 is on the node c1, which is cordoned or tainted: if that lasts, the claim data-orders-2 and its volume are deleted at 1970-01-01 00:01:00 UTC, or as soon as it is its turn, and the member is rebuilt
             replicas 3 bootstrapped replace-after=60 now=60; 0 voter leader on=a1; 1 voter on=b1; 2 voter unreachable unknown unschedulable on=c1; node a1; node b1; node c1 cordoned
                 => RemoveMember { member: 102 }
             replicas 3 bootstrapped replace-after=60 now=60 own-nodes; 0 voter leader on=a1; 1 voter on=b1; 2 voter unreachable unknown unschedulable on=c1; node a1; node b1; node c1 cordoned
@@ -74,7 +74,7 @@ fn without_the_permission_the_status_names_the_command() {
             replicas 3 bootstrapped; 0 voter leader; 1 unknown unschedulable; 2 unknown unschedulable
                 => Some(false) Unschedulable: no node can run orders-1 with its volume (0/3 nodes are available): if the volume is bound to a node or zone that will not run it again, `kubectl delete pvc/data-orders-1 pod/orders-1 -n shop --wait=false` rebuilds the member elsewhere; otherwise correct `scheduling` or `resources`, or provide a node
             replicas 3 bootstrapped replace-after=60 now=60; 0 voter leader on=a1; 1 voter on=b1; 2 voter unreachable node-down remote on=c1
-                => Some(false) NodeDown: the node c1 of orders-2 is not ready: if the node is permanently shut down, `kubectl metastore replace-member orders 2 -n shop --fenced` rebuilds the member on another node
+                => Some(false) NodeDown: the node c1 of orders-2 is not ready: if the node is permanently shut down, `kubectl metastore replace-member orders 2 -n shop --fenced` rebuilds the member on another node; `storage.replaceAfterSeconds` has no effect, because the operator cannot read nodes: set `watchNodes` in its chart
         "#]],
     );
 }
@@ -101,7 +101,7 @@ fn a_member_that_could_not_return_to_its_volume_keeps_running_until_it_moves() {
             replicas 3 bootstrapped own-nodes replace-after=60 now=60; 0 voter leader outdated on=a1; 1 voter outdated on=a1; 2 voter outdated on=a1; node a1; node a2
                 => RemoveMember { member: 101 }
             replicas 3 bootstrapped own-nodes replace-after=60 now=60; 0 voter leader outdated on=a1; 1 voter recent on=a2; 2 voter outdated on=a1; node a1; node a2; node a3
-                => Some(true) VolumeStranded: orders-0 is not restarted, because its volume is on the node a1, which `scheduling` does not allow for it: such members are rebuilt on other nodes, one at a time
+                => Some(true) VolumeStranded: orders-0 is not restarted, because its volume is on the node a1, which `scheduling` does not allow for it: if that lasts, the claim data-orders-0 and its volume are deleted at 1970-01-01 00:01:00 UTC, or as soon as it is its turn, and the member is rebuilt
         "#]],
     );
 }

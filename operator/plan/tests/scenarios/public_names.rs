@@ -12,7 +12,7 @@ use metastore_plan::{Reason, Step, build};
 
 use crate::monitoring::rules;
 
-const CONDITIONS: [ConditionType; 13] = [
+const CONDITIONS: [ConditionType; 14] = [
     ConditionType::Available,
     ConditionType::Progressing,
     ConditionType::Degraded,
@@ -26,6 +26,7 @@ const CONDITIONS: [ConditionType; 13] = [
     ConditionType::Verified,
     ConditionType::Continuous,
     ConditionType::DeletionProtected,
+    ConditionType::VolumesProtected,
 ];
 const PHASES: [RotationPhase; 4] = [
     RotationPhase::Stable,

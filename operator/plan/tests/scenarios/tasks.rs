@@ -264,6 +264,13 @@ fn a_task_waits_for_its_turn_and_for_no_longer_than_an_hour() {
         expect!["None Requested: waiting: not all members are stable"],
     );
     observed.maintenance.now += 3601;
+    let mut after_outage = observed.clone();
+    after_outage.maintenance.observed_since = observed.maintenance.now - 3600;
+    check_task(
+        &after_outage,
+        expect!["(MemberAway)"],
+        expect!["None Requested: waiting: not all members are stable"],
+    );
     check_task(
         &observed,
         expect!["(MemberAway)"],

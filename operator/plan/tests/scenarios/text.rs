@@ -24,17 +24,20 @@
 //! node a1 cordoned             A node, whose zone is its first letter; it can be `cordoned`, `unselected` or `down`. Without any, the
 //!                              operator may not read nodes. An ordinal is `on=<node>` with its volume, unless that is `remote`, and its
 //!                              pod can report `node-down`. The cluster has `own-nodes`, `even-zones`, `replace-after=<seconds>`, and the
-//!                              time `now=<seconds>` since everything else happened.
+//!                              time `now=<seconds>` since everything else happened and was recorded. A node can also be `uncertain`, `kept`
+//!                              from autoscalers, or have a `free-volume`; a volume can be `hand-made`, or have `no-path`.
 //!                              A node that is `out-of-service` has that taint.
 //! ```
 
 use std::collections::BTreeSet;
 
 use metastore_crd::{FailedTemplate, Metadata};
+use metastore_plan::members::countdown::countdowns;
 use metastore_plan::names::member_host;
 use metastore_plan::{
-    Claim, ClusterObject, Damage, Health, IsolationPod, Member, Node, ObservedCluster, Ordinal,
-    PeerScheme, Pod, PodProblem, RestoreProgress, StatefulSetState, VolumeContent, VolumeIdentity,
+    Claim, ClusterObject, Damage, FreeVolume, Health, IsolationPod, Member, Node, ObservedCluster,
+    Ordinal, PeerScheme, Pod, PodProblem, RestoreProgress, StatefulSetState, VolumeContent,
+    VolumeIdentity,
 };
 
 use crate::common::{archive, cluster, new_cluster};
@@ -90,7 +93,6 @@ pub(crate) fn observed(text: &str) -> ObservedCluster {
         restoration: value("backup=").map(restore_progress),
         ..new_cluster(cluster, "new")
     };
-    observed.maintenance.now = number("now=").unwrap_or(0).into();
     observed.record.survivor = number("survivor=");
     for part in parts {
         let words: Vec<&str> = part.split_whitespace().collect();
@@ -128,6 +130,8 @@ pub(crate) fn observed(text: &str) -> ObservedCluster {
     if observed.members.as_ref().is_some_and(Vec::is_empty) {
         observed.members = None;
     }
+    observed.record.countdowns = countdowns(&observed);
+    observed.maintenance.now = number("now=").unwrap_or(0).into();
     observed
 }
 
@@ -139,10 +143,20 @@ fn add_node(observed: &mut ObservedCluster, words: &[&str], flags: &[&str]) {
         zone: Some(words[0][..1].into()),
         is_selected: !words.contains(&"unselected"),
         is_cordoned: words.contains(&"cordoned"),
+        is_uncertain: words.contains(&"uncertain"),
+        is_kept: words.contains(&"kept"),
         not_ready_since: words.contains(&"down").then_some(0),
         is_out_of_service: words.contains(&"out-of-service"),
     };
     nodes.by_name.insert(words[0].into(), node);
+    let free_volumes = nodes.free_volumes.entry(String::new()).or_default();
+    if words.contains(&"free-volume") {
+        free_volumes.push(FreeVolume {
+            node: words[0].into(),
+            capacity: STORAGE,
+            reserved_for: None,
+        });
+    }
 }
 
 /// Sets the members in the annotations of pods with an assigned volume.
@@ -162,7 +176,6 @@ fn set_rollout_record(observed: &mut ObservedCluster, flags: &[&str]) {
     let mut pods = observed.pods.values();
     let is_rolling_out = has("changed") || pods.any(|pod| pod.template == "former");
     let last = if is_rolling_out { "former" } else { "new" };
-    observed.record.outdated_since = is_rolling_out.then_some(0);
     let rollout = &mut observed.record.rollout;
     rollout.template = (!has("unrecorded")).then(|| last.into());
     rollout.failed = has("failed").then(|| FailedTemplate {
@@ -220,6 +233,8 @@ fn add_ordinal(observed: &mut ObservedCluster, ordinal: Ordinal, words: &[&str],
         capacity: if has("unbound") { 0 } else { STORAGE },
         host: claim_host(&observed.cluster, ordinal, words),
         node: node.filter(|_| !has("remote")).map(str::to_owned),
+        is_hand_made: has("hand-made"),
+        has_missing_path: has("no-path"),
         ..Claim::default()
     };
     observed.claims.insert(ordinal, claim);
@@ -269,6 +284,8 @@ fn pod(ordinal: Ordinal, words: &[&str], health: Health) -> Pod {
         failure: has("failing").then(|| "no such flag".into()),
         problem: has("unschedulable")
             .then(|| PodProblem::Unschedulable("0/3 nodes are available".into()))
+            .or(has("no-path")
+                .then(|| PodProblem::NotStarted("path \"/mnt\" does not exist".into())))
             .or(has("diverged").then(|| PodProblem::Diverged("entry 7 differs".into()))),
         has_corrupt_data: has("corrupt"),
         damage: has("gone")

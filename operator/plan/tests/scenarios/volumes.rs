@@ -138,6 +138,11 @@ fn a_pod_is_restarted_if_its_file_system_grows_only_when_mounted() {
         }
     };
     check(pending(1, 1299), expect!["(GrowingVolumes)"]);
+    let after_outage = |observed: &mut ObservedCluster| {
+        pending(1, 1300)(observed);
+        observed.maintenance.observed_since = 1001;
+    };
+    check(after_outage, expect!["(GrowingVolumes)"]);
     check(
         pending(1, 1300),
         expect![[r#"Restart { ordinal: 1, pod: "pod-1" } (GrowingVolumes)"#]],

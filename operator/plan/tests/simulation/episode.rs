@@ -9,11 +9,13 @@ pub(crate) mod mistakes;
 pub(crate) mod nodes;
 mod recreated_cluster;
 pub(crate) mod rescues;
+pub(crate) mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use metastore_plan::budget::min_available;
 use metastore_plan::build::backup_jobs::restore_name;
+use metastore_plan::members::countdown::countdowns;
 use metastore_plan::quorum::quorum_size;
 use metastore_plan::rules::Rule;
 use metastore_plan::{
@@ -56,6 +58,7 @@ struct Episode<'a> {
     random: StdRng,
     world: World,
     observed: ObservedCluster,
+    surroundings: volumes::Surroundings,
     delayed: Vec<(Step, Moment)>,
     /// Whether the phase with faults is over.
     is_fault_free: bool,
@@ -94,6 +97,7 @@ impl<'a> Episode<'a> {
             random: StdRng::seed_from_u64(seed),
             world: World::new(conditions == Conditions::Stale),
             observed: new_cluster(cluster("{version: 1.0.0}"), template::GOOD),
+            surroundings: volumes::Surroundings::default(),
             delayed: Vec::new(),
             is_fault_free: false,
             interrupted: false,
@@ -240,6 +244,7 @@ impl<'a> Episode<'a> {
         self.observe();
         self.observe_claims();
         self.observe_nodes();
+        self.observe_surroundings();
         self.annotate_claims();
         self.world.min_available = min_available(&self.observed, None);
         let observed_at = self.world.moment();
@@ -298,6 +303,7 @@ impl<'a> Episode<'a> {
         }
         let mut record = self.world.record.clone();
         record.rollout = rollout::retained_status(&record.rollout, &self.observed.template);
+        record.countdowns = countdowns(&self.observed);
         if let Some(members) = &self.observed.members {
             record.members = members.iter().map(|member| member.ordinal).collect();
             let learners = members.iter().filter(|member| member.is_learner);

@@ -100,6 +100,24 @@ fn soak_members_outlast_their_nodes_with_many_seeds() {
 }
 
 #[test]
+fn tolerations_that_admission_adds_or_that_are_not_understood_cost_no_volume() {
+    assert_episodes(episode::volumes::roll_out_on_tainted_nodes, 8);
+}
+
+#[test]
+fn only_time_with_a_quorum_and_an_api_server_counts_before_a_volume_is_given_up() {
+    for seed in seeds(40) {
+        episode::volumes::outlast_outages(seed)
+            .unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+    }
+}
+
+#[test]
+fn a_condition_warns_exactly_if_an_autoscaler_could_take_the_quorum() {
+    assert_episodes(episode::volumes::warn_of_autoscalers, 20);
+}
+
+#[test]
 fn a_restore_stops_members_only_if_it_can_finish_without_the_failed_nodes() {
     assert_episodes(rescues::restore_after_node_failures, 40);
 }

@@ -12,11 +12,12 @@ use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use metastore_crd::MetaStoreCluster;
 use metastore_plan::ClusterObject;
+use metastore_plan::members::scheduling::NodeFacts;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::NodesByName;
-use super::scheduling::{NodeFacts, NodeLabel};
+use super::local_volume::LocalVolume;
 use crate::observe::triggers::{Change, Urgency};
 
 /// Objects in one response of a list. A Node can have 20 kB.
@@ -27,7 +28,7 @@ type Subscribers = HashMap<ObjectRef<MetaStoreCluster>, mpsc::Sender<Change>>;
 #[derive(Default)]
 pub(crate) struct NodeCache {
     nodes: Mutex<Table<Arc<NodeFacts>>>,
-    volumes: Mutex<Table<NodeLabel>>,
+    volumes: Mutex<Table<LocalVolume>>,
     /// The clusters to reconcile at the next change of a node, by its name.
     subscribers: Mutex<HashMap<String, Subscribers>>,
 }
@@ -36,7 +37,7 @@ impl NodeCache {
     /// Keeps the cache current. Never returns.
     pub(crate) async fn run(&self, client: Client) {
         let volumes = events(client.clone()).for_each(async |event| {
-            self.volumes.lock().apply(event, NodeLabel::of_volume);
+            self.volumes.lock().apply(event, LocalVolume::new);
         });
         let nodes = events(client).for_each(async |event| {
             let changed = self
@@ -64,8 +65,14 @@ impl NodeCache {
             .then(|| self.nodes.lock().current.clone())?
     }
 
-    pub(super) fn label_of_volume(&self, name: &str) -> Option<NodeLabel> {
+    pub(super) fn local_volume(&self, name: &str) -> Option<LocalVolume> {
         self.volumes.lock().current.as_ref()?.get(name).cloned()
+    }
+
+    pub(super) fn for_each_local_volume(&self, visit: impl FnMut(&LocalVolume)) {
+        if let Some(volumes) = &self.volumes.lock().current {
+            volumes.values().for_each(visit);
+        }
     }
 }
 

@@ -19,7 +19,7 @@ fn label_of(terms: &[Value]) -> Option<NodeLabel> {
 
 fn accepts(spec: &Value, pod: Value) -> bool {
     NodeFacts::new(from_json(node(spec)))
-        .state_for(&from_json(pod))
+        .state_for(&NextPod::like(from_json(pod)))
         .accepts_pods()
 }
 
@@ -114,8 +114,13 @@ async fn a_node_that_only_the_cache_lacks_is_not_gone() {
         NodesByName::new(),
         BTreeMap::from([("worker".into(), None)]),
     );
-    confirm_failures(&reader, &mut nodes, used, &PodSpec::default())
-        .await
-        .unwrap();
+    confirm_failures(
+        &reader,
+        &mut nodes,
+        used,
+        &NextPod::like(from_json(json!({}))),
+    )
+    .await
+    .unwrap();
     assert!(nodes.contains_key("worker"));
 }

@@ -137,9 +137,8 @@ impl Episode<'_> {
             is_selected: true,
             is_cordoned: node.is_cordoned,
             not_ready_since: node.down_since,
-            is_out_of_service: false,
+            ..Node::default()
         };
-        self.observed.record.outdated_since = world.node_policy.changed_at;
         self.observed.nodes = (!world.nodes.is_empty()).then(|| Nodes {
             by_name: world
                 .nodes
@@ -151,7 +150,7 @@ impl Episode<'_> {
                 .as_ref()
                 .is_some_and(|set| set.template == OWN_NODES),
             needs_even_zones: world.node_policy.needs_even_zones,
-            of_backup: None,
+            ..Nodes::default()
         });
     }
 }

@@ -3,6 +3,7 @@
 mod change_archive;
 mod members;
 mod rescues;
+mod volumes;
 
 use std::collections::BTreeSet;
 

@@ -5,25 +5,32 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{
     Node, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume, PodSpec, Taint, Toleration,
 };
-use kube::ResourceExt as _;
-use metastore_plan::names::{CLUSTER_LABEL, OUT_OF_SERVICE_TAINT, ZONE_LABEL};
+
+use crate::members::next_pod::NextPod;
+use crate::names::{CLUSTER_LABEL, OUT_OF_SERVICE_TAINT, ZONE_LABEL};
 
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// Labels that identify one node, without their prefix. Storage drivers have their own, such as `topology.topolvm.io/node`.
 const NODE_LABEL_NAMES: [&str; 4] = ["hostname", "node", "nodename", "nodeid"];
 const CORDON_TAINT: &str = "node.kubernetes.io/unschedulable";
+/// Annotations of a Node whose value `true` keeps Karpenter, or the cluster autoscaler, from removing it.
+pub(crate) const KEEP_NODE_ANNOTATIONS: [&str; 2] = [
+    "karpenter.sh/do-not-disrupt",
+    "cluster-autoscaler.kubernetes.io/scale-down-disabled",
+];
 
 /// What scheduling needs of a Node. It does not change with a heartbeat.
 #[derive(Debug, PartialEq)]
-pub(super) struct NodeFacts {
+pub struct NodeFacts {
     name: String,
     labels: BTreeMap<String, String>,
     taints: Vec<Taint>,
-    pub(super) not_ready_since: Option<i64>,
+    is_kept: bool,
+    pub not_ready_since: Option<i64>,
 }
 
 impl NodeFacts {
-    pub(super) fn new(node: Node) -> Self {
+    pub fn new(node: Node) -> Self {
         let mut conditions = node
             .status
             .iter()
@@ -32,7 +39,9 @@ impl NodeFacts {
         let not_ready = ready.filter(|ready| ready.status != "True");
         let not_ready_since =
             not_ready.and_then(|ready| Some(ready.last_transition_time.as_ref()?.0.as_second()));
-        let (name, spec) = (node.name_any(), node.spec.unwrap_or_default());
+        let annotations = node.metadata.annotations.unwrap_or_default();
+        let is_set = |name: &&str| annotations.get(*name).is_some_and(|value| value == "true");
+        let spec = node.spec.unwrap_or_default();
         let mut taints = spec.taints.unwrap_or_default();
         // Kubernetes adds this taint a moment after the field is set.
         taints.retain(|taint| taint.key != CORDON_TAINT && taint.effect != "PreferNoSchedule");
@@ -44,24 +53,26 @@ impl NodeFacts {
             });
         }
         Self {
-            name,
+            name: node.metadata.name.unwrap_or_default(),
             labels: node.metadata.labels.unwrap_or_default(),
             taints,
+            is_kept: KEEP_NODE_ANNOTATIONS.iter().any(is_set),
             not_ready_since,
         }
     }
 
-    pub(super) fn state_for(&self, pod: &PodSpec) -> metastore_plan::Node {
-        let is_tolerated = |taint| {
-            pod.tolerations
-                .iter()
-                .flatten()
-                .any(|toleration| tolerates(toleration, taint))
-        };
-        metastore_plan::Node {
+    pub fn state_for(&self, pod: &NextPod) -> crate::Node {
+        let verdicts: Vec<Tolerance> = self
+            .taints
+            .iter()
+            .map(|taint| tolerance(pod, taint))
+            .collect();
+        crate::Node {
             zone: self.labels.get(ZONE_LABEL).cloned(),
-            is_selected: self.is_selected_by(pod),
-            is_cordoned: !self.taints.iter().all(is_tolerated),
+            is_selected: !pod.is_known || self.is_selected_by(&pod.spec),
+            is_cordoned: verdicts.contains(&Tolerance::Rejected),
+            is_uncertain: !pod.is_known || verdicts.contains(&Tolerance::Unknown),
+            is_kept: self.is_kept,
             not_ready_since: self.not_ready_since,
             is_out_of_service: self
                 .taints
@@ -70,7 +81,7 @@ impl NodeFacts {
         }
     }
 
-    pub(super) fn has_label(&self, label: &NodeLabel) -> bool {
+    pub fn has_label(&self, label: &NodeLabel) -> bool {
         self.labels.get(&label.key) == Some(&label.value)
     }
 
@@ -102,7 +113,8 @@ impl NodeFacts {
         let fields = term.match_fields.iter().flatten();
         let fields = fields.map(|requirement| is_met(requirement, Some(&self.name)));
         // An empty term matches no node.
-        labels.chain(fields).min().unwrap_or(false)
+        let results: Vec<bool> = labels.chain(fields).collect();
+        !results.is_empty() && results.iter().all(|is_met| *is_met)
     }
 }
 
@@ -121,17 +133,48 @@ fn is_met(requirement: &NodeSelectorRequirement, value: Option<&String>) -> bool
     }
 }
 
-fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let covers =
-        |field: Option<&str>, actual| field.is_none_or(|field| field.is_empty() || field == actual);
-    let is_equal = toleration.value.as_deref().unwrap_or_default()
-        == taint.value.as_deref().unwrap_or_default();
-    covers(toleration.key.as_deref(), taint.key.as_str())
-        && covers(toleration.effect.as_deref(), taint.effect.as_str())
-        && (is_equal || toleration.operator.as_deref() == Some("Exists"))
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Tolerance {
+    Tolerated,
+    /// A toleration for the taint has an operator such as `Gt`, or admission may add one.
+    Unknown,
+    Rejected,
 }
 
-pub(super) fn needs_own_node(pod: &PodSpec) -> bool {
+fn tolerance(pod: &NextPod, taint: &Taint) -> Tolerance {
+    let tolerations = pod.spec.tolerations.iter().flatten();
+    let verdicts: Vec<Tolerance> = tolerations
+        .map(|toleration| evaluate(toleration, taint))
+        .collect();
+    let may_be_added = !pod.is_known && taint.key != CORDON_TAINT;
+    if verdicts.contains(&Tolerance::Tolerated) {
+        Tolerance::Tolerated
+    } else if verdicts.contains(&Tolerance::Unknown) || may_be_added {
+        Tolerance::Unknown
+    } else {
+        Tolerance::Rejected
+    }
+}
+
+fn evaluate(toleration: &Toleration, taint: &Taint) -> Tolerance {
+    let covers =
+        |field: Option<&str>, actual| field.is_none_or(|field| field.is_empty() || field == actual);
+    if !covers(toleration.key.as_deref(), taint.key.as_str())
+        || !covers(toleration.effect.as_deref(), taint.effect.as_str())
+    {
+        return Tolerance::Rejected;
+    }
+    let is_equal = toleration.value.as_deref().unwrap_or_default()
+        == taint.value.as_deref().unwrap_or_default();
+    match toleration.operator.as_deref().unwrap_or_default() {
+        "Exists" => Tolerance::Tolerated,
+        "" | "Equal" if is_equal => Tolerance::Tolerated,
+        "" | "Equal" => Tolerance::Rejected,
+        _ => Tolerance::Unknown,
+    }
+}
+
+pub fn needs_own_node(pod: &PodSpec) -> bool {
     let apart = pod
         .affinity
         .iter()
@@ -148,7 +191,7 @@ pub(super) fn needs_own_node(pod: &PodSpec) -> bool {
         .any(|labels| labels.contains_key(CLUSTER_LABEL))
 }
 
-pub(super) fn needs_even_zones(pod: &PodSpec) -> bool {
+pub fn needs_even_zones(pod: &PodSpec) -> bool {
     let mut constraints = pod.topology_spread_constraints.iter().flatten();
     constraints.any(|spread| {
         let is_required = spread.when_unsatisfiable == "DoNotSchedule";
@@ -160,15 +203,15 @@ pub(super) fn needs_even_zones(pod: &PodSpec) -> bool {
 }
 
 /// A label that only one node has.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) struct NodeLabel {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeLabel {
     key: String,
-    pub(super) value: String,
+    pub value: String,
 }
 
 impl NodeLabel {
     /// Returns the label of the only node that can mount a volume. A volume of a zone has none, even if the zone has one node.
-    pub(super) fn of_volume(volume: PersistentVolume) -> Option<Self> {
+    pub fn of_volume(volume: PersistentVolume) -> Option<Self> {
         let terms = volume.spec?.node_affinity?.required?.node_selector_terms;
         let [term] = <[_; 1]>::try_from(terms).ok()?;
         let requirements = term.match_expressions.into_iter().chain(term.match_fields);
@@ -181,7 +224,7 @@ impl NodeLabel {
         })
     }
 
-    pub(super) fn selector(&self) -> String {
+    pub fn selector(&self) -> String {
         format!("{}={}", self.key, self.value)
     }
 }

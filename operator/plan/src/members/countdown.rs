@@ -1,0 +1,141 @@
+//! The time for which a member has been unable to run on its node, and the time at which its volume is deleted
+//! (docs/decisions/0088-deadlines-count-observed-time.md).
+//!
+//! The status records both. A delay starts when the operator first sees its cause, pauses without a quorum, and starts again after
+//! an outage of the API server. No volume is given up before the time that the status has announced.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::jiff::Timestamp;
+use metastore_crd::StrandedCause;
+
+use crate::members::stranded::Stranded;
+use crate::{ObservedCluster, Ordinal};
+
+/// Minimum seconds between the announcement of a deletion and its time.
+const MIN_NOTICE_SECONDS: i64 = 10;
+
+/// The record about one stranded member. Times are Unix times.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Countdown {
+    /// UID of the member's claim.
+    pub claim: String,
+    pub cause: StrandedCause,
+    /// Start of the delay, moved forward by the time that did not count.
+    pub since: i64,
+    /// Time since which the delay does not count.
+    pub paused_at: Option<i64>,
+    /// Earliest time of the deletion; `None` while the volume is kept.
+    pub delete_at: Option<i64>,
+}
+
+/// Returns the record that this reconcile pass writes. It is the same as before unless something has happened.
+pub fn countdowns(observed: &ObservedCluster) -> BTreeMap<Ordinal, Countdown> {
+    let ordinals = observed.claims.keys();
+    ordinals
+        .filter_map(|ordinal| Some((*ordinal, countdown(observed, *ordinal)?)))
+        .collect()
+}
+
+/// Returns the deletions that this pass announces or moves to another time, with the note of an event for each.
+pub fn announcements(observed: &ObservedCluster) -> BTreeMap<Ordinal, String> {
+    let announcement = |ordinal: &Ordinal| {
+        let time = deletion_time(observed, *ordinal)?;
+        if announced_time(observed, *ordinal) == Some(time) {
+            return None;
+        }
+        let stranded = Stranded::find(observed, *ordinal)?;
+        let deletion = deletion_message(observed, *ordinal, time);
+        Some((*ordinal, format!("{}: {deletion}", stranded.fact())))
+    };
+    observed.claims.keys().filter_map(announcement).collect()
+}
+
+/// Returns the time from which the volume of an ordinal may be deleted; `None` while it is kept.
+pub(crate) fn deletion_time(observed: &ObservedCluster, ordinal: Ordinal) -> Option<i64> {
+    countdown(observed, ordinal)?.delete_at
+}
+
+/// Returns whether the time that the status has announced is still valid, and has come.
+pub(crate) fn is_due(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
+    let announced = announced_time(observed, ordinal);
+    announced.is_some_and(|time| time <= observed.maintenance.now)
+        && announced == deletion_time(observed, ordinal)
+}
+
+pub(crate) fn deletion_message(observed: &ObservedCluster, ordinal: Ordinal, time: i64) -> String {
+    let time = Timestamp::from_second(time).unwrap_or_default();
+    format!(
+        "if that lasts, the claim data-{} and its volume are deleted at {}, or as soon as it is its turn, and the member is rebuilt",
+        observed.name_of(ordinal),
+        time.strftime("%Y-%m-%d %H:%M:%S UTC"),
+    )
+}
+
+fn announced_time(observed: &ObservedCluster, ordinal: Ordinal) -> Option<i64> {
+    recorded(observed, ordinal)?.delete_at
+}
+
+/// Returns the record about an ordinal, if it is about its current claim.
+fn recorded(observed: &ObservedCluster, ordinal: Ordinal) -> Option<&Countdown> {
+    let claim = observed.claims.get(&ordinal)?;
+    let recorded = observed.record.countdowns.get(&ordinal)?;
+    (recorded.claim == claim.uid).then_some(recorded)
+}
+
+fn countdown(observed: &ObservedCluster, ordinal: Ordinal) -> Option<Countdown> {
+    let recorded = recorded(observed, ordinal);
+    // The StatefulSet is about to create the next pod, which shows whether the cause remains.
+    if !observed.pods.contains_key(&ordinal) {
+        return Some(paused(observed, recorded?));
+    }
+    let stranded = Stranded::find(observed, ordinal).filter(|stranded| !stranded.responds())?;
+    if observed.members.is_none() {
+        let recorded = recorded.filter(|recorded| recorded.cause == stranded.cause)?;
+        return Some(paused(observed, recorded));
+    }
+
+    let now = observed.maintenance.now;
+    let since = match recorded {
+        // The member is removed, so waiting again would only delay its successor.
+        Some(recorded) if stranded.member().is_none() => recorded.since,
+        Some(recorded) if recorded.cause == stranded.cause => {
+            let pause = recorded.paused_at.map_or(0, |paused_at| now - paused_at);
+            let resumed = (recorded.since + pause.max(0)).min(now);
+            resumed.max(observed.maintenance.observed_since)
+        }
+        _ => now,
+    };
+    let announced = recorded.and_then(|recorded| recorded.delete_at);
+    let delete_at = stranded
+        .delay()
+        .map(|delay| with_notice(since + delay, announced, now));
+    Some(Countdown {
+        claim: observed.claims.get(&ordinal)?.uid.clone(),
+        cause: stranded.cause,
+        since,
+        paused_at: None,
+        delete_at,
+    })
+}
+
+fn paused(observed: &ObservedCluster, recorded: &Countdown) -> Countdown {
+    let paused_at = recorded.paused_at.unwrap_or(observed.maintenance.now);
+    // A pause must not hide that the delay has started again.
+    let restarted = observed.maintenance.observed_since.min(paused_at);
+    Countdown {
+        since: recorded.since.max(restarted),
+        paused_at: Some(paused_at),
+        delete_at: None,
+        ..recorded.clone()
+    }
+}
+
+/// Returns the time of a deletion whose delay ends at `end`. An announced time remains, unless it is too early or needlessly late.
+fn with_notice(end: i64, announced: Option<i64>, now: i64) -> i64 {
+    let if_announced_now = end.max(now + MIN_NOTICE_SECONDS);
+    match announced {
+        Some(time) if (end..=if_announced_now).contains(&time) => time,
+        _ => if_announced_now,
+    }
+}
