@@ -138,7 +138,19 @@ impl Election {
         observed: &mut (Option<LeaseSpec>, Instant),
     ) -> kube::Result<bool> {
         let lease = self.leases.get_opt(&self.name).await?;
-        let contact = self.record_contact(lease.as_ref());
+        let contact = self.next_contact(lease.as_ref());
+        let is_held = self.take_if_possible(lease, contact, observed).await?;
+        // An API server that rejects writes counts as away: no kubelet can report to it.
+        *self.contact.lock() = contact;
+        Ok(is_held)
+    }
+
+    async fn take_if_possible(
+        &self,
+        lease: Option<Lease>,
+        contact: Contact,
+        observed: &mut (Option<LeaseSpec>, Instant),
+    ) -> kube::Result<bool> {
         let annotation = (CONTACT_ANNOTATION.to_owned(), contact.annotation());
         let Some(mut lease) = lease else {
             let lease = Lease {
@@ -163,15 +175,17 @@ impl Election {
         write_result(self.replace(&lease).await)
     }
 
-    /// Records that the API server has responded with this lease. Returns the period of contact.
-    fn record_contact(&self, lease: Option<&Lease>) -> Contact {
+    /// Returns the period of contact after the API server has responded with this lease.
+    fn next_contact(&self, lease: Option<&Lease>) -> Contact {
+        let own = self
+            .contact
+            .lock()
+            .extended_to(Timestamp::now().as_second());
         let annotation = lease.and_then(|lease| lease.annotations().get(CONTACT_ANNOTATION));
-        let mut contact = self.contact.lock();
-        *contact = contact.extended_to(Timestamp::now().as_second());
-        if let Some(of_holder) = annotation.and_then(|annotation| Contact::parse(annotation)) {
-            *contact = contact.continuing(of_holder);
+        match annotation.and_then(|annotation| Contact::parse(annotation)) {
+            Some(of_holder) => own.continuing(of_holder),
+            None => own,
         }
-        *contact
     }
 
     async fn replace(&self, lease: &Lease) -> kube::Result<Lease> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kube::ResourceExt as _;
 use metastore_crd::MetaStoreCluster;
+use metastore_plan::members::countdown::countdowns;
 use metastore_plan::writes::{Write, writes};
 use metastore_plan::{Plan, Reason, Step, plan};
 use metastore_proto::etcdserverpb::StatusResponse;
@@ -46,7 +47,11 @@ impl IdleCluster {
     ) -> kube::Result<Option<Arc<Self>>> {
         let certificates = outcome.tls_condition.as_ref();
         let certificates = certificates.map_or(Reason::AsWanted, |condition| condition.reason);
+        // The caches lack what decides where a stranded member could run, and a new node or volume causes no event.
+        let mut countdowns = countdowns(&observation.observed).into_values();
+        let has_stranded_member = countdowns.any(|countdown| countdown.paused_at.is_none());
         let is_idle = plan.step == Step::NoOp
+            && !has_stranded_member
             && writes.is_empty()
             && observation
                 .protection
