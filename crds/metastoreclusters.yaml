@@ -1955,7 +1955,7 @@ spec:
                     claimUid:
                       description: UID of the volume's claim.
                       type: string
-                    deleteAt:
+                    deletionTime:
                       description: Earliest time at which the volume is deleted; absent while it is kept.
                       format: date-time
                       type: string
@@ -4031,7 +4031,7 @@ spec:
                     claimUid:
                       description: UID of the volume's claim.
                       type: string
-                    deleteAt:
+                    deletionTime:
                       description: Earliest time at which the volume is deleted; absent while it is kept.
                       format: date-time
                       type: string

@@ -142,7 +142,7 @@ pub struct StrandedVolume {
     pub paused_at: Option<Time>,
     /// Earliest time at which the volume is deleted; absent while it is kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub delete_at: Option<Time>,
+    pub deletion_time: Option<Time>,
 }
 
 /// Why a member cannot run on its node.

@@ -91,7 +91,7 @@ fn countdown(volume: &StrandedVolume) -> (Ordinal, Countdown) {
         cause: volume.cause,
         since: volume.since.0.as_second(),
         paused_at: volume.paused_at.as_ref().map(|time| time.0.as_second()),
-        delete_at: volume.delete_at.as_ref().map(|time| time.0.as_second()),
+        delete_at: volume.deletion_time.as_ref().map(|time| time.0.as_second()),
     };
     (volume.ordinal, countdown)
 }

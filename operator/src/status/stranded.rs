@@ -17,7 +17,7 @@ pub(super) fn stranded_volumes(observed: &ObservedCluster) -> Vec<StrandedVolume
             cause: countdown.cause,
             since: time(countdown.since),
             paused_at: countdown.paused_at.map(time),
-            delete_at: countdown.delete_at.map(time),
+            deletion_time: countdown.delete_at.map(time),
         })
         .collect()
 }

@@ -551,6 +551,11 @@ fn a_stalled_backup_is_reported_before_it_fails() {
         condition("Verified", "Unknown", "it is compared"),
     ];
     let verifying = status(json!({ "startedAt": started_at, "conditions": verifying }));
+    let after_outage = verifying.clone().observed_since(9000);
+    assert!(matches!(
+        after_outage,
+        BackupPhase::Running { since: 9000, .. }
+    ));
     // The backup waits for a hibernated cluster.
     let hibernated = status(json!({ "conditions": [condition("Succeeded", "Unknown", "")] }));
     let slow = status(json!({ "startedAt": started_at, "completedAt": "1970-01-01T01:05:00Z" }));

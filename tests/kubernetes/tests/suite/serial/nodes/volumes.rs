@@ -34,9 +34,9 @@ fn claim_uid(member: &str) -> Result<Value> {
 /// Waits until the status and an event say when the volume of a member is deleted.
 fn wait_for_announcement(cluster: &Cluster, member: &str) -> Result<()> {
     let time = wait_until("the time of a deletion", TIMEOUT, || {
-        let volume = cluster.object()?["status"]["strandedVolumes"][0].take();
+        let volume = cluster.object()?["status"]["strandedVolumes"][0].clone();
         let is_of_member = volume["claim"] == format!("data-{member}");
-        Ok(volume["deleteAt"]
+        Ok(volume["deletionTime"]
             .as_str()
             .filter(|_| is_of_member)
             .map(str::to_owned))
