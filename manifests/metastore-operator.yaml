@@ -4390,6 +4390,57 @@ spec:
               selector:
                 description: Selector of the members' pods, for `/scale`.
                 type: string
+              strandedVolumes:
+                description: Volumes of members that cannot run on their nodes, and
+                  when the operator deletes them.
+                items:
+                  description: The volume of a member that cannot run on its node.
+                  properties:
+                    cause:
+                      description: Why the member cannot run there.
+                      enum:
+                      - NodeDeleted
+                      - NodeDown
+                      - Excluded
+                      - Misplaced
+                      - PathMissing
+                      type: string
+                    claim:
+                      description: Name of the volume's claim.
+                      type: string
+                    claimUid:
+                      description: UID of the volume's claim.
+                      type: string
+                    deletionTime:
+                      description: Earliest time at which the volume is deleted; absent
+                        while it is kept.
+                      format: date-time
+                      type: string
+                    ordinal:
+                      description: Ordinal of the member's pod.
+                      format: int32
+                      type: integer
+                    pausedAt:
+                      description: Time since which the delay does not count, for
+                        example because there is no quorum.
+                      format: date-time
+                      type: string
+                    since:
+                      description: Time from which the delay counts. It moves forward
+                        by the time that does not count.
+                      format: date-time
+                      type: string
+                  required:
+                  - cause
+                  - claim
+                  - claimUid
+                  - ordinal
+                  - since
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - ordinal
+                x-kubernetes-list-type: map
               survivor:
                 description: Ordinal of the member from which the cluster is being
                   recovered. It is recorded before any pod is stopped.
@@ -6890,6 +6941,57 @@ spec:
               selector:
                 description: Selector of the members' pods, for `/scale`.
                 type: string
+              strandedVolumes:
+                description: Volumes of members that cannot run on their nodes, and
+                  when the operator deletes them.
+                items:
+                  description: The volume of a member that cannot run on its node.
+                  properties:
+                    cause:
+                      description: Why the member cannot run there.
+                      enum:
+                      - NodeDeleted
+                      - NodeDown
+                      - Excluded
+                      - Misplaced
+                      - PathMissing
+                      type: string
+                    claim:
+                      description: Name of the volume's claim.
+                      type: string
+                    claimUid:
+                      description: UID of the volume's claim.
+                      type: string
+                    deletionTime:
+                      description: Earliest time at which the volume is deleted; absent
+                        while it is kept.
+                      format: date-time
+                      type: string
+                    ordinal:
+                      description: Ordinal of the member's pod.
+                      format: int32
+                      type: integer
+                    pausedAt:
+                      description: Time since which the delay does not count, for
+                        example because there is no quorum.
+                      format: date-time
+                      type: string
+                    since:
+                      description: Time from which the delay counts. It moves forward
+                        by the time that does not count.
+                      format: date-time
+                      type: string
+                  required:
+                  - cause
+                  - claim
+                  - claimUid
+                  - ordinal
+                  - since
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - ordinal
+                x-kubernetes-list-type: map
               survivor:
                 description: Ordinal of the member from which the cluster is being
                   recovered. It is recorded before any pod is stopped.
