@@ -68,10 +68,10 @@ impl Segment {
     }
 
     fn continues(&self, previous: &Self) -> bool {
-        let is_same_log = self.log_id() == previous.log_id();
-        // A restore can continue a lost backup, and so can a member that has got its data back.
+        // Revisions cannot show whether a later member has got the lost changes back.
         let follows_loss = previous.is_lost && previous.end_ms < self.begin_ms();
-        if is_same_log && (follows_loss || self.is_abandoned_for(previous)) {
+        let is_same_log = self.log_id() == previous.log_id();
+        if follows_loss || is_same_log && self.is_abandoned_for(previous) {
             return false;
         }
 
@@ -297,8 +297,10 @@ mod tests {
         let with = |next| histories(&[lost.clone(), next]);
         assert_eq!(with(backup(1, 2, 44..=50, 300..=400)), [[0], [1]]);
 
-        // It is restored, or its member has continued it after all.
-        assert_eq!(with(backup(2, 2, 44..=50, 300..=400)), [[0, 1]]);
+        // The first backups of an empty store have expired.
+        assert_eq!(with(backup(2, 7, 44..=50, 300..=400)), [[0], [1]]);
+
+        // Its member has continued it after all.
         assert_eq!(with(backup(1, 2, 29..=50, 199..=400)), [[0, 1]]);
     }
 

@@ -116,11 +116,9 @@ impl<'c> Pruner<'c> {
 
     /// Compares the member with its backups. The member must have applied all that is committed.
     pub(crate) fn check_for_loss(&mut self, directory: &mut BackupDirectory) {
-        let store = self.context.node.store();
         let member = marks::Member {
             log_id: self.context.log_id,
-            revision: store.revision(),
-            compact_revision: store.compact_revision(),
+            revision: self.context.node.store().revision(),
         };
 
         for (name, mark) in marks::find_changes(&directory.backups, member) {

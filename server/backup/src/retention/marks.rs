@@ -12,9 +12,10 @@ const MIN_RAISED_REVISIONS: i64 = 500_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mark {
-    /// The member has lost changes that this backup has.
+    /// The member has lost changes that this backup has. No later revision proves that it has got
+    /// them back, so only an administrator ends this mark.
     Lost,
-    /// A restore or recovery has replaced the member's data since, with a higher revision.
+    /// A restore or recovery has replaced the member's data since, and has raised the revision.
     Replaced,
 }
 
@@ -23,7 +24,6 @@ pub(crate) enum Mark {
 pub(crate) struct Member {
     pub(crate) log_id: u32,
     pub(crate) revision: i64,
-    pub(crate) compact_revision: i64,
 }
 
 /// Returns the last backup that has a higher revision.
@@ -41,24 +41,11 @@ pub(crate) fn find_changes(
 ) -> BTreeMap<Name, Mark> {
     let mut marks = BTreeMap::new();
 
-    // If the newest backup is lost, the member has only written past it since, and has not
-    // recovered.
     if let Some((newest, usage)) = backups.last_key_value()
-        && usage.mark != Some(Mark::Lost)
-        && usage.revision <= member.revision
+        && usage.mark.is_none()
+        && member.revision - usage.revision >= MIN_RAISED_REVISIONS
     {
-        let is_raised = member.revision - usage.revision >= MIN_RAISED_REVISIONS;
-        if newest.log_id != member.log_id || is_raised {
-            // After a repair the member's history usually still includes the end of the backup.
-            if member.compact_revision > usage.revision {
-                marks.insert(*newest, Mark::Replaced);
-            }
-            for (name, usage) in backups {
-                if usage.mark == Some(Mark::Lost) && usage.revision <= member.revision {
-                    marks.insert(*name, Mark::Replaced);
-                }
-            }
-        }
+        marks.insert(*newest, Mark::Replaced);
     }
 
     if let Some(name) = last_beyond(backups, member.revision) {
@@ -91,18 +78,9 @@ pub(crate) fn find_unmarked_losses(
 
         // If the snapshot is damaged, the end of its changes can still show a loss.
         let snapshot = read_snapshot_revision(*successor);
-        if snapshot.unwrap_or(successor_usage.revision) < usage.revision {
-            if usage.mark.is_none() {
-                marks.insert(*name, Mark::Lost);
-            }
-            continue;
-        }
-
-        // A restore or repair ends the earlier losses that it reaches.
-        for (lost, mark) in &mut marks {
-            if snapshot.is_some_and(|revision| revision >= backups[lost].revision) {
-                *mark = Mark::Replaced;
-            }
+        let has_gone_back = snapshot.unwrap_or(successor_usage.revision) < usage.revision;
+        if has_gone_back && usage.mark.is_none() {
+            marks.insert(*name, Mark::Lost);
         }
     }
     marks
@@ -130,12 +108,8 @@ mod tests {
         backups
     }
 
-    fn member(log_id: u32, revision: i64, compact_revision: i64) -> Member {
-        Member {
-            log_id,
-            revision,
-            compact_revision,
-        }
+    fn member(log_id: u32, revision: i64) -> Member {
+        Member { log_id, revision }
     }
 
     fn changes(backups: &BTreeMap<Name, Usage>, member: Member) -> Vec<(u64, Mark)> {
@@ -146,24 +120,24 @@ mod tests {
     #[test]
     fn a_restart_or_a_repair_marks_nothing() {
         let backups = backups(&[(1, 510, None), (1, 900, None)]);
-        assert_eq!(changes(&backups, member(1, 900, 0)), []);
-        assert_eq!(changes(&backups, member(1, 5000, 4000)), []);
-        assert_eq!(changes(&backups, member(2, 950, 800)), []);
+        assert_eq!(changes(&backups, member(1, 900)), []);
+        assert_eq!(changes(&backups, member(1, 5000)), []);
+        assert_eq!(changes(&backups, member(2, 950)), []);
     }
 
     #[test]
     fn an_emptied_or_rolled_back_member_has_lost_its_last_backup() {
         let backups = backups(&[(1, 510, None), (1, 900, None)]);
-        assert_eq!(changes(&backups, member(2, 1, 0)), [(2, Lost)]);
-        assert_eq!(changes(&backups, member(1, 899, 0)), [(2, Lost)]);
+        assert_eq!(changes(&backups, member(2, 1)), [(2, Lost)]);
+        assert_eq!(changes(&backups, member(1, 899)), [(2, Lost)]);
     }
 
     #[test]
     fn a_loss_stays_although_the_member_writes_past_it() {
         let alone = backups(&[(1, 900, Some(Lost))]);
-        assert_eq!(changes(&alone, member(2, 5000, 4000)), []);
+        assert_eq!(changes(&alone, member(2, 5000)), []);
         let followed = backups(&[(1, 900, Some(Lost)), (2, 5000, None)]);
-        assert_eq!(changes(&followed, member(2, 5000, 4000)), []);
+        assert_eq!(changes(&followed, member(2, 5000)), []);
     }
 
     /// `snapshots` has the revision of each backup's snapshot, unless that is damaged.
@@ -181,32 +155,38 @@ mod tests {
     }
 
     #[test]
-    fn each_loss_without_a_mark_is_found_and_lasts_until_a_restore_reaches_it() {
+    fn each_loss_without_a_mark_is_found_although_later_revisions_are_higher() {
         let unmarked = backups(&[(1, 900, None), (2, 5, None), (3, 3, None), (4, 950, None)]);
         let find = |last| losses(&unmarked, &[Some(1), None, Some(1), Some(last)]);
         assert_eq!(find(1), [(1, Lost), (2, Lost), (3, Lost)]);
-        assert_eq!(find(5), [(1, Lost), (2, Replaced)]);
-        assert_eq!(find(900), [(1, Replaced), (2, Replaced)]);
+        assert_eq!(find(900), [(1, Lost), (2, Lost)]);
     }
 
     #[test]
-    fn a_restore_or_recovery_replaces_the_last_backup_and_ends_a_loss() {
-        let backups = backups(&[(1, 900, Some(Lost)), (2, 5, None)]);
-        for log_id in [2, 3] {
-            let marks = changes(&backups, member(log_id, RAISED, RAISED));
-            assert_eq!(marks, [(1, Replaced), (2, Replaced)]);
+    fn a_restore_or_recovery_replaces_the_last_backup() {
+        let backups = backups(&[(1, 900, None)]);
+        for log_id in [1, 2] {
+            assert_eq!(changes(&backups, member(log_id, RAISED)), [(1, Replaced)]);
         }
-        assert_eq!(changes(&backups, member(3, 950, 0)), [(1, Replaced)]);
-        assert_eq!(changes(&backups, member(3, 1, 0)), [(2, Lost)]);
+    }
+
+    #[test]
+    fn neither_a_repair_nor_a_restore_ends_a_loss() {
+        let followed = backups(&[(1, 900, Some(Lost)), (2, 5, None)]);
+        assert_eq!(changes(&followed, member(3, 950)), []);
+        assert_eq!(changes(&followed, member(3, RAISED)), [(2, Replaced)]);
+
+        let alone = backups(&[(1, 900, Some(Lost))]);
+        assert_eq!(changes(&alone, member(2, RAISED)), []);
     }
 
     #[test]
     fn only_the_same_log_without_a_loss_continues_a_backup() {
         let unmarked = backups(&[(1, 900, None)]);
-        assert!(find_continued(&unmarked, member(1, 900, 0)).is_some());
-        assert_eq!(find_continued(&unmarked, member(1, 899, 0)), None);
-        assert_eq!(find_continued(&unmarked, member(2, 900, 0)), None);
+        assert!(find_continued(&unmarked, member(1, 900)).is_some());
+        assert_eq!(find_continued(&unmarked, member(1, 899)), None);
+        assert_eq!(find_continued(&unmarked, member(2, 900)), None);
         let lost = backups(&[(1, 900, Some(Lost))]);
-        assert_eq!(find_continued(&lost, member(1, 950, 0)), None);
+        assert_eq!(find_continued(&lost, member(1, 950)), None);
     }
 }
