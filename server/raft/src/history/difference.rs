@@ -76,19 +76,39 @@ pub(crate) fn last_applied(report: &HistoryReport) -> Option<LogId> {
     })
 }
 
+/// What a member has at the index of an entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Presence {
+    /// It has that entry, or its report does not reach back so far.
+    NotMissing,
+    /// It has no entry there, or one of another term that a leader may still truncate.
+    Missing,
+    /// It has applied an entry of another term.
+    Overwritten,
+}
+
+pub(crate) fn presence(report: &HistoryReport, entry: LogId) -> Presence {
+    let Some(history) = &report.applied else {
+        return Presence::NotMissing;
+    };
+
+    if let Some(run) = history.runs.iter().find(|run| entry.index < run.end) {
+        if first_index(run) <= entry.index && run.term != entry.term {
+            return Presence::Overwritten;
+        }
+        return Presence::NotMissing;
+    }
+
+    let mut terms = report.unapplied_terms.iter();
+    match terms.find(|last| entry.index <= last.index) {
+        Some(last) if last.term == entry.term => Presence::NotMissing,
+        _ => Presence::Missing,
+    }
+}
+
 /// Returns whether neither the state nor the log of a member has this entry.
 pub(crate) fn lacks(report: &HistoryReport, entry: LogId) -> bool {
-    let Some(history) = &report.applied else {
-        return false;
-    };
-    match history.runs.iter().find(|run| entry.index < run.end) {
-        Some(run) => first_index(run) <= entry.index && run.term != entry.term,
-        None => {
-            let mut terms = report.unapplied_terms.iter();
-            let last = terms.find(|last| entry.index <= last.index);
-            last.is_none_or(|last| last.term != entry.term)
-        }
-    }
+    presence(report, entry) != Presence::NotMissing
 }
 
 /// Returns whether `other` has a proposal of MetaStore in a term that etcd has reached in `imported`. In one history, all

@@ -2,7 +2,7 @@
 
 use metastore_proto::peerpb::{LogId, Original, Process};
 
-use crate::history::difference::lacks;
+use crate::history::difference::{Presence, presence};
 
 /// What this process has.
 #[derive(Debug, Clone, Copy)]
@@ -19,9 +19,12 @@ pub(crate) struct Progress {
 /// has later entries, the member has moved here, and the other process is the older copy.
 pub(crate) fn is_copy(own: Progress, original: &Original) -> bool {
     // An older copy that has followed a leader since has a later term, too. The entry that it
-    // lacks may be committed, even if this process has not recorded that.
+    // lacks may be committed, even if this process has not recorded that. But once another entry
+    // is applied in its place, this process could only wait to displace the original.
     if let Some(history) = &original.history
-        && own.last.is_some_and(|entry| lacks(history, entry))
+        && own
+            .last
+            .is_some_and(|entry| presence(history, entry) == Presence::Missing)
     {
         return false;
     }
@@ -69,33 +72,44 @@ mod tests {
         assert!(!is_copy(OWN, &Original::default()), "it has no log");
     }
 
+    /// Returns an original that has continued in term 4 from index `fork` on, up to index 11.
+    fn continued_original(fork: u64, applied_end: u64) -> Original {
+        let run = |term, start, end| HistoryRun {
+            term,
+            start,
+            end,
+            ..HistoryRun::default()
+        };
+        let mut runs = vec![run(3, 0, fork)];
+        if applied_end > fork {
+            runs.push(run(4, fork, applied_end));
+        }
+
+        let last = LogId { term: 4, index: 11 };
+        let history = HistoryReport {
+            applied: Some(History {
+                runs,
+                ..History::default()
+            }),
+            unapplied_terms: vec![last],
+            ..HistoryReport::default()
+        };
+        Original {
+            last: Some(last),
+            history: Some(history),
+            ..Original::default()
+        }
+    }
+
     #[test]
     fn a_later_term_does_not_make_up_for_a_missing_entry() {
-        // The original has continued in term 4 from this index on.
-        let yields = |index| {
-            let run = |term, start, end| HistoryRun {
-                term,
-                start,
-                end,
-                ..HistoryRun::default()
-            };
-            let history = HistoryReport {
-                applied: Some(History {
-                    runs: vec![run(3, 0, index), run(4, index, 12)],
-                    ..History::default()
-                }),
-                ..HistoryReport::default()
-            };
-            let original = Original {
-                last: Some(LogId { term: 4, index: 11 }),
-                history: Some(history),
-                ..Original::default()
-            };
-            is_copy(OWN, &original)
-        };
+        assert!(is_copy(OWN, &continued_original(10, 10)));
+        assert!(!is_copy(OWN, &continued_original(9, 9)));
+    }
 
-        assert!(yields(10));
-        assert!(!yields(9));
+    #[test]
+    fn a_process_yields_if_the_original_has_applied_another_entry_in_place_of_its_last() {
+        assert!(is_copy(OWN, &continued_original(9, 11)));
     }
 
     #[test]

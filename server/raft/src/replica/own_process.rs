@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use metastore_peer::Connect;
-use metastore_proto::peerpb::{HelloRequest, Original, Process};
+use metastore_proto::peerpb::{HelloRequest, HistoryReport, Original, Process};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::watch;
@@ -159,11 +159,17 @@ impl Replica {
             return;
         }
 
-        // Two histories can end with the same term and index.
+        // Two histories can end with the same term and index, and the last entry may be committed
+        // although this process has not applied it.
         let own = self.history.recorder.report();
-        let advice = match &original.history {
-            Some(other) if difference::find(&own, other).is_some() => DIVERGED_COPY_ADVICE,
-            _ => COPY_ADVICE,
+        let differs = |other: &HistoryReport| {
+            let lacks_last = |entry| difference::lacks(other, entry);
+            difference::find(&own, other).is_some() || progress.last.is_some_and(lacks_last)
+        };
+        let advice = if original.history.as_ref().is_some_and(differs) {
+            DIVERGED_COPY_ADVICE
+        } else {
+            COPY_ADVICE
         };
         let reason = format!(
             "this data directory is a copy: another process was found running as member {:x}, \
