@@ -274,7 +274,7 @@ impl StagedDataDir {
             .iter()
             .chain(&self.target.log_directory);
         for directory in directories.filter(|path| path.exists()) {
-            owner.take(directory)?;
+            owner.take_named(directory)?;
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Gives a data directory that root builds to the user of the directory in which it lies. That user
 //! runs the member, and could not open files of root.
 
-use std::os::unix::fs::{MetadataExt, lchown};
+use std::os::unix::fs::{MetadataExt, chown, lchown};
 use std::path::{Path, PathBuf, absolute};
 use std::{fs, io};
 
@@ -34,8 +34,18 @@ impl Owner {
     }
 
     /// Changes the owner of one file or directory. Does not follow a link.
-    pub(crate) fn take(self, path: &Path) -> io::Result<()> {
+    fn take(self, path: &Path) -> io::Result<()> {
         lchown(path, Some(self.user), Some(self.group))
+    }
+
+    /// Changes the owner of a directory that a flag names. Follows a link only if it belongs to
+    /// root, because with a link of its own the user could obtain any directory.
+    pub(crate) fn take_named(self, directory: &Path) -> io::Result<()> {
+        if directory.symlink_metadata()?.uid() == ROOT {
+            chown(directory, Some(self.user), Some(self.group))
+        } else {
+            self.take(directory)
+        }
     }
 
     /// Changes the owner of a directory, after that of everything in it.

@@ -1,7 +1,7 @@
 //! A restore as root runs it on a host: in the directories of the service's user.
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt, chown};
+use std::os::unix::fs::{MetadataExt, chown, lchown, symlink};
 use std::path::Path;
 
 use anyhow::{Result, ensure};
@@ -45,7 +45,27 @@ async fn root_restores_for_the_owner_of_the_directory() -> Result<()> {
         &format!("--wal-dir={}/logs/wal", home.display()),
     ])?;
     ensure!(output.status.success(), "{output:?}");
-    expect_owner(&home)
+    expect_owner(&home)?;
+
+    // Root may have linked the log to a new volume. A link of the user must not obtain a directory.
+    for (link_owner, volume_owner) in [(0, SERVICE_USER), (SERVICE_USER, 0)] {
+        let volume = cluster.directory().join(format!("volume-{link_owner}"));
+        let link = home.join(format!("link-{link_owner}"));
+        fs::create_dir(&volume)?;
+        symlink(&volume, &link)?;
+        lchown(&link, Some(link_owner), None)?;
+
+        let output = crate::offline::run(&[
+            "snapshot",
+            "restore",
+            &file.display().to_string(),
+            &format!("--data-dir={}/data-{link_owner}", home.display()),
+            &format!("--wal-dir={}", link.display()),
+        ])?;
+        ensure!(output.status.success(), "{output:?}");
+        ensure!(volume.metadata()?.uid() == volume_owner, "{volume:?}");
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
