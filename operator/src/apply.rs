@@ -101,7 +101,7 @@ pub(crate) async fn execute_step(pass: &Pass<'_>, step: &Step) -> Result<(), Err
         Step::SetHaltedMember { ordinal } => {
             stateful_set::set_halted_member(pass, *ordinal).await?;
         }
-        Step::EvictPod { ordinal, pod } => pods::evict(pass, *ordinal, pod).await?,
+        Step::EvictPod { ordinal, pod } => pods::restart(pass, *ordinal, pod).await?,
         Step::RecordSurvivor { survivor, retained } => {
             recovery::record_survivor(pass, *survivor, retained).await?;
         }

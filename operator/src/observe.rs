@@ -72,6 +72,7 @@ pub(crate) use cluster::{cluster, created, ordinal, reachable_members, recorded_
 pub(crate) use conflicts::identity;
 pub(crate) use issuer_change::{combined_trust, copied_client_certificate};
 pub(crate) use jobs::{job_state, next_pod as next_job_pod};
+pub(crate) use kubelet::is_ready;
 pub(crate) use maintenance::revision_status;
 pub(crate) use members::lag;
 pub(crate) use nodes::NodeCache;

@@ -1,40 +1,56 @@
-//! Computes `minAvailable` of the PodDisruptionBudget so that evictions cannot cost the cluster its quorum.
+//! Computes the PodDisruptionBudget, so that no eviction takes a vote or a copy that the cluster
+//! needs (docs/decisions/0087-drains-take-nothing-needed.md).
 //!
-//! Kubernetes counts all ready pods that match the selector, and the budget applies until the next reconcile pass, so
-//! it must also hold for what happens in between. Adding or promoting a member is safe: its pod becomes ready only
-//! after another pass, and a promoted learner does not need a larger budget. Removing a member is not: its pod still
-//! counts for a while, and the remaining voters tolerate fewer failures. The budget is therefore raised before the
-//! removal.
+//! Kubernetes counts the ready pods, and the budget applies until the next reconcile pass, so it
+//! must also hold for what happens in between. A learner that responds may be promoted, so it counts
+//! as a voter already. The pod of a removed member stays ready for a while, and the remaining voters
+//! tolerate fewer failures, so the budget is raised before a removal.
+
+use serde::Serialize;
 
 use crate::quorum::quorum_size;
-use crate::{ObservedCluster, Ordinal, Pod, VolumeContent};
+use crate::{Health, Member, ObservedCluster, Ordinal, Pod, VolumeContent};
 
-/// Returns the number of pods that must stay available until the next reconcile pass. `removed` is a member that will
-/// be removed before.
-pub fn min_available(observed: &ObservedCluster, removed: Option<u64>) -> usize {
-    let Some(members) = &observed.members else {
-        // Without a quorum the voters are unknown. The budget must not fall because `replicas` was lowered or because a
-        // request failed: the last known members may still run.
-        let desired = usize::try_from(observed.desired_members()).unwrap_or(0);
-        let expected = desired.max(observed.record.members.len());
-        // A ready pod may belong to a member that was removed a moment ago.
-        let ready = observed
-            .pods
-            .values()
-            .filter(|pod| counts_for_budget(pod))
-            .count();
-        return expected
-            .max(ready)
-            .saturating_sub(tolerated_failures(observed, expected))
-            .max(observed.min_available);
-    };
-    let voters = observed.voters().filter(|voter| Some(voter.id) != removed);
-    let pods = members.len() + non_member_pods(observed);
-    pods.saturating_sub(tolerated_failures(observed, voters.count()))
+/// The fields of the disruption budget that depend on the state of the cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Budget {
+    /// The number of pods that must stay ready.
+    pub min_available: usize,
+    pub unready_pods: UnreadyPods,
 }
 
-/// Returns the UIDs of the pods that must still exist when a member is removed: all but its own pod and those that are
-/// terminating already.
+/// When a running pod that is not ready may be evicted, in the words of Kubernetes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub enum UnreadyPods {
+    #[default]
+    AlwaysAllow,
+    /// Only while `min_available` other pods are ready. Without a quorum none is.
+    IfHealthyBudget,
+}
+
+/// Returns the budget until the next reconcile pass. `removed` is a member that will be removed
+/// before that pass.
+pub fn budget(observed: &ObservedCluster, removed: Option<u64>) -> Budget {
+    let min_available = match observed.members {
+        Some(_) => min_available_with_quorum(observed, removed),
+        None => min_available_without_quorum(observed),
+    };
+    Budget {
+        min_available,
+        unready_pods: unready_pods(observed),
+    }
+}
+
+/// Returns whether so few pods are ready that the budget refuses the eviction of any other one. The
+/// operator then has to delete an unready pod that it wants to restart.
+pub fn is_short(observed: &ObservedCluster) -> bool {
+    let budget = budget(observed, None);
+    budget.unready_pods == UnreadyPods::IfHealthyBudget
+        && counted_pods(observed).count() < budget.min_available
+}
+
+/// Returns the UIDs of the pods that must still exist when a member is removed: all but its own pod
+/// and those that are terminating already.
 pub fn other_pods(observed: &ObservedCluster, removed: u64) -> impl Iterator<Item = &str> {
     let removed_ordinal = observed.member_by_id(removed).map(|member| member.ordinal);
     let pods = observed.pods.iter();
@@ -42,31 +58,85 @@ pub fn other_pods(observed: &ObservedCluster, removed: u64) -> impl Iterator<Ite
         .map(|(_, pod)| pod.uid.as_str())
 }
 
+/// An unready member can be needed: all members are unready without a quorum, and a damaged one
+/// still votes. But the nodes of a cluster of one or two can be drained in any state.
+fn unready_pods(observed: &ObservedCluster) -> UnreadyPods {
+    let voters = match observed.members {
+        Some(_) => observed.voters().count(),
+        None => observed.record.members.len(),
+    };
+    if voters > 2 || forbids_interruption(observed) {
+        UnreadyPods::IfHealthyBudget
+    } else {
+        UnreadyPods::AlwaysAllow
+    }
+}
+
+fn min_available_with_quorum(observed: &ObservedCluster, removed: Option<u64>) -> usize {
+    let remaining: Vec<&Member> = observed
+        .known_members()
+        .filter(|member| Some(member.id) != removed)
+        .collect();
+    let may_vote = |member: &Member| !member.is_learner || member.health != Health::Unreachable;
+    let voters = remaining.iter().filter(|member| may_vote(member)).count();
+    let mut min_available = voters.saturating_sub(tolerated_failures(observed, voters));
+
+    // Kubernetes notices only after some time that a member is removed, or that its node is off.
+    // Until then its pod counts, and has to be made up for.
+    let has_vote = |ordinal: Ordinal, pod: &Pod| {
+        let member = member_of(observed, ordinal, pod);
+        member.is_some_and(|member| member.health != Health::Unreachable)
+    };
+    let removed_ordinal = removed.and_then(|id| Some(observed.member_by_id(id)?.ordinal));
+    min_available += counted_pods(observed)
+        .filter(|(ordinal, pod)| Some(*ordinal) != removed_ordinal && !has_vote(*ordinal, pod))
+        .count();
+
+    // The pod of the member that is being removed may also have become ready since it was observed.
+    if removed.is_some() {
+        min_available += 1;
+    }
+    min_available
+}
+
+/// The voters are unknown. The budget must not fall because `replicas` was lowered or because a
+/// request failed: the last known members may still run.
+fn min_available_without_quorum(observed: &ObservedCluster) -> usize {
+    let desired = usize::try_from(observed.desired_members()).unwrap_or(0);
+    let expected = desired.max(observed.record.members.len());
+
+    // A ready pod may belong to a member that was removed a moment ago.
+    let pods = expected.max(counted_pods(observed).count());
+    let min_available = pods.saturating_sub(tolerated_failures(observed, expected));
+    min_available.max(observed.min_available)
+}
+
 /// Returns how many of this number of voters may be unavailable at the same time.
 fn tolerated_failures(observed: &ObservedCluster, voters: usize) -> usize {
     let spare = voters - quorum_size(voters).min(voters);
-    // Clusters of one or two tolerate no failure, so their nodes could never be drained. Larger clusters do so only
-    // while a member is being replaced, and a drain waits for that.
-    let strict = observed.cluster.spec.scheduling.forbid_interruption;
-    if strict || observed.tolerates_failure() {
+    if forbids_interruption(observed) {
         spare
     } else {
         spare.max(1)
     }
 }
 
-/// Returns the number of counted pods without a member, such as that of a member that was removed a moment ago.
-fn non_member_pods(observed: &ObservedCluster) -> usize {
-    let is_member = |ordinal: Ordinal, pod: &Pod| match pod.volume {
-        VolumeContent::Member(id) => observed.member_by_id(id).is_some(),
-        _ => observed.member(ordinal).is_some(),
-    };
-    let pods = observed.pods.iter();
-    pods.filter(|(ordinal, pod)| counts_for_budget(pod) && !is_member(**ordinal, pod))
-        .count()
+/// Clusters of one or two tolerate no failure, so their nodes could never be drained without an
+/// interruption. Larger clusters have so few members only for a while, and a drain waits for that.
+fn forbids_interruption(observed: &ObservedCluster) -> bool {
+    observed.cluster.spec.scheduling.forbid_interruption || observed.tolerates_failure()
 }
 
-/// Returns whether Kubernetes counts a pod as available.
-fn counts_for_budget(pod: &Pod) -> bool {
-    pod.is_ready && !pod.is_terminating
+/// Returns the member that a pod runs; `None` if that member has been removed.
+fn member_of<'a>(observed: &'a ObservedCluster, ordinal: Ordinal, pod: &Pod) -> Option<&'a Member> {
+    match pod.volume {
+        VolumeContent::Member(id) => observed.member_by_id(id),
+        _ => observed.member(ordinal),
+    }
+}
+
+/// Returns the pods that Kubernetes counts as available.
+fn counted_pods(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &Pod)> {
+    let pods = observed.pods.iter().map(|(ordinal, pod)| (*ordinal, pod));
+    pods.filter(|(_, pod)| pod.is_ready && !pod.is_terminating)
 }

@@ -25,7 +25,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use metastore_crd::{Engine, GROUP, MetaStoreClusterSpec, VERSION, VolumeRetention};
 use serde_json::{Value, json};
 
-use crate::budget::min_available;
+use crate::budget::budget;
 use crate::hash::hash_of;
 use crate::names::{CLUSTER_LABEL, peer_domain};
 use crate::{ClusterObject, ObservedCluster, Ordinal, PlanInput};
@@ -87,7 +87,7 @@ pub fn desired_objects(observed: &ObservedCluster) -> Vec<Value> {
 /// server just rejected the budget, `None`: repairs must not wait for it.
 pub fn budget_after_removal<'a>(input: impl Into<PlanInput<'a>>, member: u64) -> Option<Value> {
     let input @ PlanInput { observed, .. } = input.into();
-    let is_same = min_available(observed, Some(member)) == min_available(observed, None);
+    let is_same = budget(observed, Some(member)) == budget(observed, None);
     let budget = service::disruption_budget(observed, Some(member));
     let mut conflicts = input.conflicts();
     let is_rejected = conflicts.any(|conflict| budget["kind"] == conflict.kind.as_str());

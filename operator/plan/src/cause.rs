@@ -1,6 +1,7 @@
 //! Why members do not run: the first cause that Kubernetes or a member reports, and what the user can do about it. A cause
 //! changes the reason and the message of a wait, never a step.
 
+use crate::members::needed::held_restart;
 use crate::members::recovery::{is_quorum_lost, is_quorum_possibly_lost};
 use crate::members::stranded::{Stranded, delete_command, replace_command, stranded_members};
 use crate::rollout::was_removed;
@@ -81,6 +82,7 @@ pub(crate) fn first_cause(observed: &ObservedCluster) -> Option<(Reason, String)
     };
     let mut stranded = stranded_members(observed).filter(|stranded| !stranded.is_misplaced());
     let (reason, message) = wrong_domain(observed)
+        .or_else(|| held_restart(observed))
         .or_else(|| stranded.next().map(Stranded::describe))
         .or_else(|| pods.find_map(describe))?;
     Some((reason, format!("{}{message}", quorum_advice(observed))))

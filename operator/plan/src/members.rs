@@ -6,6 +6,7 @@ pub(crate) mod damage;
 pub(crate) mod full_stop;
 pub(crate) mod halted_member;
 pub mod history_retention;
+pub(crate) mod needed;
 pub mod next_pod;
 pub mod placement;
 pub mod recovery;

@@ -102,7 +102,7 @@ pub(crate) fn was_removed(observed: &ObservedCluster, ordinal: Ordinal, pod: &Po
 }
 
 /// Returns whether the members serve although the operator cannot reach them: a ready member has a quorum.
-fn is_operator_partitioned(observed: &ObservedCluster) -> bool {
+pub(crate) fn is_operator_partitioned(observed: &ObservedCluster) -> bool {
     observed.members.is_none() && observed.pods.values().any(|pod| pod.is_ready)
 }
 

@@ -66,7 +66,8 @@ pub enum Step {
     ForceDeletePod { ordinal: Ordinal, pod: String },
     /// Prevent the pod of one ordinal, or of none, from starting its member after its next restart.
     SetHaltedMember { ordinal: Option<Ordinal> },
-    /// Evict a pod, so that it restarts from the current template.
+    /// Evict a pod, so that it restarts from the current template. An unready pod is deleted instead
+    /// if the budget refuses all evictions ([`crate::budget::is_short`]).
     EvictPod { ordinal: Ordinal, pod: String },
     /// Record from which member the cluster is recovered, and the UIDs of the others' claims that are retained.
     RecordSurvivor {

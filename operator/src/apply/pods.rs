@@ -2,16 +2,17 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
-use kube::api::{DeleteParams, EvictParams};
+use kube::api::{DeleteParams, EvictParams, Preconditions};
 use metastore_plan::build::{
     ASSIGNED_VOLUME_ANNOTATION, INITIAL_CLUSTER_ANNOTATION, INITIAL_CLUSTER_STATE_ANNOTATION,
     initial_cluster,
 };
-use metastore_plan::{Ordinal, StartMode};
+use metastore_plan::{Ordinal, StartMode, budget};
 use serde_json::json;
 
 use super::objects::{ignore_not_found, precondition_uid};
 use super::pass::Pass;
+use crate::observe::is_ready;
 
 /// Sets the annotations for which a pod with an empty volume waits: they determine how it starts its member.
 pub(super) async fn assign_volume(
@@ -35,16 +36,30 @@ pub(super) async fn assign_volume(
     pass.patch::<Pod>(&observed.name_of(ordinal), patch).await
 }
 
-/// Evicts a pod, so that it restarts from the current template.
-pub(super) async fn evict(pass: &Pass<'_>, ordinal: Ordinal, pod: &str) -> kube::Result<()> {
+/// Ends a pod, so that it restarts from the current template.
+pub(super) async fn restart(pass: &Pass<'_>, ordinal: Ordinal, uid: &str) -> kube::Result<()> {
     let pods: Api<Pod> = pass.api();
+    let name = pass.observed().name_of(ordinal);
+
+    // The budget also refuses the restarts that would bring the quorum back.
+    if budget::is_short(pass.observed()) {
+        let pod = pods.get(&name).await?;
+        if !is_ready(&pod) {
+            // The request fails if the pod has become ready meanwhile.
+            let unchanged = Preconditions {
+                uid: Some(uid.to_owned()),
+                resource_version: pod.metadata.resource_version,
+            };
+            let parameters = DeleteParams::default().preconditions(unchanged);
+            return pods.delete(&name, &parameters).await.map(drop);
+        }
+    }
+
     let parameters = EvictParams {
-        delete_options: Some(precondition_uid(pod)),
+        delete_options: Some(precondition_uid(uid)),
         ..EvictParams::default()
     };
-    pods.evict(&pass.observed().name_of(ordinal), &parameters)
-        .await
-        .map(drop)
+    pods.evict(&name, &parameters).await.map(drop)
 }
 
 /// Deletes a pod without the confirmation of its node.

@@ -11,7 +11,7 @@ use super::password_port::PASSWORD_PORT;
 use super::{
     CLIENT_PORT, METRICS_PORT, NAME_LABEL, PEER_PORT, PLAINTEXT_PORT, cluster_object, selector,
 };
-use crate::budget::min_available;
+use crate::budget::budget;
 use crate::names::peer_service;
 use crate::{ClusterObject, ObservedCluster};
 
@@ -113,12 +113,13 @@ fn external_port(name: &str, number: u16, node_port: Option<i32>) -> Value {
 /// Returns the disruption budget that keeps the quorum, also after this member is `removed`.
 pub(super) fn disruption_budget(observed: &ObservedCluster, removed: Option<u64>) -> Value {
     let cluster = &observed.cluster;
+    let budget = budget(observed, removed);
     let body = json!({ "spec": {
-        "minAvailable": min_available(observed, removed),
+        "minAvailable": budget.min_available,
         // If a user has set this field, the API server rejects `minAvailable`, and every reconcile pass would fail.
         "maxUnavailable": null,
         "selector": { "matchLabels": selector(cluster) },
-        "unhealthyPodEvictionPolicy": "AlwaysAllow",
+        "unhealthyPodEvictionPolicy": budget.unready_pods,
     }});
     named_object(cluster, "policy/v1", "PodDisruptionBudget", body)
 }

@@ -196,7 +196,9 @@ impl<'a> Stranded<'a> {
         if self.responds() {
             return Some(Obstacle::StillResponds);
         }
-        if !self.is_queued() && !self.has_quorum_beside(|voter| voter.health == Health::Healthy) {
+        let is_healthy =
+            |voter: &Member| voter.health == Health::Healthy || self.counts_despite_damage(voter);
+        if !self.is_queued() && !self.has_quorum_beside(is_healthy) {
             return Some(Obstacle::NoHealthyQuorum);
         }
         if let Some(shortage) = self.shortage() {
@@ -208,8 +210,18 @@ impl<'a> Stranded<'a> {
         if !is_due(observed, self.ordinal) {
             return Some(Obstacle::TooEarly);
         }
-        let is_stable = self.has_quorum_beside(|voter| is_stable_member(observed, voter));
+        let is_stable = self.has_quorum_beside(|voter| {
+            is_stable_member(observed, voter) || self.counts_despite_damage(voter)
+        });
         (!is_stable || !self.is_next()).then_some(Obstacle::NotItsTurn)
+    }
+
+    /// A damaged member is replaced only after this one, so it has to count if this volume has no
+    /// copy left to lose. Another rule demands that one voter is intact.
+    fn counts_despite_damage(self, voter: &Member) -> bool {
+        let is_lost = matches!(self.cause, Cause::NodeDeleted | Cause::PathMissing);
+        let has_no_vote = self.member().is_none_or(|member| member.is_learner);
+        voter.health == Health::Damaged && (is_lost || has_no_vote)
     }
 
     fn has_quorum_beside(self, counts: impl Fn(&Member) -> bool) -> bool {

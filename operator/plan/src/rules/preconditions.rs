@@ -2,7 +2,7 @@
 
 use crate::build::patch_error;
 use crate::members::alarm::removal_keeps_consistent_majority;
-use crate::members::{damage, halted_member};
+use crate::members::{damage, halted_member, needed};
 use crate::rollout::blockers::{
     missing_key, quota_below_data_size, quota_exceeded, unsupported_version_step,
 };
@@ -72,6 +72,11 @@ const PRECONDITIONS: &[Rule] = &[
         name: "beside damaged members, data is given up only if another voter is intact",
         reason: Reason::DataUnreadable,
         allows: damage::keeps_intact_copy,
+    },
+    Rule {
+        name: "a needed member restarts only if that may repair it, and it can return to its volume",
+        reason: Reason::QuorumAtRisk,
+        allows: needed::leaves_needed_member,
     },
     Rule {
         name: "a halted member and its volume are not changed",

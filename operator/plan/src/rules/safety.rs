@@ -238,11 +238,12 @@ fn restart_waits_for_peers(observed: &ObservedCluster, step: &Step) -> bool {
     else {
         return false;
     };
-    // The member may be unreachable only for the operator, so its pod must be unready as well.
+    // The member may be unreachable only for the operator, so its pod must be unready as well. A damaged
+    // member is unready, but votes.
     let is_reachable = observed
         .member(ordinal)
         .is_some_and(|member| member.health != Health::Unreachable);
-    let is_unavailable = !is_reachable && !pod.is_ready;
+    let is_unavailable = !is_reachable && !pod.is_ready && pod.damage.is_none();
     let can_tolerate_restart = observed.voters().count() > 2 || !observed.tolerates_failure();
     let mut others = observed
         .known_members()

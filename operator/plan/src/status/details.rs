@@ -8,6 +8,7 @@ use crate::cause::first_cause;
 use crate::certificates::tls_rollout;
 use crate::members::damage::damage_message;
 use crate::members::halted_member;
+use crate::members::needed::held_restart;
 use crate::members::placement::unplaceable_message;
 use crate::members::stranded::stranded_members;
 use crate::members::unreachable_node::unreachable_node_message;
@@ -41,9 +42,7 @@ pub fn reason_details<'a>(input: impl Into<PlanInput<'a>>, reason: Reason) -> Op
         Reason::RolloutFailed => rejected_change(observed).map(failed_rollout_message),
         Reason::VolumeTooSmall => volumes::too_small_message(observed),
         Reason::ReplacingVolumes => unplaceable_message(observed),
-        Reason::VolumeStranded => stranded_members(observed)
-            .min_by_key(|stranded| stranded.is_misplaced())
-            .map(|stranded| stranded.describe().1),
+        Reason::VolumeStranded => stranded_volume_message(observed),
         Reason::Updating => restart_message(observed),
         Reason::WaitingForApproval => approval_prompt(observed),
         Reason::DataRetained => leftover_claims_message(observed),
@@ -65,6 +64,15 @@ pub fn reason_details<'a>(input: impl Into<PlanInput<'a>>, reason: Reason) -> Op
             first_cause(observed).and_then(|(cause, message)| (cause == reason).then_some(message))
         }
     }
+}
+
+fn stranded_volume_message(observed: &ObservedCluster) -> Option<String> {
+    if let Some((_, message)) = held_restart(observed) {
+        return Some(message);
+    }
+
+    let stranded = stranded_members(observed).min_by_key(|stranded| stranded.is_misplaced())?;
+    Some(stranded.describe().1)
 }
 
 fn selected_backup_message(observed: &ObservedCluster) -> Option<String> {

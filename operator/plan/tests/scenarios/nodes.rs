@@ -30,6 +30,9 @@ fn the_member_of_a_deleted_node_is_replaced_beside_a_healthy_quorum() {
                 => Discard { ordinal: 2, claim: "claim-2" }
             replicas 3 bootstrapped; 0 voter leader on=a1; 1 voter lagging on=b1; 2 voter unreachable unknown unschedulable on=c1; node a1; node b1
                 => Some(false) VolumeStranded: the volume of orders-2 is on the node c1, which is deleted: it is not replaced without a healthy quorum of other members
+            // A damaged member is replaced only afterwards, so it counts beside an intact one.
+            replicas 3 bootstrapped now=60; 0 voter leader on=a1; 1 voter damaged on=b1; 2 voter unreachable unknown unschedulable on=c1; node a1; node b1
+                => RemoveMember { member: 102 }
             // The kubelet may register again.
             replicas 3 bootstrapped now=60; 0 voter leader on=a1; 1 voter on=b1; 2 voter unreachable on=c1; node a1; node b1
                 => Some(true) VolumeStranded: the volume of orders-2 is on the node c1, which is deleted: if that lasts, the claim data-orders-2 and its volume are deleted at 1970-01-01 00:01:00 UTC, or as soon as it is its turn, and the member is rebuilt

@@ -97,7 +97,7 @@ spec:
   selector:
     matchLabels:
       metastore.io/cluster: orders
-  unhealthyPodEvictionPolicy: AlwaysAllow
+  unhealthyPodEvictionPolicy: IfHealthyBudget
 ---
 apiVersion: apps/v1
 kind: StatefulSet

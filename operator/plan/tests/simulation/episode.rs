@@ -3,6 +3,7 @@
 
 mod claims;
 mod copied_volumes;
+pub(crate) mod drains;
 mod faults;
 mod interruption;
 pub(crate) mod mistakes;
@@ -13,15 +14,15 @@ pub(crate) mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metastore_plan::budget::min_available;
+use metastore_plan::budget::{budget, is_short};
 use metastore_plan::build::backup_jobs::restore_name;
 use metastore_plan::members::countdown::countdowns;
 use metastore_plan::quorum::quorum_size;
 use metastore_plan::rules::Rule;
 use metastore_plan::{
-    BackupJob, DataHash, Health, IsolationPod, MaintenanceState, Member, ObservedCluster, Ordinal,
-    Plan, PlanInput, Pod, PodProblem, Reason, StartMode, Step, VolumeContent, plan_without_rules,
-    rollout, task,
+    BackupJob, Damage, DataHash, Health, IsolationPod, MaintenanceState, Member, ObservedCluster,
+    Ordinal, Plan, PlanInput, Pod, PodProblem, Reason, StartMode, Step, VolumeContent,
+    plan_without_rules, rollout, task,
 };
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
@@ -62,6 +63,8 @@ struct Episode<'a> {
     delayed: Vec<(Step, Moment)>,
     /// Whether the phase with faults is over.
     is_fault_free: bool,
+    /// Whether drains begin at random, and delete their nodes.
+    begins_drains: bool,
     /// Whether the operator crashed in the last pass.
     interrupted: bool,
     interruptions: Interruptions,
@@ -100,6 +103,7 @@ impl<'a> Episode<'a> {
             surroundings: volumes::Surroundings::default(),
             delayed: Vec::new(),
             is_fault_free: false,
+            begins_drains: false,
             interrupted: false,
             interruptions: Interruptions::new(),
             history: Vec::new(),
@@ -246,8 +250,9 @@ impl<'a> Episode<'a> {
         self.observe_nodes();
         self.observe_surroundings();
         self.annotate_claims();
-        self.world.min_available = min_available(&self.observed, None);
-        let observed_at = self.world.moment();
+        self.world.budget = budget(&self.observed, None);
+        let mut observed_at = self.world.moment();
+        observed_at.is_budget_short = is_short(&self.observed);
         let input = PlanInput {
             observed: &self.observed,
             rejections: &self.check_expansion(),
@@ -292,7 +297,7 @@ impl<'a> Episode<'a> {
             self.history.push(format!("{step:?}"));
         }
         if let Step::RemoveMember { member } = step {
-            self.world.min_available = min_available(&self.observed, Some(*member));
+            self.world.budget = budget(&self.observed, Some(*member));
         }
         self.world.apply_step(step, observed_at)
     }
@@ -320,6 +325,7 @@ impl<'a> Episode<'a> {
     /// Advances the time.
     fn advance(&mut self) -> Result<(), Violation> {
         self.world.kubernetes()?;
+        self.advance_drains()?;
         self.world.write()?;
         if self.random.random_ratio(1, 3) {
             self.world.replicate();
@@ -339,7 +345,7 @@ impl<'a> Episode<'a> {
             .keys()
             .map(|ordinal| (*ordinal, pod(world, *ordinal)))
             .collect();
-        self.observed.min_available = world.min_available;
+        self.observed.min_available = world.budget.min_available;
         self.observed.cluster.tls_rollout = world.tls_rollout();
         self.observed.cluster.issuer_change = world.issuer_change();
         self.observed.template = world.issuer.template(&self.observed.template);
@@ -417,13 +423,13 @@ fn pod(world: &World, ordinal: Ordinal) -> Pod {
         incarnation: running.incarnation,
         is_halted: running.is_halted,
         is_terminating: running.is_off || world.has_former_pods(),
-        is_ready: running.up && world.serves(),
+        is_ready: world.is_ready(ordinal),
         is_available: running.up && running.run.is_available(),
         failure: crashes.then(|| "it crashes".into()),
         problem: (disk.is_some() && mounted.is_none())
             .then(|| PodProblem::Unschedulable(String::new())),
         has_corrupt_data: !running.up && !running.is_halted && is_corrupt,
-        damage: None,
+        damage: (running.up && world.is_damaged(ordinal)).then_some(Damage::Unreadable),
         unreachable_node: running.is_off.then(|| "worker".into()),
         node: running.node.clone(),
         is_node_down: running.node.is_some() && !world.has_running_node(running),
@@ -454,6 +460,7 @@ fn members(world: &World) -> Vec<Member> {
     let health =
         |member: &SimulatedMember| match (world.is_alive(member), world.is_up_to_date(member)) {
             (false, _) => Health::Unreachable,
+            _ if world.is_damaged(member.ordinal) => Health::Damaged,
             (_, true) => Health::Healthy,
             _ => Health::Lagging,
         };

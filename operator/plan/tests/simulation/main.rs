@@ -118,6 +118,17 @@ fn a_condition_warns_exactly_if_an_autoscaler_could_take_the_quorum() {
 }
 
 #[test]
+fn no_drain_takes_a_needed_copy_and_passing_faults_pass() {
+    assert_episodes(episode::drains::run, 48);
+}
+
+#[test]
+#[ignore = "part of `make soak`"]
+fn soak_no_drain_takes_a_needed_copy_with_many_seeds() {
+    assert_episodes(episode::drains::run, 500);
+}
+
+#[test]
 fn a_restore_stops_members_only_if_it_can_finish_without_the_failed_nodes() {
     assert_episodes(rescues::restore_after_node_failures, 40);
 }

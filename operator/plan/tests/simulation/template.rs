@@ -1,7 +1,7 @@
 //! Pod templates, represented by numbers. With some of them members never become ready, with others they crash after a
 //! while.
 
-use metastore_plan::Step;
+use metastore_plan::{Ordinal, Step};
 
 use crate::world::{SimulatedPod, World};
 
@@ -121,10 +121,16 @@ impl World {
         );
         let is_suspect = |pod: &SimulatedPod| {
             pod.fails()
+                || self.is_pending(pod)
                 || tested != Some(current) && !(pod.up && pod.run.is_available() && self.serves())
         };
-        let mut pods = self.pods.values();
-        let repairs = pods.any(|pod| pod.template == *current && is_suspect(pod));
+        // Without a quorum the operator cannot learn that a member exits because it was removed.
+        let seems_to_fail = |ordinal: &Ordinal| {
+            !self.serves() && self.is_removed(*ordinal) && self.record.members.contains(ordinal)
+        };
+        let repairs = self.pods.iter().any(|(ordinal, pod)| {
+            pod.template == *current && (is_suspect(pod) || seems_to_fail(ordinal))
+        });
         tested != Some(next) && !repairs && !self.is_complete()
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod claims;
 mod copied_volumes;
+mod drains;
 mod evictions;
 mod in_place_restore;
 pub(crate) mod initial_restore;
@@ -14,6 +15,7 @@ mod tls_rollout;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use metastore_plan::budget::Budget;
 use metastore_plan::quorum::quorum_size;
 use metastore_plan::{
     Alarm, Ordinal, PeerScheme, RecordedState, RevisionAt, StartMode, StatefulSetState, Step,
@@ -99,6 +101,8 @@ pub(crate) struct Moment {
     set_version: u64,
     /// The last number that was assigned. Later objects have higher numbers.
     number: u64,
+    /// Whether the operator saw that the budget would refuse the eviction of unready pods.
+    pub(crate) is_budget_short: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -147,8 +151,8 @@ pub(crate) struct World {
     pub(crate) deleted_claims: BTreeSet<u64>,
     /// Number of acknowledged writes.
     pub(crate) acknowledged: u64,
-    /// `minAvailable` of the current disruption budget.
-    pub(crate) min_available: usize,
+    pub(crate) budget: Budget,
+    pub(crate) drains: drains::Drains,
     /// A pod whose member was removed a moment ago, and that Kubernetes still considers ready.
     removed: Option<u64>,
     /// Whether members reject membership changes that would cost the quorum, and Kubernetes rejects evictions beyond
@@ -176,6 +180,7 @@ impl World {
             record_version: self.record_version,
             set_version: self.set_version,
             number: self.numbers,
+            is_budget_short: false,
         }
     }
 
@@ -229,7 +234,8 @@ impl World {
     }
 
     pub(crate) fn serves(&self) -> bool {
-        !self.members.is_empty() && self.alive_voters().count() >= quorum_size(self.voters())
+        let has_quorum = self.alive_voters().count() >= quorum_size(self.voters());
+        !self.members.is_empty() && has_quorum && !self.is_partitioned()
     }
 
     /// Simulates the StatefulSet controller and the kubelets.
@@ -451,6 +457,7 @@ impl World {
             | Step::PromoteLearner { .. }
             | Step::RemoveMember { .. }
             | Step::UpdatePeerUrl { .. } => self.change_members(step)?,
+            Step::EvictPod { ordinal, pod } => self.restart_pod(*ordinal, pod, observed_at),
             Step::ForceDeletePod { ordinal, pod } => self.force_delete(*ordinal, pod)?,
             Step::DeleteVolume { ordinal, claim } => {
                 self.delete_volume(*ordinal, claim, observed_at)?

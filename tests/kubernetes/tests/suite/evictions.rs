@@ -78,3 +78,30 @@ fn a_single_member_is_evicted_unless_the_spec_forbids_interruptions() -> Result<
     ensure!(read == "hello\n", "afterwards there is {read:?}");
     Ok(())
 }
+
+/// Creates a cluster whose members exit because of a flag, and waits until the status says so.
+fn create_crashing(name: &str, members: u32) -> Result<Cluster> {
+    let spec = json!({ "replicas": members, "extraArgs": { "no-such-flag": "1" } });
+    let cluster = Cluster::create(name, spec)?;
+    cluster.wait_for_reason("Progressing", "MemberCrashing", TIMEOUT)?;
+    wait(
+        &format!("pod/{}", cluster.member(0)),
+        "jsonpath={.status.phase}=Running",
+        TIMEOUT,
+    )?;
+    Ok(cluster)
+}
+
+#[test]
+fn a_single_member_is_evicted_while_it_crashes() -> Result<()> {
+    create_crashing("crashing-single", 1)?.evict(0)
+}
+
+#[test]
+fn the_operator_restarts_failed_pods_that_no_drain_may_evict() -> Result<()> {
+    let cluster = create_crashing("crashing-three", 3)?;
+    expect_rejection(&cluster, 0)?;
+
+    cluster.change(&json!({ "extraArgs": null }))?;
+    cluster.wait_until_settled(3, TIMEOUT)
+}

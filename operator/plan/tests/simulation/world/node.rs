@@ -57,8 +57,13 @@ impl World {
     pub(crate) fn drain_node(&mut self, name: &str) -> bool {
         self.nodes.get_mut(name).unwrap().is_cordoned = true;
         for ordinal in self.pods_on(name) {
-            if self.has_running_node(&self.pods[&ordinal]) && self.may_evict(ordinal) {
+            if !self.may_evict(ordinal) {
+                continue;
+            }
+            if self.has_running_node(&self.pods[&ordinal]) {
                 self.pods.remove(&ordinal);
+            } else {
+                self.shut_down_node(ordinal);
             }
         }
         self.pods_on(name).is_empty()
@@ -112,7 +117,7 @@ impl World {
         true
     }
 
-    fn pods_on(&self, name: &str) -> Vec<Ordinal> {
+    pub(crate) fn pods_on(&self, name: &str) -> Vec<Ordinal> {
         let pods = self
             .pods
             .iter()
@@ -214,6 +219,9 @@ impl World {
         else {
             return Ok(());
         };
+        if self.is_damaged(member.ordinal) {
+            return Ok(());
+        }
         // Otherwise the member has lost its volume already.
         let recorded = self.record.volumes.get(&member.ordinal);
         let is_own = recorded.is_some_and(|recorded| recorded.volume == disk.volume.to_string());

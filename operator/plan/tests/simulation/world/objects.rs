@@ -64,16 +64,6 @@ impl World {
                     waiting.assigned = Some((volume.parse().unwrap(), mode.clone()));
                 }
             }
-            Step::EvictPod { ordinal, pod } => {
-                // A pod on a node that is shut down does not terminate.
-                let is_same_pod = self
-                    .pods
-                    .get(ordinal)
-                    .is_some_and(|running| running.uid.to_string() == *pod && !running.is_off);
-                if is_same_pod && (!self.guarded || self.may_evict(*ordinal)) {
-                    self.pods.remove(ordinal);
-                }
-            }
             _ => unreachable!("{step:?} changes no objects"),
         }
         Ok(())

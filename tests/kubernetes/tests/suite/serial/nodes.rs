@@ -1,6 +1,7 @@
 //! Clusters on local volumes, whose nodes are drained, cut off, powered off and deleted.
 
 mod change_archive;
+mod drains;
 mod members;
 mod rescues;
 mod volumes;

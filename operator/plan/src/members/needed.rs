@@ -1,0 +1,83 @@
+//! When the operator may restart a member whose vote or copy the cluster needs
+//! (docs/decisions/0087-drains-take-nothing-needed.md).
+//!
+//! The disruption budget protects such a member only while its pod runs. A drain that waits for it
+//! goes through as soon as the pod is deleted, and may be followed by the deletion of the node.
+
+use crate::members::placement::fits_node_of_volume;
+use crate::members::recovery::is_blank;
+use crate::observed::starts_with_new_certificates;
+use crate::rollout::{is_operator_partitioned, outdated_pods};
+use crate::{ObservedCluster, Ordinal, Pod, Reason, Step, budget};
+
+/// Rule: a needed member restarts only if that may repair it, and its node accepts its next pod.
+pub(crate) fn leaves_needed_member(observed: &ObservedCluster, step: &Step) -> bool {
+    let Step::EvictPod { ordinal, .. } = step else {
+        return true;
+    };
+    let Some(pod) = observed.pods.get(ordinal) else {
+        return true;
+    };
+
+    if !is_protected(observed, *ordinal, pod) {
+        return true;
+    }
+
+    // A ready pod has a quorum. With so few ready pods, unready members are a part of it.
+    if is_operator_partitioned(observed) {
+        return false;
+    }
+    may_be_repaired(observed, pod) && !would_stay_pending(observed, *ordinal, pod)
+}
+
+/// Returns the reason and the message for a member that waits for a restart because of its node.
+pub(crate) fn held_restart(observed: &ObservedCluster) -> Option<(Reason, String)> {
+    let held = outdated_pods(observed).filter(|(ordinal, pod)| {
+        !pod.is_node_down
+            && is_protected(observed, *ordinal, pod)
+            && may_be_repaired(observed, pod)
+            && would_stay_pending(observed, *ordinal, pod)
+    });
+    let (ordinal, pod) = held.max_by_key(|(_, pod)| has_fault(pod))?;
+
+    let name = observed.name_of(ordinal);
+    let node = pod.node.as_ref()?;
+    let message = format!(
+        "{name} is not restarted, because the cluster needs its volume, and the node {node} would \
+         not accept its next pod: stop any drain of that node and uncordon it, or correct `scheduling`"
+    );
+    Some((Reason::VolumeStranded, message))
+}
+
+/// Returns whether the budget keeps drains away from a pod because the cluster needs its member.
+fn is_protected(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> bool {
+    let is_voter = match observed.members {
+        Some(_) => observed.voters().any(|voter| voter.ordinal == ordinal),
+        // A recorded learner may have been promoted since.
+        None => observed.record.members.contains(&ordinal),
+    };
+
+    // No budget applies to a pending pod. Halted pods and those on empty volumes are pending.
+    let is_pending = pod.is_halted || is_blank(pod);
+    is_voter && !is_pending && !pod.is_ready && budget::is_short(observed)
+}
+
+/// A pod that runs the template which all members ran last, and has no fault of its own, is unready
+/// only because of the others. Without the permission to read nodes, this is all that protects it.
+fn may_be_repaired(observed: &ObservedCluster, pod: &Pod) -> bool {
+    let is_tested = observed.record.rollout.template.as_ref() == Some(&pod.template);
+
+    // Such a pod restarts because a user has asked for that.
+    let set = observed.set.as_ref();
+    let keeps_template = set.is_some_and(|set| set.template == pod.template);
+
+    has_fault(pod) || !is_tested || keeps_template || starts_with_new_certificates(observed)
+}
+
+fn has_fault(pod: &Pod) -> bool {
+    pod.failure.is_some() || pod.problem.is_some()
+}
+
+fn would_stay_pending(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> bool {
+    pod.node.is_some() && !fits_node_of_volume(observed, ordinal)
+}
