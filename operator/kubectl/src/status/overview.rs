@@ -57,9 +57,13 @@ fn problems(conditions: &[Condition]) -> Option<String> {
     let certificates = ConditionType::CertificatesReady
         .find_in(conditions)
         .filter(|condition| needs_attention(condition));
+    let volumes = ConditionType::VolumesProtected
+        .find_in(conditions)
+        .filter(|condition| condition.status == "False");
 
     let mut reasons: Vec<_> = faults
         .chain(certificates)
+        .chain(volumes)
         .map(|condition| condition.reason.as_str())
         .collect();
     reasons.sort_unstable();
@@ -92,11 +96,12 @@ mod tests {
             condition("FaultTolerant", "False", "SharedNode", ""),
             condition("CertificatesReady", "True", "CertificateEnding", ""),
             condition("Stalled", "True", "StoreFull", ""),
+            condition("VolumesProtected", "False", "NodesRemovable", ""),
         ]});
         expect![[r#"
             NAMESPACE   NAME     READY   VERSION   AVAILABLE   STATUS     FAULT-TOLERANT   BACKUP-HEALTHY   PROBLEMS
             -           orders   3/3     1.0.0     True        AsWanted   True             True             -
-            -           orders   3/3     1.0.0     True        AsWanted   False            -                CertificateEnding,StoreFull
+            -           orders   3/3     1.0.0     True        AsWanted   False            -                CertificateEnding,NodesRemovable,StoreFull
             -           orders   -       -         -           -          -                -                -
         "#]].assert_eq(&format_overview(&[healthy, full, Value::Null].map(cluster)));
     }
