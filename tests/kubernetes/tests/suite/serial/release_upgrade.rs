@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use metastore_kubernetes_tests::{
     Cluster, OPERATOR, Release, UninstalledChart, apply, apply_server_side, claim, get, helm,
-    kubectl, upgrade_operator, wait_until,
+    kubectl, upgrade_operator, wait, wait_until,
 };
 use serde_json::{Value, json};
 
@@ -162,6 +162,11 @@ fn upgrade_and_roll_back(release: &Release, released_api: &str, name: &str) -> R
 
     // Backups must continue with members of the other release.
     replace_operator(&cluster, PRESENT_API, upgrade, || wait_for_backup(name))?;
+    wait(
+        &format!("poddisruptionbudget/{name}"),
+        "jsonpath={.spec.unhealthyPodEvictionPolicy}=IfHealthyBudget",
+        TIMEOUT,
+    )?;
     let current = env!("CARGO_PKG_VERSION");
     cluster.change(&json!({ "version": current }))?;
     expect_version(&cluster, current)?;
