@@ -27,9 +27,14 @@ fn discover(version: &str) -> Result<()> {
     })
 }
 
-/// Returns the operator that last reconciled the cluster, as the status identifies it.
+/// Returns what shows which operator last reconciled the cluster. The status is not enough, because
+/// it has the same name for releases with the same version number and pod template.
 fn last_operator(cluster: &Cluster) -> Result<Value> {
-    Ok(cluster.object()?["status"]["rollout"]["operator"].clone())
+    let budget = get(&format!("poddisruptionbudget/{}", cluster.name()))?;
+    Ok(json!({
+        "status": cluster.object()?["status"]["rollout"]["operator"],
+        "budget": budget["spec"]["unhealthyPodEvictionPolicy"],
+    }))
 }
 
 /// Returns the pod template of a cluster's StatefulSet.
