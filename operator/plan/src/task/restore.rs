@@ -16,6 +16,7 @@ use metastore_crd::RestoreInPlace;
 
 use super::State;
 use crate::members::full_stop::{new_volume_advice, stop_blocker, unreachable_volume_message};
+use crate::members::placement::{Shortage, shortage};
 use crate::observed::is_data_being_replaced;
 use crate::proposals::{delete_volume, stop_pods};
 use crate::restore::{blocked_message, keeps_first_volume, retry_message, skipped_files_note};
@@ -145,6 +146,9 @@ fn replace_data(
         let deletion = delete_lost_volume(observed);
         let advice = match deletion {
             Some(_) => ", so it is replaced with an empty one".into(),
+            None if observed.is_volume_gone(0) && lacks_free_volume(observed) => {
+                ". Bring back the node, or create a PersistentVolume of the same class on another one".into()
+            }
             None if observed.is_volume_gone(0) => {
                 ". The operator replaces it unless the node returns".into()
             }
@@ -189,8 +193,16 @@ fn replace_data(
 
 /// Deletes the first member's claim if its volume was lost with its node. The scheduler then selects a node for the next one.
 fn delete_lost_volume(observed: &ObservedCluster) -> Option<Plan> {
-    let plan = delete_volume(observed, 0).filter(|_| observed.is_volume_lost_with_node(0))?;
+    if !observed.is_volume_lost_with_node(0) || lacks_free_volume(observed) {
+        return None;
+    }
+    let plan = delete_volume(observed, 0)?;
     Some(Plan::new(plan.step, Reason::Restoring))
+}
+
+/// Returns whether the first member's volume is hand-made, and its next claim would get none.
+fn lacks_free_volume(observed: &ObservedCluster) -> bool {
+    shortage(observed, 0) == Some(Shortage::Volume)
 }
 
 /// Returns why no pod can mount both the backup and the first member's volume. The trial does not show that.

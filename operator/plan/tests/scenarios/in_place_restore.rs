@@ -266,6 +266,9 @@ fn a_first_volume_that_was_lost_with_its_node_is_replaced_before_members_are_sto
                 => Discard { ordinal: 0, claim: "claim-0" } (Restoring); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is deleted, so it is replaced with an empty one
             replicas 3 bootstrapped no-quorum; 0 empty on=d1; 1 unknown unschedulable on=b1; 2 unknown unschedulable on=c1; node d1
                 => Scale { from: 3, to: 0 } (Restoring); None Restoring: members are being stopped
+            // The next claim would get no volume, and the machine may return.
+            replicas 3 bootstrapped; 0 voter unreachable unknown unschedulable hand-made on=a1; 1 voter leader on=b1; 2 voter on=c1; node b1; node c1
+                => (VolumeStranded); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is deleted. Bring back the node, or create a PersistentVolume of the same class on another one
             // The kubelet may register again.
             replicas 3 bootstrapped no-quorum; 0 unready on=a1; 1 unready on=b1; 2 unready on=c1; node d1
                 => (VolumeStranded); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is deleted. The operator replaces it unless the node returns
