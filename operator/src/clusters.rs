@@ -1,6 +1,7 @@
 //! Controller for clusters: triggers and carries out their reconcile passes.
 
 mod announce;
+mod countdown_memory;
 mod idle;
 mod rejected_step;
 mod report;
@@ -32,6 +33,7 @@ use crate::observe::{
 };
 use crate::reconcile_cache::{MemberInputs, ReconcileCache, Trigger};
 use crate::status::{record_tasks, update_task_status, write_cluster_status};
+use countdown_memory::CountdownMemory;
 use idle::IdleCluster;
 use rejected_step::rejected_object;
 use report::{publish_step, publish_warnings};
@@ -51,6 +53,7 @@ struct Context {
     /// Consecutive failures of each cluster, by namespace and name.
     failures: Mutex<HashMap<(String, String), u32>>,
     known: KnownObjects,
+    countdowns: CountdownMemory,
     caches: Arc<Caches>,
     leases: Arc<NamespaceLeases>,
     reconcile_cache: ReconcileCache<MemberInputs, IdleCluster>,
@@ -94,6 +97,7 @@ pub(crate) async fn run_controller(
         runbooks: arguments.runbooks.clone(),
         failures: Mutex::default(),
         known: KnownObjects::default(),
+        countdowns: CountdownMemory::default(),
         caches,
         leases: leases.clone(),
         reconcile_cache: ReconcileCache::default(),
@@ -169,7 +173,7 @@ async fn reconcile_cluster(
     let (client, metrics) = (context.client.clone(), &context.metrics);
     // The status contains the operator's record, so the pass needs the latest version, not that of the watch.
     let clusters: Api<MetaStoreCluster> = Api::namespaced(client.clone(), namespace);
-    let Some(object) = clusters
+    let Some(mut object) = clusters
         .get_opt(name)
         .await?
         .filter(|object| object.metadata.deletion_timestamp.is_none())
@@ -177,6 +181,7 @@ async fn reconcile_cluster(
         context.forget_cluster(namespace, name);
         return Ok(Action::await_change());
     };
+    context.countdowns.complete(&mut object);
 
     let reader = Reader::current(client.clone(), context.caches.clone());
     let desired = context.desired_cluster(&object);
@@ -240,7 +245,7 @@ async fn execute_and_report(
     let client = &context.client;
     announce::announce_deletions(context, object, &observation.observed).await;
     let updated = if writes_status(&plan.step) {
-        Some(write_cluster_status(client.clone(), object, observation, &outcome, plan).await?)
+        Some(report_status(context, object, observation, &outcome, plan).await?)
     } else {
         None
     };
@@ -258,10 +263,23 @@ async fn execute_and_report(
     // Compares with the status from before this pass. A status that was just written contains these conditions already.
     publish_warnings(context, object, outcome.plan_input(observation), plan).await;
     if updated.is_none() {
-        write_cluster_status(client.clone(), object, observation, &outcome, plan).await?;
+        report_status(context, object, observation, &outcome, plan).await?;
     }
     result?;
     Ok(outcome)
+}
+
+async fn report_status(
+    context: &Context,
+    object: &MetaStoreCluster,
+    observation: &Observation,
+    outcome: &Outcome,
+    plan: &Plan,
+) -> kube::Result<MetaStoreCluster> {
+    let client = context.client.clone();
+    let written = write_cluster_status(client, object, observation, outcome, plan).await?;
+    context.countdowns.record(&written);
+    Ok(written)
 }
 
 fn unix_seconds() -> f64 {
@@ -290,6 +308,7 @@ impl Context {
         self.metrics.remove_cluster(namespace, name);
         self.reconcile_cache.remove(namespace, name);
         self.known.applied.remove_cluster(namespace, name);
+        self.countdowns.forget(namespace, name);
         self.forget_failures(namespace, name);
     }
 

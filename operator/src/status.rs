@@ -49,11 +49,24 @@ pub(crate) async fn write_cluster_status(
     {
         return Ok(object.clone());
     }
+
+    let stranded_volumes = after.stranded_volumes.clone();
     let mut object = object.clone();
     object.status = Some(after);
     // The API server maintains them, and a cached object has only parts.
     object.metadata.managed_fields = None;
-    write_status(client, &object).await
+    let mut stored = write_status(client, &object).await?;
+
+    let status = stored.status.get_or_insert_default();
+    if status.stranded_volumes.is_empty() && !stranded_volumes.is_empty() {
+        tracing::warn!(
+            namespace = object.namespace(),
+            cluster = object.name_any(),
+            "the CRDs are those of an earlier release, and drop status.strandedVolumes; upgrade them"
+        );
+        status.stranded_volumes = stranded_volumes;
+    }
+    Ok(stored)
 }
 
 /// Returns whether the status would change, apart from values that change continuously.
