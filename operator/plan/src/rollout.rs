@@ -57,6 +57,7 @@ fn first_failure(observed: &ObservedCluster, set: &StatefulSetState) -> Option<F
         .pods
         .iter()
         .filter(|(ordinal, pod)| depends_on_template(observed, set, **ordinal, pod))
+        .filter(|(ordinal, pod)| !is_held_up_by_node(observed, **ordinal, pod))
         .filter_map(|(ordinal, pod)| Some((*ordinal, pod.failure.as_deref()?)));
     let (ordinal, message) = failing.chain(refused_members(observed)).next()?;
     Some(FailedTemplate {
@@ -64,6 +65,29 @@ fn first_failure(observed: &ObservedCluster, set: &StatefulSetState) -> Option<F
         member: observed.name_of(ordinal),
         message: message.chars().take(MAX_MESSAGE_CHARS).collect(),
     })
+}
+
+/// Returns whether the state of its node explains why a pod does not run, with any template.
+fn is_held_up_by_node(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> bool {
+    let claim = observed.claims.get(&ordinal);
+    let lacks_path = claim.is_some_and(|claim| claim.has_missing_path);
+    if pod.is_node_down || lacks_path || observed.is_volume_gone(ordinal) {
+        return true;
+    }
+    let Some(node) = observed
+        .node_of(ordinal)
+        .and_then(|name| observed.node(name))
+    else {
+        return false;
+    };
+
+    // The deadline of a pod starts again when its node returns.
+    let deadline = observed.cluster.spec.rollout.progress_deadline_seconds;
+    let has_just_returned = node
+        .ready_since
+        .is_some_and(|since| since > pod.created && observed.seconds_since(since) < deadline);
+    let is_drained = pod.node.is_none() && node.is_cordoned;
+    node.not_ready_since.is_some() || has_just_returned || is_drained
 }
 
 /// Returns the members whose missing pods the API server refuses, with its response. The pod of an additional member does

@@ -27,6 +27,7 @@ pub struct NodeFacts {
     taints: Vec<Taint>,
     is_kept: bool,
     pub not_ready_since: Option<i64>,
+    ready_since: Option<i64>,
 }
 
 impl NodeFacts {
@@ -36,9 +37,10 @@ impl NodeFacts {
             .iter()
             .flat_map(|status| status.conditions.iter().flatten());
         let ready = conditions.find(|condition| condition.type_ == "Ready");
-        let not_ready = ready.filter(|ready| ready.status != "True");
-        let not_ready_since =
-            not_ready.and_then(|ready| Some(ready.last_transition_time.as_ref()?.0.as_second()));
+        let since =
+            ready.and_then(|ready| Some(ready.last_transition_time.as_ref()?.0.as_second()));
+        let is_ready = ready.is_some_and(|ready| ready.status == "True");
+
         let annotations = node.metadata.annotations.unwrap_or_default();
         let is_set = |name: &&str| annotations.get(*name).is_some_and(|value| value == "true");
         let spec = node.spec.unwrap_or_default();
@@ -57,7 +59,8 @@ impl NodeFacts {
             labels: node.metadata.labels.unwrap_or_default(),
             taints,
             is_kept: KEEP_NODE_ANNOTATIONS.iter().any(is_set),
-            not_ready_since,
+            not_ready_since: if is_ready { None } else { since },
+            ready_since: if is_ready { since } else { None },
         }
     }
 
@@ -74,6 +77,7 @@ impl NodeFacts {
             is_uncertain: !pod.is_known || verdicts.contains(&Tolerance::Unknown),
             is_kept: self.is_kept,
             not_ready_since: self.not_ready_since,
+            ready_since: self.ready_since,
             is_out_of_service: self
                 .taints
                 .iter()

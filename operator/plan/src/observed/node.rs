@@ -47,6 +47,8 @@ pub struct Node {
     pub is_kept: bool,
     /// Unix time.
     pub not_ready_since: Option<i64>,
+    /// Unix time.
+    pub ready_since: Option<i64>,
 }
 
 impl Node {

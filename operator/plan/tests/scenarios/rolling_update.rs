@@ -210,6 +210,21 @@ fn refuse_pod(observed: &mut ObservedCluster, pod: &str) {
 }
 
 #[test]
+fn a_failure_of_its_node_reverts_no_change_of_a_member() {
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped; 0 voter leader outdated; 1 voter unreachable failing node-down on=b1; 2 voter outdated
+            => (NodeDown)
+        replicas 3 bootstrapped; 0 voter leader outdated; 1 voter unreachable failing unschedulable on=b1; 2 voter outdated; node b1 cordoned
+            => (VolumeStranded)
+        // The deadline starts again when the node returns.
+        replicas 3 bootstrapped now=600; 0 voter leader outdated; 1 voter unreachable failing on=b1; 2 voter outdated; node b1 returned
+            => (OneAtATime)
+        replicas 3 bootstrapped now=601; 0 voter leader outdated; 1 voter unreachable failing on=b1; 2 voter outdated; node b1 returned
+            => Revert { template: "former", failed: FailedTemplate { template: "new", member: "orders-1", message: "no such flag" } } (RolloutFailed)
+    "#]]);
+}
+
+#[test]
 fn a_change_is_reverted_if_the_pod_of_a_member_is_refused() {
     let mut refused = observed(
         "replicas 3 bootstrapped set=3; 0 voter leader outdated; 1 voter unreachable no-pod; 2 voter outdated",

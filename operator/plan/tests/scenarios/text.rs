@@ -26,7 +26,7 @@
 //!                              pod can report `node-down`. The cluster has `own-nodes`, `even-zones`, `replace-after=<seconds>`, and the
 //!                              time `now=<seconds>` since everything else happened and was recorded. A node can also be `uncertain`, `kept`
 //!                              from autoscalers, or have a `free-volume`; a volume can be `hand-made`, or have `no-path`.
-//!                              A node that is `out-of-service` has that taint.
+//!                              A node that is `out-of-service` has that taint. One that has `returned` is ready since second 1.
 //! ```
 
 use std::collections::BTreeSet;
@@ -146,6 +146,7 @@ fn add_node(observed: &mut ObservedCluster, words: &[&str], flags: &[&str]) {
         is_uncertain: words.contains(&"uncertain"),
         is_kept: words.contains(&"kept"),
         not_ready_since: words.contains(&"down").then_some(0),
+        ready_since: words.contains(&"returned").then_some(1),
         is_out_of_service: words.contains(&"out-of-service"),
     };
     nodes.by_name.insert(words[0].into(), node);
