@@ -20,11 +20,11 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::runtime::controller::Action;
 use kube::runtime::events::{Event, EventType, Recorder};
-use kube::runtime::{WatchStreamExt as _, watcher};
+use kube::runtime::watcher;
 use kube::{Api, Client, Resource, ResourceExt as _};
 use metastore_crd::MetaStoreCluster;
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::arguments::Arguments;
 use crate::events::{publish, recorder};
@@ -126,11 +126,15 @@ impl NamespaceLeases {
     pub(crate) async fn watch(&self, arguments: &Arguments) {
         let leases = namespaced_api::<Lease>(&self.client, arguments);
         let config = watcher::Config::default().fields(&format!("metadata.name={LEASE_NAME}"));
-        let mut events = pin!(watcher(leases, config).default_backoff());
+        let mut events = pin!(watcher(leases, config));
         while let Some(event) = events.next().await {
             match event {
                 Ok(event) => self.apply(event).await,
-                Err(error) => tracing::debug!(%error, "the leases of namespaces are read again"),
+                // The library's backoff starts again with each new list, so it would never grow.
+                Err(error) => {
+                    tracing::debug!(%error, "the leases of namespaces are read again");
+                    sleep(retry_interval(&error)).await;
+                }
             }
         }
     }
@@ -200,6 +204,16 @@ impl NamespaceLeases {
     fn with_contest<T>(&self, namespace: &str, apply: impl FnOnce(&mut Contest) -> T) -> T {
         let mut contests = self.contests.lock();
         apply(contests.entry(namespace.to_owned()).or_default())
+    }
+}
+
+/// A refused list needs an administrator. After other errors a challenge must soon be answered.
+fn retry_interval(error: &watcher::Error) -> Duration {
+    match error {
+        watcher::Error::InitialListFailed(kube::Error::Api(status)) if status.code == 403 => {
+            Duration::from_secs(60)
+        }
+        _ => Duration::from_secs(2),
     }
 }
 
