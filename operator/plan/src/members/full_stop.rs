@@ -21,7 +21,9 @@ pub(crate) fn unreachable_volume_message(
     let name = observed.name_of(ordinal);
     let state = match observed.node(node) {
         None => "is deleted",
-        Some(node) if node.is_cordoned => "is cordoned or tainted",
+        Some(node) if node.is_cordoned => {
+            "is cordoned or tainted (first stop any drain of it, which would finish while no pod runs)"
+        }
         Some(_) => "accepts no pods",
     };
     (observed.is_volume_out_of_reach(ordinal) && !observed.is_volume_terminating(ordinal))

@@ -216,7 +216,7 @@ fn no_member_is_stopped_until_the_cluster_could_start_again() {
             replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable node-down remote on=b1; 2 voter
                 => (NodeDown); None Restoring: waiting until the members can be stopped: the node of orders-1 does not seem to respond; the unreachable node b1 prevents the pod of orders-1 from terminating. If the node is permanently shut down and does not have this taint yet, `kubectl taint node b1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
             replicas 3 bootstrapped; 0 voter on=a1; 1 voter leader on=b1; 2 voter on=c1; node a1 cordoned; node b1; node c1
-                => (AsWanted); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is cordoned or tainted
+                => (AsWanted); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is cordoned or tainted (first stop any drain of it, which would finish while no pod runs)
             replicas 3 bootstrapped; 0 unknown unschedulable unbound; 1 voter leader; 2 voter
                 => (Unschedulable); None Restoring: waiting until the members can be stopped: orders-0 has not mounted its volume, and the conditions of the cluster have the cause
             // The pods that take its place serve no clients.

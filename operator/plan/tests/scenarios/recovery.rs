@@ -123,7 +123,7 @@ fn a_recovery_stops_no_survivor_that_could_not_start_again() {
         |observed| describe_condition(observed, &recover),
         expect![[r#"
             replicas 3 bootstrapped no-quorum; 0 empty; 1 unready on=b1; 2 empty; node b1 cordoned
-                => Some(false) Refused: the recovery has to stop all members, and the volume of orders-1 is on the node b1, which is cordoned or tainted
+                => Some(false) Refused: the recovery has to stop all members, and the volume of orders-1 is on the node b1, which is cordoned or tainted (first stop any drain of it, which would finish while no pod runs)
             replicas 3 bootstrapped no-quorum; 0 empty node-down remote on=a1; 1 unready; 2 empty
                 => Some(false) Refused: the recovery has to stop all members, and the node of orders-0 does not seem to respond; the unreachable node a1 prevents the pod of orders-0 from terminating. If the node is permanently shut down and does not have this taint yet, `kubectl taint node a1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
         "#]],
