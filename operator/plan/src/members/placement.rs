@@ -15,6 +15,11 @@ pub fn can_place_new_member(observed: &ObservedCluster, ordinal: Ordinal) -> boo
     })
 }
 
+/// Returns whether the next pod of an ordinal can run, and its next claim can get a volume.
+pub(crate) fn can_replace_volume(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
+    can_place_new_member(observed, ordinal) && shortage(observed, ordinal) != Some(Shortage::Volume)
+}
+
 /// What the successor of a member lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shortage {
@@ -65,7 +70,16 @@ fn free_volumes(observed: &ObservedCluster, ordinal: Ordinal) -> Option<&[FreeVo
     Some(volumes)
 }
 
-pub(crate) fn no_node_message(observed: &ObservedCluster, ordinal: Ordinal) -> String {
+/// Returns why a member is not replaced, if [`can_replace_volume`] is false.
+pub(crate) fn no_place_message(observed: &ObservedCluster, ordinal: Ordinal) -> String {
+    if can_place_new_member(observed, ordinal) {
+        return format!(
+            "{} is not replaced, because its volume is hand-made, and no free one is on a node that can run the new member: \
+             create a PersistentVolume there",
+            observed.name_of(ordinal),
+        );
+    }
+
     format!(
         "{} is not replaced, because no node could run the new member: {}",
         observed.name_of(ordinal),
@@ -86,8 +100,8 @@ pub(crate) fn no_node_advice(observed: &ObservedCluster, ordinal: Ordinal) -> St
 /// Returns which member keeps its former volume because no node could run its successor.
 pub(crate) fn unplaceable_message(observed: &ObservedCluster) -> Option<String> {
     let (ordinal, _) = volumes_to_replace(observed)
-        .find(|(ordinal, _)| !can_place_new_member(observed, *ordinal))?;
-    Some(no_node_message(observed, ordinal))
+        .find(|(ordinal, _)| !can_replace_volume(observed, *ordinal))?;
+    Some(no_place_message(observed, ordinal))
 }
 
 /// Returns whether the next pod of an ordinal can run where its volume is.

@@ -7,7 +7,7 @@
 //! volumes only when the claims record the requested class.
 
 use super::expand_volumes::can_recreate_stateful_set;
-use crate::members::placement::can_place_new_member;
+use crate::members::placement::can_replace_volume;
 use crate::object_conflict::has_refused_claims;
 use crate::proposals::remove;
 use crate::volumes::{
@@ -67,7 +67,7 @@ pub(super) fn replace_volumes(observed: &ObservedCluster) -> Vec<Plan> {
     let has_all_members =
         i32::try_from(observed.voters().count()) == Ok(observed.desired_members());
     let members = volumes_to_replace(observed).filter_map(|(ordinal, _)| observed.member(ordinal));
-    let members = members.filter(|member| can_place_new_member(observed, member.ordinal));
+    let members = members.filter(|member| can_replace_volume(observed, member.ordinal));
     let next = members.min_by_key(|member: &&Member| (member.is_leader, member.ordinal));
     let next = next.filter(|_| has_all_members && observed.desired_members() > 1);
     next.map_or_else(Vec::new, |member| remove(observed, member, REASON))

@@ -6,7 +6,7 @@ use metastore_crd::ReplaceMember;
 
 use super::State;
 use crate::members::alarm::removal_keeps_consistent_majority;
-use crate::members::placement::{can_place_new_member, no_node_message};
+use crate::members::placement::{can_place_new_member, can_replace_volume, no_place_message};
 use crate::proposals::{delete_volume, remove};
 use crate::{Health, ObservedCluster, Ordinal, Plan, Reason, Step, Task, VolumeContent};
 
@@ -43,7 +43,7 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &ReplaceMe
             State::waiting(observed)
         }
         Some(member) if member.id == former && lacks_node(observed, request) => {
-            State::rejected(no_node_message(observed, request.ordinal))
+            State::rejected(no_place_message(observed, request.ordinal))
         }
         Some(member) if member.id == former && is_needed_for_comparison(observed, former) => {
             State::running(
@@ -72,7 +72,12 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &ReplaceMe
 fn lacks_node(observed: &ObservedCluster, request: &ReplaceMember) -> bool {
     let member = observed.member(request.ordinal);
     let is_silent = member.is_some_and(|member| member.health == Health::Unreachable);
-    let is_lost = is_silent && (request.fenced || observed.is_volume_gone(request.ordinal));
+    if !is_silent {
+        return !can_replace_volume(observed, request.ordinal);
+    }
+
+    // The user may erase the hand-made volume of a member that does not run, and provide it again.
+    let is_lost = request.fenced || observed.is_volume_gone(request.ordinal);
     !is_lost && !can_place_new_member(observed, request.ordinal)
 }
 

@@ -157,6 +157,24 @@ fn a_condition_names_the_failure_that_would_end_the_quorum() {
 }
 
 #[test]
+fn a_running_member_keeps_its_hand_made_volume_until_a_free_one_exists() {
+    let text = "replicas 3 bootstrapped; 0 voter leader on=a1; 1 voter on=b1; 2 voter hand-made on=c1; node a1; node b1; node c1";
+    let replace = |text: &str| with_task(text, "replaceMember: {ordinal: 2}");
+    check_task(
+        &replace(text),
+        expect!["(AsWanted)"],
+        expect![
+            "Some(false) Refused: orders-2 is not replaced, because its volume is hand-made, and no free one is on a node that can run the new member: create a PersistentVolume there"
+        ],
+    );
+
+    let removal = Step::RemoveMember { member: 102 };
+    assert_eq!(plan(&replace(&format!("{text} free-volume"))).step, removal);
+    let silent = text.replace("hand-made", "unreachable hand-made");
+    assert_eq!(plan(&replace(&silent)).step, removal);
+}
+
+#[test]
 fn a_task_removes_no_member_whose_successor_has_no_node() {
     let text = "replicas 3 bootstrapped own-nodes; 0 voter leader on=a1; 1 voter on=b1; 2 voter on=c1; node a1; node b1; node c1 cordoned";
     let replace = |text: &str| with_task(text, "replaceMember: {ordinal: 2}");
