@@ -117,6 +117,19 @@ pub fn file_in(directory: &Destination, name: &str) -> Destination {
     file
 }
 
+/// Returns the file of a backup, whether or not it exists yet.
+pub fn backup_destination(backup: &MetaStoreBackup) -> Destination {
+    let name = backup.metadata.name.as_deref().unwrap_or_default();
+    let uid = backup.metadata.uid.as_deref().unwrap_or_default();
+    let status = backup.status.as_ref();
+    let location = status.and_then(|status| status.location.as_deref());
+    // The recorded name may be that of an uncompressed file, or have the UID from before the object was restored.
+    match location.and_then(|location| location.rsplit('/').next()) {
+        Some(file) => file_in(&backup.spec.destination, file),
+        None => backup_file(name, uid, &backup.spec.destination),
+    }
+}
+
 /// Returns the location that a source names instead of a MetaStoreBackup.
 pub fn source_location(source: &BackupSource) -> Destination {
     Destination {

@@ -3,9 +3,9 @@
 
 use crate::members::needed::held_restart;
 use crate::members::recovery::{is_quorum_lost, is_quorum_possibly_lost};
+use crate::members::serving::{are_voters_starting, is_starting, serving_members};
 use crate::members::stranded::{Stranded, delete_command, replace_command, stranded_members};
 use crate::rollout::was_removed;
-use crate::status::serving::{are_voters_starting, is_starting, serving_members};
 use crate::volumes::terminating::terminating_volume_message;
 use crate::{ObservedCluster, Ordinal, Plan, Pod, PodProblem, Reason, Step};
 

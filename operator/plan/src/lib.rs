@@ -43,20 +43,20 @@ pub mod volumes;
 pub mod writes;
 
 pub use input::{PlanInput, Rejections};
+pub use members::serving::serving_members;
 pub use observed::{
     AcceptedSchemes, Alarm, AlarmKind, BackupFile, BackupJob, BackupSearch, Claim, ClusterObject,
-    ConflictCause, ContainerResult, Damage, DataHash, DatabaseSize, DiskUsage, ExpiredCertificates,
-    FreeVolume, Health, InPlaceRestore, IsolationPod, IssuerChange, JobInputs, LastLogId,
-    MaintenanceState, Member, MigrationPod, MigrationReport, Node, Nodes, ObjectConflict,
-    ObservedCluster, Ordinal, PeerScheme, Pod, PodProblem, RecordedState, RestoreProgress,
-    RevisionAt, StatefulSetState, Task, TaskKind, TaskPriority, TemplateRevision, TlsRollout,
-    VolumeContent, VolumeIdentity, is_node_down,
+    ConflictCause, ContainerResult, Countdown, Damage, DataHash, DatabaseSize, DiskUsage,
+    ExpiredCertificates, FreeVolume, Health, InPlaceRestore, IsolationPod, IssuerChange, JobInputs,
+    LastLogId, MaintenanceState, Member, MigrationPod, MigrationReport, Node, Nodes,
+    ObjectConflict, ObservedCluster, Ordinal, PeerScheme, Pod, PodProblem, RecordedState,
+    RestoreProgress, RevisionAt, StatefulSetState, Task, TaskKind, TaskPriority, TemplateRevision,
+    TlsRollout, VolumeContent, VolumeIdentity, is_node_down,
 };
 pub use status::conditions::{conditions, even_members};
 pub use status::details::reason_details;
 pub use status::memory_limit::low_limit_message;
 pub use status::operation::current_operation;
-pub use status::serving::serving_members;
 pub use step::{ConditionUpdate, JobAction, JobChange, Plan, Reason, StartMode, Step};
 
 use rules::Rule;

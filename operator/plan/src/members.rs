@@ -11,6 +11,7 @@ pub mod next_pod;
 pub mod placement;
 pub mod recovery;
 pub mod scheduling;
+pub(crate) mod serving;
 pub(crate) mod stranded;
 pub(crate) mod unreachable_node;
 pub(crate) mod zones;

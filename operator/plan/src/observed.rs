@@ -1,6 +1,7 @@
 //! The state of a cluster at one moment. What could not be determined is represented as a value, not as an error.
 
 mod conflict;
+mod countdown;
 mod issuer;
 mod job;
 mod maintenance;
@@ -14,9 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metastore_crd::{MetaStoreClusterSpec, RolloutStatus, TaskRecord};
 
-use crate::members::countdown::Countdown;
-
 pub use conflict::{ConflictCause, ObjectConflict};
+pub use countdown::Countdown;
 pub use issuer::{ExpiredCertificates, IssuerChange};
 pub(crate) use issuer::{has_no_serving_member, starts_with_new_certificates};
 pub use job::{BackupJob, ContainerResult, JobInputs};

@@ -6,5 +6,4 @@ pub(crate) mod memory_limit;
 pub(crate) mod operation;
 pub mod readiness;
 pub(crate) mod replacement;
-pub(crate) mod serving;
 mod step_description;

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use kube::ResourceExt as _;
 use metastore_crd::{MetaStoreCluster, StrandedVolume};
 use metastore_plan::build::INCARNATION_ANNOTATION;
-use metastore_plan::members::countdown::Countdown;
 use metastore_plan::user_annotations::{APPROVE_ISSUER, APPROVE_ROLLOUT, FINISH_MIGRATION};
 use metastore_plan::{
-    ClusterObject, IssuerChange, Ordinal, RecordedState, TemplateRevision, TlsRollout,
+    ClusterObject, Countdown, IssuerChange, Ordinal, RecordedState, TemplateRevision, TlsRollout,
     VolumeIdentity,
 };
 

@@ -7,12 +7,11 @@ use kube::ResourceExt as _;
 use metastore_crd::{BackupSource, Destination, MetaStoreBackup, MetaStoreTask, RecoveryTarget};
 use metastore_plan::backup::change_archive::ChangeArchive;
 use metastore_plan::backup::{
-    FIND_CONTAINER, RESTORE_CONTAINER, file_in, has_succeeded, is_restorable, location,
-    source_location,
+    FIND_CONTAINER, RESTORE_CONTAINER, backup_destination, file_in, has_succeeded, is_restorable,
+    location, source_location,
 };
 use metastore_plan::build::backup_jobs::{
-    backup_destination, migration_objects, restore, restore_job_name, restore_name,
-    restore_trial_job_name,
+    migration_objects, restore, restore_job_name, restore_name, restore_trial_job_name,
 };
 use metastore_plan::{
     BackupFile, BackupJob, BackupSearch, ClusterObject, ObservedCluster, RecordedState,

@@ -8,8 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use metastore_crd::{BackupSource, Destination, MetaStoreBackup, MetaStoreCluster, MetaStoreTask};
 
 use super::managed::scheduled_time;
-use super::{backup_origin, file_in, has_succeeded, location, source_location};
-use crate::build::backup_jobs::backup_destination;
+use super::{backup_destination, backup_origin, file_in, has_succeeded, location, source_location};
 use crate::{BackupSearch, ConditionUpdate};
 
 /// Number of kept backups that a condition names.

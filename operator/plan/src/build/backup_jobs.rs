@@ -24,7 +24,7 @@ use crate::backup::change_archive::ChangeArchive;
 use crate::backup::job::{REQUEST_ANNOTATION, SETTINGS_ANNOTATION};
 use crate::backup::{
     FIND_CONTAINER, REMOVE_CONTAINER, RESTORE_CONTAINER, SAVE_CONTAINER, VERIFY_CONTAINER,
-    backup_file, backup_origin, file_in,
+    backup_destination, backup_origin,
 };
 use crate::names::{VOLUME_CONTAINER, secrets};
 use crate::{BackupFile, ClusterObject, JobInputs, Ordinal};
@@ -428,16 +428,4 @@ fn owned_job(kind: &str, owner: &ObjectMeta, mut job: Value) -> Value {
 
 fn uid_of(backup: &MetaStoreBackup) -> String {
     backup.metadata.uid.clone().unwrap_or_default()
-}
-
-/// Returns the file of a backup, whether or not it exists yet.
-pub fn backup_destination(backup: &MetaStoreBackup) -> Destination {
-    let name = backup.metadata.name.as_deref().unwrap_or_default();
-    let status = backup.status.as_ref();
-    let location = status.and_then(|status| status.location.as_deref());
-    // The recorded name may be that of an uncompressed file, or have the UID from before the object was restored.
-    match location.and_then(|location| location.rsplit('/').next()) {
-        Some(file) => file_in(&backup.spec.destination, file),
-        None => backup_file(name, &uid_of(backup), &backup.spec.destination),
-    }
 }

@@ -7,27 +7,12 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::Timestamp;
-use metastore_crd::StrandedCause;
 
 use crate::members::stranded::Stranded;
-use crate::{ObservedCluster, Ordinal};
+use crate::{Countdown, ObservedCluster, Ordinal};
 
 /// Minimum seconds between the announcement of a deletion and its time.
 const MIN_NOTICE_SECONDS: i64 = 10;
-
-/// The record about one stranded member. Times are Unix times.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Countdown {
-    /// UID of the member's claim.
-    pub claim: String,
-    pub cause: StrandedCause,
-    /// Start of the delay, moved forward by the time that did not count.
-    pub since: i64,
-    /// Time since which the delay does not count.
-    pub paused_at: Option<i64>,
-    /// Earliest time of the deletion; `None` while the volume is kept.
-    pub delete_at: Option<i64>,
-}
 
 /// Returns the record that this reconcile pass writes. It is the same as before unless something has happened.
 pub fn countdowns(observed: &ObservedCluster) -> BTreeMap<Ordinal, Countdown> {

@@ -12,6 +12,7 @@ use crate::members::recovery::{
     is_quorum_lost, is_quorum_possibly_lost, lost_members, members_with_unknown_volume,
     most_up_to_date, no_survivor_advice, uncertain_survivor_reason, with_data,
 };
+use crate::members::serving::{are_voters_starting, serving_members, stalled_voters};
 use crate::members::stranded::{delete_command, ineffective_delay_message};
 use crate::members::unreachable_node::append_unreachable_node;
 use crate::members::zones;
@@ -19,7 +20,6 @@ use crate::quorum::quorum_size;
 use crate::rollout::rejected_change;
 use crate::status::details::{deferred_change_message, failed_rollout_message};
 use crate::status::operation::is_in_progress;
-use crate::status::serving::{are_voters_starting, serving_members, stalled_voters};
 use crate::task::waiting_rescue_message;
 use crate::{
     ConditionUpdate, Health, ObservedCluster, Ordinal, Plan, PlanInput, Pod, Reason, Step,

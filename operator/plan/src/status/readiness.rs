@@ -5,9 +5,9 @@ use metastore_crd::{BackupStatus, ConditionType};
 
 use crate::backup::{blocked_message, file_conditions, has_succeeded};
 use crate::cause::first_cause;
+use crate::members::serving::serving_members;
 use crate::object_conflict::{conflict_message, has_refused_pods};
 use crate::status::operation::is_in_progress;
-use crate::status::serving::serving_members;
 use crate::{
     ConditionUpdate, ConflictCause, ObjectConflict, ObservedCluster, Plan, PlanInput, Reason,
     reason_details,

@@ -5,11 +5,11 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::jiff::Timestamp;
 use metastore_crd::{BackupRetention, Destination, MetaStoreBackup};
 use metastore_plan::backup::{
-    BackupPhase, SAVE_CONTAINER, ScheduleHealth, ScheduledBackup, VERIFY_CONTAINER, backup_file,
-    cluster_backup_condition, conditions, expired, failure_message, has_succeeded, location,
-    schedule_condition,
+    BackupPhase, SAVE_CONTAINER, ScheduleHealth, ScheduledBackup, VERIFY_CONTAINER,
+    backup_destination, backup_file, cluster_backup_condition, conditions, expired,
+    failure_message, has_succeeded, location, schedule_condition,
 };
-use metastore_plan::build::backup_jobs::{backup_destination, remove, save};
+use metastore_plan::build::backup_jobs::{remove, save};
 use metastore_plan::cron::{deadline, next};
 use metastore_plan::{BackupJob, ConditionUpdate};
 use serde_json::{Value, json};
