@@ -13,9 +13,18 @@ use crate::{ObservedCluster, Ordinal, Plan, Pod, PodProblem, Reason, Step};
 /// by themselves, for example while the kubelet fills its cache of Secrets.
 const KUBELET_RETRY_SECONDS: i64 = 60;
 
+/// The scheduler's words for nodes that would fit, but have no free volume of the claim's class.
+const NO_FREE_VOLUME: &str = "didn't find available persistent volumes to bind";
+
 impl PodProblem {
     fn describe(&self, pod: &str) -> (Reason, String) {
         match self {
+            Self::Unschedulable(text) if text.contains(NO_FREE_VOLUME) => (
+                Reason::Unschedulable,
+                format!(
+                    "no node that can run {pod} has a free volume ({text}): create a PersistentVolume of the claim's class and size, or correct `storage`"
+                ),
+            ),
             Self::Unschedulable(text) => (
                 Reason::Unschedulable,
                 format!(

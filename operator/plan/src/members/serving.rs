@@ -30,6 +30,18 @@ pub(crate) fn are_voters_starting(observed: &ObservedCluster) -> bool {
     unready_voters(observed).next().is_some() && stalled_voters(observed).next().is_none()
 }
 
+/// Returns the ordinals that should have a member, and get none because their pods cannot run.
+pub(crate) fn stalled_newcomers(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
+    let lacks_member = |ordinal: Ordinal| {
+        let is_desired = ordinal < observed.desired_members();
+        is_desired && observed.members.is_some() && observed.member(ordinal).is_none()
+    };
+    let is_stalled = |pod: &Pod| pod.problem.is_some() && !is_starting(observed, pod);
+    let pods = observed.pods.iter();
+    pods.filter(move |(ordinal, pod)| lacks_member(**ordinal) && is_stalled(pod))
+        .map(|(ordinal, _)| *ordinal)
+}
+
 /// Returns whether time alone explains why a pod is not ready.
 pub(crate) fn is_starting(observed: &ObservedCluster, pod: &Pod) -> bool {
     let is_recent = observed.maintenance.now - pod.created < STARTUP_SECONDS;

@@ -6,13 +6,15 @@ mod volume_protection;
 
 use metastore_crd::ConditionType;
 
-use crate::cause::append_cause;
+use crate::cause::{append_cause, first_cause};
 use crate::members::damage::damage_message;
 use crate::members::recovery::{
     is_quorum_lost, is_quorum_possibly_lost, lost_members, members_with_unknown_volume,
     most_up_to_date, no_survivor_advice, uncertain_survivor_reason, with_data,
 };
-use crate::members::serving::{are_voters_starting, serving_members, stalled_voters};
+use crate::members::serving::{
+    are_voters_starting, serving_members, stalled_newcomers, stalled_voters,
+};
 use crate::members::stranded::{delete_command, ineffective_delay_message};
 use crate::members::unreachable_node::append_unreachable_node;
 use crate::members::zones;
@@ -183,6 +185,9 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     if let Some(message) = unready_pods_message(observed) {
         return degraded_condition(true, Reason::PodNotReady, message);
     }
+    if let Some(condition) = missing_members_condition(observed) {
+        return condition;
+    }
     let (reason, message) = if lost {
         let reason = Reason::NoQuorum;
         let message = append_cause(observed, reason.sentence().into());
@@ -205,6 +210,17 @@ fn unready_pods_message(observed: &ObservedCluster) -> Option<String> {
         names.join(", ")
     );
     Some(append_cause(observed, message))
+}
+
+/// Reports the pods that cannot run, and so cannot replace a member or add one.
+fn missing_members_condition(observed: &ObservedCluster) -> Option<ConditionUpdate> {
+    let names = observed.names_of(stalled_newcomers(observed));
+    if names.is_empty() {
+        return None;
+    }
+    let (reason, cause) = first_cause(observed)?;
+    let message = format!("without a member: {}; {cause}", names.join(", "));
+    Some(degraded_condition(true, reason, message))
 }
 
 fn members_with_corrupt_data(observed: &ObservedCluster) -> impl Iterator<Item = String> {

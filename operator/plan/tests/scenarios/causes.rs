@@ -102,6 +102,29 @@ fn a_pod_without_a_node_stalls_the_cluster_only_after_its_deadline() {
 }
 
 #[test]
+fn a_successor_that_finds_no_volume_degrades_the_cluster_after_its_time_to_start() {
+    let mut short = observed(
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 unknown unschedulable unbound",
+    );
+    let error = "3 node(s) didn't find available persistent volumes to bind";
+    short.pods.get_mut(&2).unwrap().problem = Some(PodProblem::Unschedulable(error.into()));
+    check(
+        &short,
+        &[ConditionType::Degraded],
+        expect!["Degraded=Some(false) AsWanted: The cluster is as the spec requests."],
+    );
+
+    short.maintenance.now = 120;
+    check(
+        &short,
+        &[ConditionType::Degraded],
+        expect![
+            "Degraded=Some(true) Unschedulable: without a member: orders-2; no node that can run orders-2 has a free volume (3 node(s) didn't find available persistent volumes to bind): create a PersistentVolume of the claim's class and size, or correct `storage`"
+        ],
+    );
+}
+
+#[test]
 fn a_change_without_a_node_is_not_mistaken_for_a_lost_volume() {
     let mut single = observed("replicas 1 bootstrapped no-quorum; 0 unknown unschedulable");
     // Its volume may be on a node that no longer exists.
