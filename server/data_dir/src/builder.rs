@@ -16,10 +16,11 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
 use metastore_engine::{Batch, Engine, Kind};
+use metastore_files::Space;
 use metastore_mvcc::Snapshot;
 use metastore_proto::etcdserverpb::Member;
 use metastore_raft::types::PeerNode;
-use metastore_raft::{StateDirectory, free_bytes, initial_log};
+use metastore_raft::{StateDirectory, initial_log};
 use metastore_state_machine::exported_state::{
     AuthState, InitialCluster, put_initial_cluster, put_origin, put_origin_content,
 };
@@ -181,7 +182,7 @@ fn initial_cluster_rows(identity: &Identity) -> anyhow::Result<Batch> {
 
 /// Returns an error if the file system of a directory has fewer free bytes.
 pub fn check_free_space(directory: &Path, bytes: u64) -> anyhow::Result<()> {
-    let free = free_bytes(directory).context("free space")?;
+    let free = Space::of_path(directory).context("free space")?.free_bytes;
     if free < bytes {
         bail!(
             "{} has {free} bytes free, {bytes} are needed",

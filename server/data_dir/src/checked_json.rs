@@ -1,8 +1,8 @@
 //! JSON objects whose last field, `checksum`, is the CRC-32C of the bytes before it. The field is optional, because earlier
 //! versions neither write nor preserve it.
 
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 use metastore_engine::replace_file;
 use serde::Serialize;
@@ -17,7 +17,7 @@ pub(crate) fn encode(value: &impl Serialize) -> io::Result<String> {
 
 /// Reads a file; none if it does not exist. Corruption is [`io::ErrorKind::InvalidData`].
 pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
-    match fs::read_to_string(path) {
+    match metastore_files::read_to_string(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         text => decode(&text?)
             .map(Some)
@@ -27,7 +27,7 @@ pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
 
 /// Adds the checksum to a valid file of an earlier version.
 pub(crate) fn add_checksum(path: &Path) -> io::Result<()> {
-    let text = fs::read_to_string(path)?;
+    let text = metastore_files::read_to_string(path)?;
     if text.contains(FIELD) {
         return Ok(());
     }

@@ -15,7 +15,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use metastore_engine::{replace_file, sync_parent};
-use metastore_raft::{KnownHistory, StateDirectory, free_bytes};
+use metastore_files::Space;
+use metastore_raft::{KnownHistory, StateDirectory};
 
 use crate::directory::import_layout::{Layout, SUBDIRECTORY, log_directory};
 use crate::directory::staging::STAGING_DIR;
@@ -160,7 +161,7 @@ pub fn check(location: &Location, state_bytes: u64) -> anyhow::Result<()> {
             .unwrap_or(Path::new("."));
         let needed = bytes.saturating_add(RESERVE_BYTES);
         ensure!(
-            free_bytes(existing)? >= needed,
+            Space::of_path(existing)?.free_bytes >= needed,
             "{} needs {} MiB of disk space beside the old files",
             path.display(),
             needed >> 20
@@ -208,7 +209,7 @@ pub fn finish(location: &Location) -> anyhow::Result<Option<PathBuf>> {
         return discard(location).map(|()| None);
     }
     let _staged = lock(&staged.join("member"))?;
-    let text = fs::read_to_string(staged.join(NAME_FILE))?;
+    let text = metastore_files::read_to_string(staged.join(NAME_FILE))?;
     let (name, old_inode) = text.split_once(' ').unwrap_or_default();
     if member_inode(location).is_some_and(|(_, inode)| inode.to_string() != old_inode) {
         return discard(location).map(|()| None);

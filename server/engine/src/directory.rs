@@ -78,7 +78,7 @@ impl Directory {
     #[cfg(feature = "rocksdb")]
     pub(crate) fn is_partial(&self) -> Result<bool, Error> {
         let file = self.path.join(FORMAT);
-        let text = fs::read_to_string(&file).map_err(Error::io("read", &file))?;
+        let text = metastore_files::read_to_string(&file).map_err(Error::io("read", &file))?;
         Ok(text == format_text(Kind::RocksDb, PARTIAL_VERSION))
     }
 
@@ -176,7 +176,7 @@ pub(crate) fn check(path: &Path, kind: Kind) -> Result<bool, Error> {
         expected: format!("a {} engine of format {VERSION}", kind.name()),
         is_engine,
     };
-    let text = match fs::read(&file) {
+    let text = match metastore_files::read(&file) {
         Ok(text) => String::from_utf8_lossy(&text).into_owned(),
         Err(error) if error.kind() == ErrorKind::NotFound => {
             return match find_unexpected_file(path)? {
@@ -242,7 +242,7 @@ fn newest_version(kind: Kind) -> u32 {
 /// Returns whether `FORMAT` is readable, and says that the files contain no part of a transaction.
 #[cfg(feature = "rocksdb")]
 pub(crate) fn has_only_whole_transactions(path: &Path) -> bool {
-    fs::read_to_string(path.join(FORMAT))
+    metastore_files::read_to_string(path.join(FORMAT))
         .is_ok_and(|text| text == format_text(Kind::RocksDb, VERSION))
 }
 

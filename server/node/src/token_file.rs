@@ -44,7 +44,7 @@ impl TokenFile {
 
     /// Loads the tokens of the last run. If the file is missing or corrupt, the clients must authenticate again.
     pub(crate) fn read(&self) -> SavedTokens {
-        let bytes = fs::read(&self.0).unwrap_or_default();
+        let bytes = metastore_files::read(&self.0).unwrap_or_default();
         SavedTokens::decode(&bytes[..]).unwrap_or_default()
     }
 

@@ -48,7 +48,7 @@ pub use metastore_peer::{Connect, PeerStream, PeerStreamFuture, plain_tcp};
 pub use metastore_proto::{Damage, Severity};
 pub use proposal::proposer::MAX_COMMAND_BYTES;
 pub use proposal::queue::ProposalFlow;
-pub use replica::disk_space::{NeedsSpace, free_bytes};
+pub use replica::disk_space::NeedsSpace;
 pub use replica::progress::LogProgress;
 pub use rpc::grpc_service::LocalMemberInfo;
 pub use rpc::query::{HashError, PeerQuery};

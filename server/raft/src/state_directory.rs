@@ -205,7 +205,7 @@ fn write_current(path: &Path, number: u64) -> io::Result<()> {
 /// Returns the number in `CURRENT`, which must be one of `states` unless the member is new. Only the first state needs no
 /// such file.
 fn read_current(path: &Path, states: &[u64]) -> Result<Option<u64>, StateError> {
-    let content = match fs::read_to_string(path.join(CURRENT)) {
+    let content = match metastore_files::read_to_string(path.join(CURRENT)) {
         Ok(content) => content,
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io_error(path)(error)),
         Err(_) if matches!(states, [] | [1]) => return Ok(None),

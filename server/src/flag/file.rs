@@ -10,7 +10,6 @@ mod suggestion;
 mod yaml_path;
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -33,6 +32,11 @@ const KEYS_WITHOUT_FLAG: [&str; 3] = [
     "client-transport-security.skip-client-san-verification",
 ];
 
+/// The parser needs up to a hundred times as much memory.
+const MAX_FILE_BYTES: u64 = 1 << 20;
+/// For each token, the parser visits all open `[` and `{`, and it checks their depth only at the
+/// end. Only the parser can tell which of them are open, so all of them count.
+const MAX_BRACKETS: usize = 4096;
 /// How much larger a document may be with its aliases replaced than the file.
 const MAX_EXPANSION_FACTOR: usize = 4;
 /// A short document may be larger by this size.
@@ -44,6 +48,8 @@ pub enum Error {
     Read { path: PathBuf, error: io::Error },
     #[error("error converting YAML to JSON: yaml: {0}")]
     Yaml(serde_yaml::Error),
+    #[error("error converting YAML to JSON: yaml: more than {MAX_BRACKETS} opening brackets")]
+    TooManyBrackets,
     /// A value has the wrong type.
     #[error(
         "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {actual} into Go {yaml_path} of type {expected}"
@@ -84,10 +90,11 @@ fn operation_of(error: &io::Error) -> &'static str {
 /// # Errors
 /// With etcd's message.
 pub fn load(path: &Path, events: &mut Vec<DeferredEvent>) -> Result<Values, Error> {
-    let bytes = fs::read(path).map_err(|error| Error::Read {
-        path: path.to_owned(),
-        error,
-    })?;
+    let bytes =
+        metastore_files::read_limited(path, MAX_FILE_BYTES).map_err(|error| Error::Read {
+            path: path.to_owned(),
+            error,
+        })?;
     parse(&bytes, events)
 }
 
@@ -176,6 +183,11 @@ fn root(bytes: &[u8], events: &mut Vec<DeferredEvent>) -> Result<Map, Error> {
             "the configuration file contains a no-break space; write an ordinary space instead";
         events.push(DeferredEvent::warn(message).with("line", line));
     }
+    let brackets = text.iter().filter(|byte| matches!(byte, b'[' | b'{'));
+    if brackets.count() > MAX_BRACKETS {
+        return Err(Error::TooManyBrackets);
+    }
+
     let mut documents = serde_yaml::Deserializer::from_slice(&text);
     let Some(first) = documents.next() else {
         return Ok(Map::new());
@@ -478,6 +490,10 @@ mod tests {
             "open nope.yaml: no such file or directory"
         );
         assert_eq!(load_error("/"), "read /: is a directory");
+        assert_eq!(
+            load_error("/dev/zero"),
+            "open /dev/zero: the file has more than 1048576 bytes"
+        );
     }
 
     #[test]
@@ -486,6 +502,8 @@ mod tests {
         let aliases = format!("a: &a {}\nb: [{}]", "x".repeat(1_000), "*a,".repeat(1_000));
         for (text, reason) in [
             (keys, "invalid map key"),
+            ("[".repeat(200), "recursion limit exceeded"),
+            ("{a: [']}', ".repeat(3_000), "opening brackets"),
             (aliases, "document contains excessive aliasing"),
         ] {
             let error = error(&text);

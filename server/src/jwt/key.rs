@@ -1,6 +1,5 @@
 //! The keys of tokens, in the formats of `golang-jwt`, and their signatures (RFC 7518, RFC 8037).
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use aws_lc_rs::rand::SystemRandom;
@@ -272,7 +271,7 @@ fn public_key(path: &Path) -> Result<Vec<u8>, Error> {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    fs::read(path).map_err(|error| Error::File {
+    metastore_files::read(path).map_err(|error| Error::File {
         path: path.to_owned(),
         error,
     })

@@ -9,6 +9,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use metastore_files::Space;
 use parking_lot::Mutex;
 use rustix::fs::{AtFlags, CWD, FallocateFlags, StatxFlags, statx};
 
@@ -171,8 +172,8 @@ impl Directory {
 
     /// Returns the free bytes of the directory's file system.
     pub(super) fn free_bytes(&self) -> Result<u64, Error> {
-        let stat = rustix::fs::fstatvfs(&self.handle).context("stat", &self.path)?;
-        Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+        let space = Space::of_file(&self.handle).context("stat", &self.path)?;
+        Ok(space.free_bytes)
     }
 
     pub(super) fn open_segment(&self, id: u64) -> Result<SegmentFile, Error> {

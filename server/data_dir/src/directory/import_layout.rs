@@ -108,7 +108,8 @@ impl Layout {
 
     pub(crate) fn has_repair_fence(&self) -> bool {
         let path = self.data_dir.join(FENCE);
-        self.has_fence() && fs::read(path).is_ok_and(|text| text == REPAIR_FENCE_TEXT.as_bytes())
+        self.has_fence()
+            && metastore_files::read(path).is_ok_and(|text| text == REPAIR_FENCE_TEXT.as_bytes())
     }
 
     pub(crate) fn create_repair_fence(&self) -> io::Result<()> {

@@ -75,7 +75,7 @@ impl EtcdFingerprint {
     /// Loads what [`EtcdFingerprint::save`] has stored in the directory `member`.
     pub(super) fn load(member: &Path) -> anyhow::Result<Self> {
         let path = member.join(FINGERPRINT_FILE);
-        let text = std::fs::read_to_string(&path);
+        let text = metastore_files::read_to_string(&path);
         let text = text.with_context(|| format!("read {}", path.display()))?;
         serde_json::from_str(&text).with_context(|| format!("read {}", path.display()))
     }

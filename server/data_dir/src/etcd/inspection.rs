@@ -7,7 +7,7 @@ use std::{fs, iter};
 
 use anyhow::Context;
 use metastore_etcd_wal::RaftLog;
-use metastore_raft::free_bytes;
+use metastore_files::Space;
 use metastore_switch::WaitRecord;
 
 use super::EtcdFiles;
@@ -61,7 +61,9 @@ impl EtcdInspection {
             cluster_version: cluster.cluster_version,
             is_restored: facts.etcd == EtcdData::Restored,
             database_bytes: database.bytes(),
-            free_bytes: free_bytes(&layout.member).context("free space")?,
+            free_bytes: Space::of_path(&layout.member)
+                .context("free space")?
+                .free_bytes,
         })
     }
 

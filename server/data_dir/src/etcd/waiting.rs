@@ -32,7 +32,7 @@ pub(super) fn has_record(layout: &Layout) -> bool {
 
 pub(super) fn load_record(layout: &Layout) -> anyhow::Result<WaitRecord> {
     let path = record_path(layout);
-    let read = || anyhow::Ok(serde_json::from_slice(&fs::read(&path)?)?);
+    let read = || anyhow::Ok(serde_json::from_slice(&metastore_files::read(&path)?)?);
     let advice = "to import again, run `metastore import revert` on this member";
     read().map_err(|error| anyhow!("read {}: {error}; {advice}", path.display()))
 }

@@ -54,7 +54,7 @@ pub(super) struct Findings {
 
 impl Findings {
     pub(super) fn load(files: Arc<FileCheck>) -> Self {
-        let marker = fs::read(files.state_directory.join(MARKER)).ok();
+        let marker = metastore_files::read(files.state_directory.join(MARKER)).ok();
         let mut this = Self {
             files,
             list: Vec::new(),

@@ -11,7 +11,7 @@ use metastore_proto::FeatureLevel;
 const FILE: &str = "COUNTS_REVISIONS";
 
 pub(super) fn load(state_directory: &Path) -> FeatureLevel {
-    let Ok(content) = fs::read(state_directory.join(FILE)) else {
+    let Ok(content) = metastore_files::read(state_directory.join(FILE)) else {
         return FeatureLevel::NONE;
     };
     let number = String::from_utf8_lossy(&content).trim().parse();

@@ -63,7 +63,7 @@ pub(crate) fn read_lost_index(directory: &Path) -> Option<Option<u64>> {
 }
 
 fn read(file: &Path) -> io::Result<Option<(Option<u64>, String)>> {
-    let content = match fs::read(file) {
+    let content = match metastore_files::read(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         content => String::from_utf8_lossy(&content?).into_owned(),
     };

@@ -19,7 +19,7 @@ pub(crate) fn save(directory: &Path, reason: &str) -> io::Result<()> {
 /// Returns why the member must not start; none if the file does not exist.
 pub(crate) fn read(directory: &Path) -> io::Result<Option<Failure>> {
     let file = directory.join(FILE);
-    let content = match fs::read(&file) {
+    let content = match metastore_files::read(&file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         content => content?,
     };

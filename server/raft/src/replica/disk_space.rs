@@ -4,11 +4,12 @@
 //! votes, entries in flight, and the flush after which the log can be purged. The caller that starts the group defines
 //! which commands need disk space.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use metastore_files::Space;
 use metastore_mvcc::{Health, Store};
 use metastore_proto::commandpb::{Command, Entry};
 use metastore_wal::{LogSpace, SpaceCallback};
@@ -149,7 +150,9 @@ impl DiskSpace {
     ) {
         while !shared.is_stopped() {
             // If the free space is unknown, the disk does not count as full.
-            let available = free_bytes(&directory).ok();
+            let available = Space::of_path(&directory)
+                .ok()
+                .map(|space| space.free_bytes);
             let is_full = available.is_some_and(|available| available < RESERVED_BYTES);
             if self.disk_full.load(Relaxed) != is_full {
                 self.set_full(&self.disk_full, is_full);
@@ -169,15 +172,6 @@ impl DiskSpace {
             tokio::time::sleep(interval).await;
         }
     }
-}
-
-/// Returns the free bytes of the file system of a directory.
-///
-/// # Errors
-/// The directory does not exist.
-pub fn free_bytes(directory: &Path) -> rustix::io::Result<u64> {
-    let stat = rustix::fs::statvfs(directory)?;
-    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +28,7 @@ pub(super) struct CaCertificates {
 }
 
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    fs::read(path).map_err(|error| Error::File {
+    metastore_files::read(path).map_err(|error| Error::File {
         operation: "open",
         path: path.to_owned(),
         error,
@@ -199,7 +198,7 @@ impl RevocationList {
             .collect::<Result<Vec<_>, _>>()
             .unwrap_or_default();
         if lists.is_empty() {
-            lists.push(CertificateRevocationListDer::from(bytes.clone()));
+            lists.push(CertificateRevocationListDer::from(bytes));
         }
         let mut serials = BTreeSet::new();
         for list in &lists {

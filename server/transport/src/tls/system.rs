@@ -60,7 +60,7 @@ fn read(
     for directory in &directories {
         match list(directory) {
             Ok(paths) => {
-                for content in paths.iter().flat_map(fs::read) {
+                for content in paths.iter().flat_map(metastore_files::read) {
                     add_certificates(&mut certificates, &content);
                 }
             }
