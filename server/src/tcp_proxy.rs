@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use metastore_transport::connection_limit::{ConnectionLimit, Limited};
-use tokio::net::{TcpListener, TcpStream};
+use metastore_transport::dial::connect_first;
+use tokio::net::{TcpListener, TcpStream, lookup_host};
 
 /// Timeout for connecting. A member that exceeds it counts as unreachable.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -152,7 +153,8 @@ impl TcpProxy {
 /// # Errors
 /// The member cannot be reached within five seconds.
 pub async fn dial(address: &str) -> io::Result<TcpStream> {
-    let dialed = tokio::time::timeout(DIAL_TIMEOUT, TcpStream::connect(address)).await;
+    let connecting = async { connect_first(lookup_host(address).await?, TcpStream::connect).await };
+    let dialed = tokio::time::timeout(DIAL_TIMEOUT, connecting).await;
     let stream = dialed.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
     stream.set_nodelay(true)?;
     Ok(stream)

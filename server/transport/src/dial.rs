@@ -2,6 +2,7 @@
 //!
 //! Supports TCP and Unix sockets, with TLS if the URL's scheme requires it, and a configured local address.
 
+mod fallback;
 mod known_addresses;
 
 use std::io;
@@ -15,6 +16,7 @@ use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
 use crate::stream::Stream;
 use crate::tls::PeerClientTls;
 use crate::url::Url;
+pub use fallback::connect_first;
 use known_addresses::KnownAddresses;
 
 /// Opens connections to other members. A clone is another handle.
@@ -68,7 +70,7 @@ impl Dialer {
         match &self.known_addresses {
             Some(known) if !url.is_unix() => {
                 let dial = |addresses| self.connect_in_time(&url, Some(addresses));
-                known.dial(url.authority(), dial).await
+                known.dial(&url, dial).await
             }
             _ => self.connect_in_time(&url, None).await,
         }
@@ -118,9 +120,9 @@ impl Dialer {
         }
         let addresses = match addresses {
             Some(addresses) => addresses,
-            None => lookup_host(url.authority()).await?.collect(),
+            None => lookup_host(url.host_and_port()?).await?.collect(),
         };
-        let stream = self.connect_tcp(url, addresses).await?;
+        let stream = connect_first(addresses, |address| self.connect_from(address)).await?;
         stream.set_nodelay(true)?;
         let write = u32::try_from(self.timeouts.write.as_millis()).unwrap_or(u32::MAX);
         sockopt::set_tcp_user_timeout(&stream, write)?;
@@ -128,17 +130,6 @@ impl Dialer {
             Some(tls) => Stream::TcpTls(Box::new(tls.connect(url.host(), stream).await?)),
             None => Stream::Tcp(stream),
         })
-    }
-
-    async fn connect_tcp(&self, url: &Url, addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
-        let mut failure = io::Error::new(io::ErrorKind::NotFound, format!("no address of {url}"));
-        for address in addresses {
-            match self.connect_from(address).await {
-                Ok(stream) => return Ok(stream),
-                Err(error) => failure = error,
-            }
-        }
-        Err(failure)
     }
 
     async fn connect_from(&self, address: SocketAddr) -> io::Result<TcpStream> {

@@ -5,6 +5,7 @@
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+pub(crate) mod hosts_file;
 mod question;
 
 use std::fmt;
@@ -70,7 +71,7 @@ pub struct Resolver {
 impl Resolver {
     /// Creates the resolver of this host from `/etc/resolv.conf`. Without that file, uses a name server on loopback.
     pub fn from_system_config() -> Self {
-        Self::read(&std::fs::read(CONFIGURATION).unwrap_or_default())
+        Self::read(&metastore_files::read(CONFIGURATION).unwrap_or_default())
     }
 
     /// Parses the file. As in Go, invalid parts are ignored.

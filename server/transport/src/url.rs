@@ -2,8 +2,13 @@
 //!
 //! Follows etcd's rules and messages (`client/pkg/types/urls.go`) on top of Go's `url.Parse`. Resolves no names.
 
+mod password;
+
 use std::fmt;
+use std::io;
 use std::path::PathBuf;
+
+pub use password::{REDACTED, redact_passwords};
 
 /// The transport of a URL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -24,8 +29,9 @@ pub struct Url {
     text: String,
     scheme: Scheme,
     /// `host:port` for TCP; the part between `//` and the path for a socket.
-    authority: String,
-    path: String,
+    authority: Box<str>,
+    host: Box<str>,
+    path: Box<str>,
 }
 
 /// Why a URL is rejected, with the messages of etcd and of Go's `net/url`.
@@ -44,6 +50,9 @@ pub enum Error {
     Address(String),
     #[error("URL must not contain a path: {0}")]
     Path(String),
+    /// The text is redacted.
+    #[error("URL must not contain a password: {0}")]
+    Password(String),
 }
 
 impl Url {
@@ -53,6 +62,7 @@ impl Url {
     /// With etcd's message.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let text = text.trim();
+        reject_passwords(text)?;
         let parse_error = |reason: String| Error::Parse {
             url: text.to_owned(),
             reason,
@@ -91,8 +101,9 @@ impl Url {
         let url = Self {
             text: format!("{}{}", scheme.as_str(), &text[scheme.as_str().len()..]),
             scheme,
-            authority: authority.to_owned(),
-            path: path.to_owned(),
+            authority: authority.into(),
+            host: decode_host(authority).into(),
+            path: path.into(),
         };
         if !url.is_unix() {
             if split_host_port(&url.authority).is_none() {
@@ -110,6 +121,7 @@ impl Url {
     /// # Errors
     /// As for [`Url::parse`], for the first invalid one.
     pub fn parse_list(text: &str) -> Result<Vec<Self>, Error> {
+        reject_passwords(text)?;
         let mut urls = text
             .split(',')
             .map(Self::parse)
@@ -121,15 +133,16 @@ impl Url {
     /// Creates a TCP URL from `port` and `host`, which may be an IPv6 address.
     pub fn tcp(scheme: Scheme, host: &str, port: &str) -> Self {
         let authority = if host.contains(':') {
-            format!("[{host}]:{port}")
+            format!("[{}]:{port}", host.replacen('%', "%25", 1))
         } else {
             format!("{host}:{port}")
         };
         Self {
             text: format!("{}://{authority}", scheme.as_str()),
             scheme,
-            authority,
-            path: String::new(),
+            authority: authority.into(),
+            host: host.into(),
+            path: Box::default(),
         }
     }
 
@@ -149,9 +162,19 @@ impl Url {
         matches!(self.scheme, Scheme::Https | Scheme::Unixs)
     }
 
-    /// Returns the host without brackets; empty for a socket without one.
+    /// Returns the host without brackets; empty for a socket without one. An IPv6 address can have
+    /// a zone, as in `fe80::1%eth0`.
     pub fn host(&self) -> &str {
-        split_host_port(&self.authority).map_or(&self.authority, |(host, _)| host)
+        &self.host
+    }
+
+    /// Returns what the resolver needs.
+    ///
+    /// # Errors
+    /// The port is empty or too large.
+    pub fn host_and_port(&self) -> io::Result<(&str, u16)> {
+        let invalid = |_| io::Error::new(io::ErrorKind::InvalidInput, "invalid port value");
+        Ok((self.host(), self.port().parse().map_err(invalid)?))
     }
 
     /// Returns the port as it was written; empty if there is none.
@@ -190,6 +213,28 @@ impl Scheme {
 
 pub fn to_strings(urls: &[Url]) -> Vec<String> {
     urls.iter().map(Url::to_string).collect()
+}
+
+/// Checks an endpoint, or a list of them, before any message can repeat it.
+///
+/// # Errors
+/// It contains a password, which no connection would use.
+pub fn reject_passwords(text: &str) -> Result<(), Error> {
+    let redacted = redact_passwords(text);
+    if redacted == text {
+        Ok(())
+    } else {
+        Err(Error::Password(redacted))
+    }
+}
+
+/// Returns the host. In a URL, the `%` before the zone of an IPv6 address is written as `%25`.
+fn decode_host(authority: &str) -> String {
+    let host = split_host_port(authority).map_or(authority, |(host, _)| host);
+    match host.split_once("%25") {
+        Some((address, zone)) if !zone.is_empty() => format!("{address}%{zone}"),
+        _ => host.to_owned(),
+    }
 }
 
 /// Returns the lower-case scheme and the rest after its colon; Go's `getScheme`.
@@ -316,6 +361,14 @@ mod tests {
         );
         let url = Url::parse("http://10.0.0.1:").expect("a URL");
         assert_eq!((url.host(), url.port()), ("10.0.0.1", ""));
+    }
+
+    #[test]
+    fn decodes_the_zone_of_an_address() {
+        let url = Url::parse("http://[fe80::1%25eth0]:2380").expect("a URL");
+        assert_eq!(url.host(), "fe80::1%eth0");
+        assert_eq!(url.as_str(), "http://[fe80::1%25eth0]:2380");
+        assert_eq!(Url::tcp(Scheme::Http, url.host(), url.port()), url);
     }
 
     #[test]

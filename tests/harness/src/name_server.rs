@@ -125,6 +125,11 @@ impl NameServer {
         Ok(fs::write(self.etc().join("resolv.conf"), servers)?)
     }
 
+    /// Replaces `/etc/hosts` for the binaries that use this server.
+    pub fn set_hosts_file(&self, text: &str) -> Result<()> {
+        Ok(fs::write(self.etc().join("hosts"), text)?)
+    }
+
     /// Lets the server fail from now on. Only the first call has an effect.
     pub fn fail(&self, fault: NameServerFault) {
         self.fault.get_or_init(|| fault);

@@ -4,13 +4,14 @@
 //! so a new address is used by that dial or, if the old address has refused it first, by the next one.
 
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, timeout};
 
 use crate::lookup_cache::{Lookup, LookupCache, LookupState};
+use crate::url::Url;
 
 /// Allows for several silent name servers, each of which takes 5 s by default.
 const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -21,8 +22,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A lookup that takes this long is logged.
 const SLOW_LOOKUP_TIME: Duration = Duration::from_secs(1);
 
-/// Returns the addresses of `host:port`. Blocks.
-type Resolve = Arc<dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync>;
+/// Returns the addresses of a URL. Blocks.
+type Resolve = Arc<dyn Fn(&Url) -> io::Result<Vec<SocketAddr>> + Send + Sync>;
 
 pub(super) struct KnownAddresses {
     resolve: Resolve,
@@ -38,26 +39,28 @@ struct Answer {
 impl KnownAddresses {
     pub(super) fn new() -> Self {
         Self {
-            resolve: Arc::new(|authority| Ok(authority.to_socket_addrs()?.collect())),
+            resolve: Arc::new(|url| Ok(url.host_and_port()?.to_socket_addrs()?.collect())),
             cache: LookupCache::default(),
         }
     }
 
-    /// Calls `dial` with the last addresses of `host:port`, and again if others are found before it has finished.
+    /// Calls `dial` with the last addresses of a URL, and again if others are found before it has
+    /// finished.
     pub(super) async fn dial<T, F: Future<Output = io::Result<T>>>(
         &self,
-        authority: &str,
+        url: &Url,
         dial: impl Fn(Vec<SocketAddr>) -> F,
     ) -> io::Result<T> {
-        if let Ok(address) = authority.parse() {
-            return dial(vec![address]).await;
+        let (host, port) = url.host_and_port()?;
+        if let Ok(address) = host.parse::<IpAddr>() {
+            return dial(vec![(address, port).into()]).await;
         }
-        let lookup = self.refresh(authority);
+        let lookup = self.refresh(url);
         let addresses = match lookup.previous.answer.clone() {
-            None => wait_first_addresses(authority, lookup).await?,
+            None => wait_first_addresses(url.authority(), lookup).await?,
             Some(known) => tokio::select! {
                 biased;
-                addresses = self.wait_new_addresses(authority, &known.addresses, lookup) => addresses,
+                addresses = self.wait_new_addresses(url, &known.addresses, lookup) => addresses,
                 result = dial(known.addresses.clone()) => return result,
             },
         };
@@ -66,7 +69,7 @@ impl KnownAddresses {
 
     async fn wait_new_addresses(
         &self,
-        authority: &str,
+        url: &Url,
         known: &[SocketAddr],
         mut lookup: Lookup<Answer>,
     ) -> Vec<SocketAddr> {
@@ -77,15 +80,17 @@ impl KnownAddresses {
                 return addresses;
             }
             sleep(POLL_INTERVAL).await;
-            lookup = self.refresh(authority);
+            lookup = self.refresh(url);
         }
     }
 
-    fn refresh(&self, authority: &str) -> Lookup<Answer> {
-        let (resolve, host) = (self.resolve.clone(), authority.to_owned());
-        self.cache.refresh(host.clone(), move |previous| {
-            look_up(&resolve, &host, &previous)
-        })
+    fn refresh(&self, url: &Url) -> Lookup<Answer> {
+        let resolve = self.resolve.clone();
+        let url = url.clone();
+        self.cache
+            .refresh(url.authority().to_owned(), move |previous| {
+                look_up(&resolve, &url, &previous)
+            })
     }
 }
 
@@ -107,13 +112,10 @@ async fn wait_first_addresses(
 }
 
 /// Resolves a name, and logs when that begins to fail or to be slow. Blocks.
-fn look_up(
-    resolve: &Resolve,
-    host: &str,
-    previous: &LookupState<Answer>,
-) -> Result<Answer, String> {
+fn look_up(resolve: &Resolve, url: &Url, previous: &LookupState<Answer>) -> Result<Answer, String> {
+    let host = url.authority();
     let started = Instant::now();
-    let result = resolve(host);
+    let result = resolve(url);
     let took = started.elapsed();
     let was_slow = took >= SLOW_LOOKUP_TIME;
     match (&result, &previous.error, &previous.answer) {
@@ -171,6 +173,10 @@ mod tests {
         (known, move |port| sender.send(port).expect("a resolver"))
     }
 
+    fn url(authority: &str) -> Url {
+        Url::parse(&format!("http://{authority}")).expect("a URL")
+    }
+
     async fn dial(known: &KnownAddresses, authority: &str) -> Result<u16, String> {
         let dial = |addresses: Vec<SocketAddr>| async move {
             match addresses[0].port() {
@@ -179,7 +185,7 @@ mod tests {
             }
         };
         known
-            .dial(authority, dial)
+            .dial(&url(authority), dial)
             .await
             .map_err(|error| error.to_string())
     }
@@ -191,7 +197,7 @@ mod tests {
         assert_eq!(dial(&known, NAME).await, Ok(1));
         assert_eq!(dial(&known, NAME).await, Ok(1), "the lookup hangs");
         for (result, expected) in [(None, 1), (Some(2), 2)] {
-            let lookup = known.refresh(NAME);
+            let lookup = known.refresh(&url(NAME));
             answer(result);
             lookup.wait_answer().await.expect("an address");
             assert_eq!(dial(&known, NAME).await, Ok(expected));
@@ -204,7 +210,11 @@ mod tests {
         for result in [Some(SILENT), Some(SILENT), None, Some(2)] {
             answer(result);
         }
-        known.refresh(NAME).wait_answer().await.expect("an address");
+        known
+            .refresh(&url(NAME))
+            .wait_answer()
+            .await
+            .expect("an address");
         assert_eq!(dial(&known, NAME).await, Ok(2));
     }
 
@@ -217,5 +227,16 @@ mod tests {
         assert_eq!(dial(&known, NAME).await, expected);
         tokio::time::pause();
         assert_eq!(dial(&known, NAME).await, expected, "the lookup hangs");
+    }
+
+    #[tokio::test]
+    async fn the_zone_of_an_address_selects_the_interface() {
+        // The loopback interface has the index 1.
+        let expected: SocketAddr = "[fe80::1%1]:7".parse().expect("an address");
+        for authority in ["[fe80::1%25lo]:7", "[fe80::1%251]:7", "[fe80::1%1]:7"] {
+            let known = KnownAddresses::new();
+            let addresses = known.dial(&url(authority), async |found| Ok(found)).await;
+            assert_eq!(addresses.expect(authority), [expected]);
+        }
     }
 }

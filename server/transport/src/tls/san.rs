@@ -10,7 +10,7 @@ use rustls_pki_types::CertificateDer;
 use x509_parser::extensions::GeneralName;
 
 use super::files;
-use crate::dns::Resolver;
+use crate::dns::{Resolver, hosts_file};
 use crate::lookup_cache::{Lookup, LookupCache};
 
 /// How long a connection waits for a name server to contradict an earlier match.
@@ -134,7 +134,13 @@ fn find_name(remote: IpAddr, hosts: &[String]) -> Result<Option<String>, String>
     if matches_any(&first, hosts) {
         return Ok(Some(first));
     }
-    // The operating system returns only one name, also from /etc/hosts. A Kubernetes pod, for example, has several.
+
+    // The operating system returns only one name. `/etc/hosts` often has the short one first, and a
+    // Kubernetes pod has several in DNS.
+    let mut listed = hosts_file::names_of(remote).into_iter();
+    if let Some(name) = listed.find(|name| matches_any(name, hosts)) {
+        return Ok(Some(name));
+    }
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();

@@ -1,5 +1,7 @@
 //! A cluster replaces its leader while names do not resolve, or after its peer certificates have expired.
+//! Members find each other by the same names and addresses as those of etcd.
 
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -186,6 +188,51 @@ fn run(case: impl Future<Output = Result<()>>) -> Result<()> {
 
 fn with_tls() -> Spec {
     Spec::new(METASTORE, 3).with_peer_tls()
+}
+
+/// Starts two members with these hosts in their peer URLs, and writes a key.
+async fn form_cluster(mut cluster: Cluster, hosts: [&str; 2]) -> Result<()> {
+    let url = |index: usize| {
+        let url = cluster.members()[index].peer_url();
+        url.replace("127.0.0.1", hosts[index])
+    };
+    let urls = [0, 1].map(url);
+    let [m1, m2] = &urls;
+    for (index, url) in urls.iter().enumerate() {
+        let member = cluster.member(index);
+        let listen_url = member.peer_url().replace("127.0.0.1", "[::]");
+        member.add_flag(format!("--listen-peer-urls={listen_url}"));
+        member.add_flag(format!("--initial-advertise-peer-urls={url}"));
+        member.add_flag(format!("--initial-cluster=m1={m1},m2={m2}"));
+        member.set_id(member_id(&[url], TOKEN));
+    }
+    cluster.start_members(0..2).await?;
+    write(cluster.members()[0].client_url(), "key", "value").await
+}
+
+#[test]
+fn a_wildcard_certificate_matches_an_alias_in_the_hosts_file() -> Result<()> {
+    run(async {
+        let name_server = NameServer::start(&[])?;
+        name_server.set_hosts_file("127.0.0.1 m1 m1.peers.test m2.peers.test\n")?;
+        let mut cluster = Cluster::prepare(&Spec::new(METASTORE, 2).with_peer_tls())?;
+        for index in 0..2 {
+            let ca = cluster.ca().context("a CA")?;
+            ca.issue(cluster.members()[index].name(), &["*.peers.test"])?;
+            cluster.member(index).use_name_server(&name_server);
+        }
+        form_cluster(cluster, ["m1.peers.test", "m2.peers.test"]).await
+    })
+}
+
+#[test]
+fn peer_urls_can_have_an_ipv6_zone() -> Result<()> {
+    run(async {
+        let script = r#"PATH="$PATH:/usr/sbin:/sbin" ip address add fe80::1/64 dev lo nodad"#;
+        ensure!(Command::new("sh").args(["-c", script]).status()?.success());
+        let cluster = Cluster::prepare(&Spec::new(METASTORE, 2))?;
+        form_cluster(cluster, ["[fe80::1%25lo]"; 2]).await
+    })
 }
 
 #[test]
