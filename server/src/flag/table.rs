@@ -111,7 +111,7 @@ pub const FLAGS: &[Flag] = {
         flag(MetaStore, "group-quota-enforce", Kind::Bool, "false", Config, Effective, "Reject writes that let a group exceed its share, instead of only logging a warning."),
         flag(MetaStore, "prefix-quota-bytes", Kind::Limits, "", Config, Effective, "Maximum bytes below key prefixes, such as /a/=1Gi,/b/=500M. It can be repeated."),
         flag(MetaStore, "prefix-quota-keys", Kind::Limits, "", Config, Effective, "Maximum number of keys below key prefixes, such as /a/=1000,/b/=50. It can be repeated."),
-        flag(MetaStore, "raft-log-retention-bytes", Kind::Bytes, "1073741824", Config, Effective, "Bytes of the log that are retained for members that are behind."),
+        flag(MetaStore, "raft-log-retention-bytes", Kind::Bytes, "1073741824", Config, Effective, "Bytes of the log that are retained for members that are behind; fewer if disk space is short."),
         flag(MetaStore, "auto-repair", Kind::Bool, "false", Config, Effective, "Replace this member by a new one if its files are damaged, rolled back or gone, and as the leader do so for the others. Set it on all members."),
         flag(MetaStore, "backup-dir", Kind::Text, "", Config, Effective, "Directory in which this member keeps snapshots and all changes between them. It may be a folder in the data directory."),
         flag(MetaStore, "backup-retention", Kind::Duration, "72h0m0s", Config, Effective, "How far back the backups of --backup-dir reach; 0 means as far as their size allows."),

@@ -453,6 +453,14 @@ impl<E: Entry> Wal<E> {
         self.shared.segment_manager.space()
     }
 
+    /// Returns the free bytes of the log's file system.
+    ///
+    /// # Errors
+    /// The file system fails.
+    pub fn free_bytes(&self) -> Result<u64, Error> {
+        self.shared.directory.free_bytes()
+    }
+
     /// Returns the size of the entries that are queued or being written.
     #[must_use]
     pub fn pending_bytes(&self) -> usize {

@@ -1,9 +1,10 @@
 //! Decides how long log entries are retained.
 //!
-//! An entry can be purged after the engine has flushed it and every follower has received it. Entries for slow
-//! followers are retained up to a limit; after that the follower needs a snapshot. Nothing is purged while this member
-//! receives a snapshot (openraft issue 2116), nor entries that the receiver of a snapshot will need. If the disk is
-//! full, entries are purged earlier, but never before they are flushed.
+//! An entry can be purged after the engine has flushed it and every follower has received it.
+//! Entries for slow followers are retained up to a limit, which also follows the disk space; after
+//! that the follower needs a snapshot. Nothing is purged while this member receives a snapshot
+//! (openraft issue 2116). Entries that the receiver of a snapshot will need are purged only if disk
+//! space is scarce. No entry is purged before it is flushed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,6 +16,7 @@ use metastore_proto::Severity;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{LogIdOptionExt, LogIndexOptionExt};
 
+use super::log_budget::LogBudget;
 use crate::apply::flush::StateFlusher;
 use crate::damage::file_check::{FileCheck, Repair};
 use crate::error::DataState;
@@ -28,10 +30,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A flush is due after this size of the log, or after this age of the oldest change.
 const MAX_UNFLUSHED_BYTES: u64 = 128 << 20;
 const MAX_UNFLUSHED_AGE: Duration = Duration::from_secs(60);
-/// Number of entries that are retained for followers that are slightly behind, if the size limit allows it.
-const MIN_RETAINED_ENTRIES: u64 = 10_000;
-/// Size of the log that is retained for them if the disk is full.
-const RETAINED_BYTES_WHEN_FULL: u64 = 16 << 20;
+/// The newest entries are retained even if no follower is known to lack them, because only the
+/// leader knows that, and it can change.
+const RECENT_ENTRIES: u64 = 10_000;
+/// Their maximum size while all members respond.
+const RECENT_BYTES: u64 = 64 << 20;
 /// How long a follower that acknowledges nothing can postpone a purge. If its sync hangs, it rejects snapshots by then.
 const FOLLOWER_TIMEOUT: Duration = SYNC_STALL_TIMEOUT.saturating_add(Duration::from_secs(5));
 /// For how long the requests to such a follower are abandoned. openraft can have another one ready behind the one that hangs.
@@ -46,6 +49,8 @@ pub(crate) struct LogRetention {
     pub(crate) snapshot_cache: Arc<SnapshotCache>,
     /// Maximum size of the log that is retained for a slow follower.
     pub(crate) max_log_bytes: u64,
+    /// Whether the log and the engine are on one file system.
+    pub(crate) shares_disk: bool,
 }
 
 /// The position of the last flush.
@@ -70,6 +75,8 @@ impl LogRetention {
                 return;
             }
             self.files.collect_corrupt_reads();
+            let budget = self.budget();
+            requested.is_urgent = budget.is_scarce();
             self.release_stalled_followers(&mut requested);
             self.snapshot_cache.expire();
             if self.receiver.may_have_partial() {
@@ -88,8 +95,10 @@ impl LogRetention {
             };
             let is_unflushed =
                 |end| self.flusher.durable().last_log_id.next_index() < end && end <= now.applied;
-            purge_due |= damaged_end.is_some();
+            let excess_end = self.excess_end(budget.max_retained_bytes());
+            purge_due |= damaged_end.is_some() || excess_end.is_some();
             if self.is_due(&flushed, &now)
+                || (now.applied > flushed.applied && excess_end.is_some_and(is_unflushed))
                 || repair == Some(Repair::Flush)
                 || damaged_end.is_some_and(is_unflushed)
             {
@@ -110,6 +119,39 @@ impl LogRetention {
             bytes: self.replica.log.bytes_appended(),
             applied: self.replica.shared.applied(),
             at: Instant::now(),
+        }
+    }
+
+    fn budget(&self) -> LogBudget {
+        let flush_bytes = if self.shares_disk {
+            self.store.engine().estimated_flush_bytes()
+        } else {
+            0
+        };
+        LogBudget {
+            // If the free space is unknown, only the configured limit applies.
+            free_bytes: self.replica.log.wal().free_bytes().unwrap_or(u64::MAX / 2),
+            log_bytes: self.replica.log.retained_bytes(),
+            flush_bytes,
+            is_full: self.replica.disk_space.is_full(),
+        }
+    }
+
+    /// Returns the index after the last segment that the newest `bytes` of the log do not reach.
+    fn excess_end(&self, bytes: u64) -> Option<u64> {
+        let last = self.replica.log.purge_index_for(bytes)?;
+        Some(last + 1)
+    }
+
+    /// Returns the index of the first of the recent entries.
+    fn recent_start(&self, durable: u64) -> u64 {
+        let start = durable.saturating_sub(RECENT_ENTRIES);
+        let Replica { shared, peers, .. } = &*self.replica;
+        let responds = |id| id == shared.member_id || peers.active_for(id).is_some();
+        if shared.members().iter().all(|member| responds(member.id)) {
+            start.max(self.excess_end(RECENT_BYTES).unwrap_or(0))
+        } else {
+            start
         }
     }
 
@@ -162,6 +204,7 @@ impl LogRetention {
             if let Some(links) = self.replica.links(id) {
                 tracing::warn!(
                     remote_peer_id = format_args!("{id:x}"),
+                    is_disk_space_scarce = requested.is_urgent,
                     "a follower acknowledges no entries; purging the log without it"
                 );
                 links.log.abandon_requests();
@@ -175,25 +218,23 @@ impl LogRetention {
         if self.files.is_gone() {
             return 0;
         }
-        let max_bytes = if self.replica.disk_space.is_full() {
-            RETAINED_BYTES_WHEN_FULL.min(self.max_log_bytes)
-        } else {
-            self.max_log_bytes
-        };
-        let durable = self.flusher.durable().last_log_id;
+        let budget = self.budget();
+        let durable = self.flusher.durable().last_log_id.next_index();
         // The log may have the only copy of a damaged value, and no follower can get a snapshot instead.
         let is_damaged = self.replica.shared.damage.severity() >= Severity::Corrupt;
+        let max_bytes = if is_damaged && !budget.is_full {
+            self.max_log_bytes
+        } else {
+            self.max_log_bytes.min(budget.max_retained_bytes())
+        };
+
         let progress = follower_progress(&self.replica).into_values();
         let retained = RetentionNeeds {
-            durable: durable.next_index(),
+            durable,
+            recent: self.recent_start(durable),
             followers: progress.chain(is_damaged.then_some(0)).min(),
-            too_many_bytes: self
-                .replica
-                .log
-                .purge_index_for(max_bytes)
-                .map(|index| index + 1)
-                .max(damaged_end),
-            full: self.replica.disk_space.is_full(),
+            too_many_bytes: self.excess_end(max_bytes).max(damaged_end),
+            lacks_space: budget.is_full || budget.is_scarce(),
         };
         let select_end = |transfer| retained.purge_end(transfer);
         let end = self.snapshot_cache.plan_purge(select_end);
@@ -211,12 +252,18 @@ struct RequestedPurge {
     end: u64,
     /// The progress of each follower that lacks such an entry, and since when it is unchanged.
     behind: BTreeMap<u64, (u64, Instant)>,
+    /// Whether disk space is so scarce that the purge waits for no follower.
+    is_urgent: bool,
 }
 
 impl RequestedPurge {
-    /// Returns the followers that postpone the purge and have made no progress for [`FOLLOWER_TIMEOUT`].
+    /// Returns the followers that postpone the purge and have made no progress for
+    /// [`FOLLOWER_TIMEOUT`], or all that postpone an urgent one.
     fn stalled_followers(&mut self, mut progress: BTreeMap<u64, u64>, now: Instant) -> Vec<u64> {
         progress.retain(|_, matched| *matched < self.end);
+        if self.is_urgent {
+            return progress.into_keys().collect();
+        }
         self.behind
             .retain(|id, (matched, _)| progress.get(id) == Some(matched));
         for (id, matched) in progress {
@@ -238,22 +285,23 @@ impl RequestedPurge {
 struct RetentionNeeds {
     /// The state is durable up to here.
     durable: u64,
+    /// The entries from here on are retained although no follower is known to lack them.
+    recent: u64,
     /// Every follower has the log up to here; none if this member has no followers.
     followers: Option<u64>,
     /// Up to here the log exceeds its limit; none if it does not.
     too_many_bytes: Option<u64>,
-    full: bool,
+    lacks_space: bool,
 }
 
 impl RetentionNeeds {
     /// Returns the index after the last entry to purge; 0 if there is none. The receiver of a snapshot will need the log
     /// from `transfer` on.
     fn purge_end(self, transfer: Option<u64>) -> u64 {
-        let idle = self.durable.saturating_sub(MIN_RETAINED_ENTRIES);
-        let unneeded = idle.min(self.followers.unwrap_or(idle));
+        let unneeded = self.recent.min(self.followers.unwrap_or(self.recent));
         let end = unneeded.max(self.too_many_bytes.unwrap_or(0));
         let end = match transfer {
-            Some(needed) if !self.full => end.min(needed),
+            Some(needed) if !self.lacks_space => end.min(needed),
             _ => end,
         };
         end.min(self.durable)
@@ -277,16 +325,17 @@ mod tests {
 
     const NEEDS: RetentionNeeds = RetentionNeeds {
         durable: 100_000,
+        recent: 90_000,
         followers: None,
         too_many_bytes: None,
-        full: false,
+        lacks_space: false,
     };
 
     #[test]
     fn entries_are_never_purged_before_they_are_flushed() {
         let mut retained = RetentionNeeds {
             too_many_bytes: Some(200_000),
-            full: true,
+            lacks_space: true,
             ..NEEDS
         };
         assert_eq!(retained.purge_end(None), 100_000);
@@ -324,13 +373,24 @@ mod tests {
     }
 
     #[test]
-    fn entries_for_a_snapshot_transfer_are_kept_unless_the_disk_is_full() {
+    fn an_urgent_purge_waits_for_no_follower() {
+        let mut requested = RequestedPurge {
+            end: 100,
+            is_urgent: true,
+            ..RequestedPurge::default()
+        };
+        let progress = [(1, 100), (2, 99)].into();
+        assert_eq!(requested.stalled_followers(progress, Instant::now()), [2]);
+    }
+
+    #[test]
+    fn entries_for_a_snapshot_transfer_are_kept_unless_disk_space_is_scarce() {
         let mut retained = RetentionNeeds {
             too_many_bytes: Some(95_000),
             ..NEEDS
         };
         assert_eq!(retained.purge_end(Some(40_000)), 40_000);
-        retained.full = true;
+        retained.lacks_space = true;
         assert_eq!(retained.purge_end(Some(40_000)), 95_000);
     }
 }

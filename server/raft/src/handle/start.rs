@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use metastore_files::is_same_file_system;
 use metastore_mvcc::Store;
 use metastore_peer::{LocalIds, Peers};
 use metastore_state_machine::{Members, StateMachine};
@@ -81,6 +82,7 @@ impl RaftHandle {
         let prober = start_prober(&runtime, &replica, &options, &directory);
         spawn_background_tasks(&runtime, &replica);
         let files = FileCheck::start(&replica, &store, directory.path(), &options.log_directory);
+        let shares_disk = is_same_file_system(directory.path(), &options.log_directory);
         let receiver = Arc::new(SnapshotReceiver::new(directory, store.clone()));
         let retention = LogRetention {
             replica: replica.clone(),
@@ -90,6 +92,7 @@ impl RaftHandle {
             receiver: receiver.clone(),
             snapshot_cache,
             max_log_bytes: options.settings.log_retention_bytes,
+            shares_disk,
         };
         runtime.spawn(retention.run());
         let service = Arc::new(PeerService {

@@ -4,9 +4,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::STABLE_LEADER;
-use metastore_cluster_tests::client::{lazy_clients, retry};
+use metastore_cluster_tests::client::{lazy_clients, retry, write};
 use metastore_cluster_tests::disk::SmallDisk;
 use metastore_cluster_tests::faults::leader;
 use metastore_cluster_tests::load::{Load, LoadOptions};
@@ -137,6 +137,51 @@ async fn a_full_disk_under_rocksdb_loses_nothing() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_under_the_memory_engine_loses_nothing() -> Result<()> {
     writes_survive_a_full_disk(Engine::Memory, SmallDiskContent::All, 300).await
+}
+
+/// Rewrites a few keys until the log has had more bytes than the disk. No put may fail.
+async fn write_more_than_the_disk_holds(url: &str) -> Result<()> {
+    let mut kv = lazy_clients(url)?.kv;
+    for number in 0..MEBIBYTES + 100 {
+        let request = put(format!("k{}", number % 4), vec![b'x'; 1 << 20]);
+        let response = kv.put(request).await;
+        let response = response.with_context(|| format!("after {number} MiB"))?;
+        if number % 16 == 0 {
+            let header = response.into_inner().header.context("a header")?;
+            kv.compact(compaction(header.revision)).await?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "writes several GB; make soak runs it"]
+async fn soak_the_log_for_a_stopped_member_costs_no_write() -> Result<()> {
+    let disks = [SmallDisk::new(MEBIBYTES)?, SmallDisk::new(MEBIBYTES)?];
+    let spec = Spec::new(Target::MetaStore(Engine::RocksDb), 3).with_flags([STABLE_LEADER]);
+    let mut cluster = Cluster::prepare(&spec)?;
+    for (index, disk) in disks.iter().enumerate() {
+        place_on_disk(&mut cluster, index, SmallDiskContent::All, &disk.path());
+    }
+    cluster.start_members(0..3).await?;
+    cluster.member(2).stop().await?;
+    let endpoints = urls(&cluster);
+    write(&endpoints[0], "first", "value").await?;
+
+    write_more_than_the_disk_holds(&endpoints[0]).await?;
+    for member in 0..2 {
+        let lines = cluster.member(member).process()?.lines();
+        let is_full = |line: &&String| line.contains("disk space") || line.contains("almost full");
+        let line = lines.iter().find(is_full);
+        ensure!(line.is_none(), "{line:?}");
+    }
+
+    cluster.member(2).start().await?;
+    snapshot::wait_for_snapshot(cluster.member(2)).await?;
+    for member in 0..2 {
+        cluster.member(member).kill()?;
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
