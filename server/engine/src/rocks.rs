@@ -444,6 +444,17 @@ mod tests {
     }
 
     #[test]
+    fn tables_are_not_preallocated() {
+        let folder = tempfile::tempdir().unwrap();
+        let _engine = RocksEngine::open(folder.path(), &Options::default()).unwrap();
+        let files = std::fs::read_dir(folder.path().join(DB_SUBDIRECTORY)).unwrap();
+        let mut paths = files.map(|file| file.unwrap().path());
+        let options = paths.find(|path| path.to_string_lossy().contains("/OPTIONS-"));
+        let options = std::fs::read_to_string(options.unwrap()).unwrap();
+        assert!(options.contains("allow_fallocate=false"), "{options}");
+    }
+
+    #[test]
     fn rocksdb_has_the_required_properties() {
         let folder = tempfile::tempdir().unwrap();
         let engine = RocksEngine::open(folder.path(), &Options::default()).unwrap();

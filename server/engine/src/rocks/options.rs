@@ -79,7 +79,11 @@ pub(super) fn max_memtable_bytes(options: &Options) -> usize {
 }
 
 pub(super) fn db_options(options: &Options, memtables: &WriteBufferManager) -> Rocks {
-    let mut rocks = Rocks::default();
+    // RocksDB would preallocate 35 MiB for each table, and btrfs never frees the unused part. This
+    // option has no setter, and the conversion forgets shared objects, so it comes first.
+    let mut rocks = Rocks::default()
+        .get_options_from_string("allow_fallocate=false")
+        .expect("RocksDB knows this option");
     rocks.create_if_missing(true);
     rocks.create_missing_column_families(true);
     rocks.set_atomic_flush(true);
