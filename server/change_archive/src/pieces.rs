@@ -1,19 +1,22 @@
 //! The content of a file of changes, in the format of `proto/proto/changes.proto`.
 //!
 //! Guarantees that a corrupt piece and an incomplete file are errors, also among concatenated files. Legacy pieces,
-//! those of earlier versions, have neither a checksum nor a number.
+//! those of earlier versions, have neither a checksum nor a number. A wrong length costs no more
+//! memory than the intact piece.
 
-use std::io::{BufRead, Read};
+use std::io::BufRead;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use crc32c::crc32c;
 use metastore_proto::changespb::Piece;
 use metastore_proto::mvccpb::Event;
 use metastore_transport::remote::MAX_MESSAGE_BYTES;
 use prost::Message;
+use prost::encoding::{WireType, decode_key};
 
 /// Upper limit of a piece: one message of a server, the change before it, and its leases.
 const MAX_PIECE_BYTES: usize = 3 * MAX_MESSAGE_BYTES;
+const MAX_VARINT_BYTES: usize = 10;
 /// The first byte of a piece: field 15 of the type fixed32, which earlier versions skip.
 const CHECKSUM_TAG: u8 = 0x7d;
 /// The first byte of a legacy piece: `heard_ms`.
@@ -124,25 +127,68 @@ impl<R: BufRead> PieceReader<R> {
             ensure!(self.number == 0, TRUNCATED);
             return Ok(None);
         }
-        let length = self.read_bytes(4)?;
+        let mut length = Vec::new();
+        self.append_bytes(&mut length, 4)?;
         let length = length
             .iter()
             .fold(0, |sum, byte| (sum << 8) | usize::from(*byte));
         ensure!(length <= MAX_PIECE_BYTES, CORRUPT);
-        let piece = decode(&self.read_bytes(length)?).context(CORRUPT)?;
+        let piece = decode(&self.read_fields(length)?).context(CORRUPT)?;
         ensure!(piece.number.saturating_sub(1) == self.number, TRUNCATED);
         self.number = if piece.is_last { 0 } else { piece.number };
         Ok(Some(piece))
     }
 
-    /// Reads this number of bytes. Memory is allocated as they arrive, because the file may be much shorter.
-    fn read_bytes(&mut self, length: usize) -> anyhow::Result<Vec<u8>> {
+    /// Reads a piece field by field, because no checksum covers its length. If that is too large,
+    /// the length of the next piece follows the last field, and its first byte is no valid key.
+    fn read_fields(&mut self, length: usize) -> anyhow::Result<Vec<u8>> {
         let mut bytes = Vec::new();
-        let read = (&mut self.input)
-            .take(length as u64)
-            .read_to_end(&mut bytes)?;
-        ensure!(read == length, TRUNCATED);
+        while bytes.len() < length {
+            let key = self.append_varint(&mut bytes)?;
+            let (_, wire_type) = decode_key(&mut &bytes[key..]).ok().context(CORRUPT)?;
+            let value_bytes = match wire_type {
+                WireType::Varint => {
+                    self.append_varint(&mut bytes)?;
+                    0
+                }
+                WireType::LengthDelimited => {
+                    let start = self.append_varint(&mut bytes)?;
+                    let decoded = prost::decode_length_delimiter(&bytes[start..]);
+                    decoded.ok().context(CORRUPT)?
+                }
+                WireType::ThirtyTwoBit => 4,
+                WireType::SixtyFourBit => 8,
+                WireType::StartGroup | WireType::EndGroup => bail!(CORRUPT),
+            };
+            ensure!(bytes.len().saturating_add(value_bytes) <= length, CORRUPT);
+            self.append_bytes(&mut bytes, value_bytes)?;
+        }
         Ok(bytes)
+    }
+
+    /// Returns the position in `bytes` at which the number begins.
+    fn append_varint(&mut self, bytes: &mut Vec<u8>) -> anyhow::Result<usize> {
+        let start = bytes.len();
+        for position in start..start + MAX_VARINT_BYTES {
+            self.append_bytes(bytes, 1)?;
+            if bytes[position] < 0x80 {
+                return Ok(start);
+            }
+        }
+        bail!(CORRUPT)
+    }
+
+    /// Memory is allocated as the bytes arrive, because the file may be much shorter.
+    fn append_bytes(&mut self, bytes: &mut Vec<u8>, mut count: usize) -> anyhow::Result<()> {
+        while count > 0 {
+            let available = self.input.fill_buf()?;
+            ensure!(!available.is_empty(), TRUNCATED);
+            let part = available.len().min(count);
+            bytes.extend_from_slice(&available[..part]);
+            self.input.consume(part);
+            count -= part;
+        }
+        Ok(())
     }
 }
 

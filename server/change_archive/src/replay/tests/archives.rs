@@ -292,6 +292,24 @@ fn every_flipped_byte_and_every_truncation_is_an_error() {
 }
 
 #[test]
+fn a_wrong_length_does_not_read_the_following_pieces_into_memory() {
+    let intact = Archive::small().files().remove(0).1;
+    let legacy = encode_legacy_file(&[PieceReader::new(&*intact).next().unwrap().unwrap()]);
+    for file in [intact, legacy] {
+        let length = u32::from_be_bytes(*file.first_chunk().unwrap());
+        for bit in 0..32 {
+            let mut damaged = file.repeat(10);
+            damaged[..4].copy_from_slice(&(length ^ (1 << bit)).to_be_bytes());
+
+            let mut rest = &damaged[..];
+            assert!(PieceReader::new(&mut rest).next().unwrap().is_err());
+            let read_bytes = damaged.len() - rest.len();
+            assert!(read_bytes <= 4 + length as usize + 1, "bit {bit}");
+        }
+    }
+}
+
+#[test]
 fn missing_duplicate_and_reordered_files_give_the_same_state_or_an_error() {
     let files = Archive::small().files();
     // All sequences of four files.
