@@ -8,9 +8,12 @@ use super::Entry;
 /// at once from the files, which is cheap.
 const USUAL_ENTRIES: usize = 32;
 const USUAL_BYTES: usize = 1 << 20;
+/// A small entry holds more memory than its bytes. On a follower it shares the buffer of 16 KiB in
+/// which it has arrived, and other messages may have filled the rest.
+const MAX_ENTRIES: usize = 512;
 
-/// The last entries of the log without a gap, up to a number of bytes. Entries that are not in a file yet are never
-/// evicted.
+/// The last entries of the log without a gap, up to a number of bytes and of entries. Entries that
+/// are not in a file yet are never evicted.
 #[derive(Debug)]
 pub(super) struct EntryCache<E> {
     entries: VecDeque<E>,
@@ -81,6 +84,7 @@ impl<E: Entry> EntryCache<E> {
 
     fn is_too_large(&self) -> bool {
         self.bytes > self.max_bytes
+            || self.entries.len() > MAX_ENTRIES
             || (self.bytes > USUAL_BYTES && self.entries.len() > USUAL_ENTRIES)
     }
 

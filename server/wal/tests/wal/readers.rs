@@ -80,3 +80,15 @@ fn reads_never_mix_truncated_and_new_entries() {
         reader.join().unwrap();
     });
 }
+
+#[test]
+fn few_entries_stay_in_memory_however_small_they_are() {
+    let (_directory, mut options) = temporary();
+    options.cache_bytes = 16 << 20;
+    let log = open(&options);
+    append(&log, items(1, 0..2000, 1));
+    // The cache is trimmed after each record.
+    append(&log, items(1, 2000..2001, 1));
+    assert!(log.cached_from() >= 2000 - 512, "{}", log.cached_from());
+    assert_eq!(log.read(0..2001).unwrap(), items(1, 0..2001, 1));
+}
