@@ -44,7 +44,7 @@ macro_rules! with_rpcs {
             "etcdserverpb.Maintenance" maintenance {
                 Alarm       "Alarm"       Unary         alarm        ByHandler  Rejected  ["maintenance/alarm"];
                 Status      "Status"      Unary         status       AnyUser    Served    ["maintenance/status"];
-                Defragment  "Defragment"  Unary         defragment   Root       Rejected  ["maintenance/defragment"];
+                Defragment  "Defragment"  Unary         defragment   Root       Served    ["maintenance/defragment"];
                 Hash        "Hash"        Unary         hash         Root       Rejected  ["maintenance/hash"];
                 HashKv      "HashKV"      Unary         hash_kv      Root       Rejected  ["maintenance/hashkv"];
                 Snapshot    "Snapshot"    ServerStream  snapshot     Root       Served    ["maintenance/snapshot"];

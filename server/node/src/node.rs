@@ -436,6 +436,11 @@ impl Node {
         Export::new(snapshot?, should_continue)
     }
 
+    /// Records for how long a client's snapshot was open. As in etcd, a failed one counts, too.
+    pub fn record_client_snapshot(&self, took: Duration) {
+        self.inner.raft.record_client_snapshot(took);
+    }
+
     /// Returns the services for the peer port.
     pub fn peer_routes(&self) -> Routes {
         self.inner.raft.peer_routes()

@@ -2,14 +2,17 @@
 //! (`server/proxy/grpcproxy/cluster.go`).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
 use metastore_proto::etcdserverpb::cluster_server::Cluster;
 use metastore_proto::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
-    MemberUpdateRequest, MemberUpdateResponse,
+    MemberUpdateRequest, MemberUpdateResponse, ResponseHeader,
 };
+use tokio::time::timeout;
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 use crate::caller::forwarded;
@@ -17,12 +20,28 @@ use crate::kv::plain;
 use crate::member_channel::MemberChannel;
 use crate::registry::Registry;
 
+/// How long the list of the proxies waits for the header of a member.
+const HEADER_TIMEOUT: Duration = Duration::from_millis(500);
+
 pub(crate) struct ClusterProxy {
     pub(crate) members: ClusterClient<MemberChannel>,
     pub(crate) host_name: String,
     /// The address that clients use; if it is empty, they learn those of the members.
     pub(crate) address: String,
     pub(crate) registry: Option<Arc<Registry>>,
+}
+
+impl ClusterProxy {
+    /// Returns the header of a member's list. It is empty if the member fails, because clients need
+    /// the addresses of the proxies then, too.
+    async fn member_header(&self, metadata: &MetadataMap) -> ResponseHeader {
+        let request = forwarded(metadata, MemberListRequest::default());
+        let mut members = self.members.clone();
+        match timeout(HEADER_TIMEOUT, members.member_list(request)).await {
+            Ok(Ok(response)) => response.into_inner().header.unwrap_or_default(),
+            Ok(Err(_)) | Err(_) => ResponseHeader::default(),
+        }
+    }
 }
 
 macro_rules! forward {
@@ -81,8 +100,27 @@ impl Cluster for ClusterProxy {
             });
         }
         Ok(Response::new(MemberListResponse {
-            header: None,
+            header: Some(self.member_header(request.metadata()).await),
             members,
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_proxy_lists_itself_while_no_member_responds() {
+        let proxy = ClusterProxy {
+            members: ClusterClient::new(MemberChannel::unreachable()),
+            host_name: "host".to_owned(),
+            address: "proxy:1".to_owned(),
+            registry: None,
+        };
+        let request = Request::new(MemberListRequest::default());
+        let list = proxy.member_list(request).await.unwrap().into_inner();
+        assert_eq!(list.header, Some(ResponseHeader::default()));
+        assert_eq!(list.members[0].client_urls, ["proxy:1"]);
     }
 }

@@ -295,6 +295,12 @@ impl RaftHandle {
         voters
     }
 
+    /// Counts a snapshot that a client has requested, as those that are sent to members.
+    pub fn record_client_snapshot(&self, took: Duration) {
+        let metrics = &self.replica.shared.group_metrics;
+        metrics.state_sending.observe_duration(took);
+    }
+
     /// Calls every other member, so that [`Self::active_for`] is up to date afterwards.
     pub async fn probe_members(&self) {
         self.prober.call_all().await;

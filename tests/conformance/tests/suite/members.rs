@@ -242,6 +242,12 @@ fn a_learner_accepts_the_same_methods_as_in_etcd() -> Result<()> {
                 Ok(_) => "answered".to_owned(),
                 Err(status) => format!("{:?}: {}", status.code(), status.message()),
             };
+            if name == "Maintenance/Defragment" {
+                // etcd's learner rejects it, although its file needs it as much as any other.
+                let is_answered = response == "answered";
+                ensure!(is_answered != t.is_etcd().await, "{name}: {response}");
+                continue;
+            }
             t.record(format!("{name} at a learner"), response);
         }
         Ok(())

@@ -14,8 +14,9 @@ use anyhow::{Context, Result, bail, ensure};
 use metastore_conformance::build::put;
 use metastore_conformance::{Session, Setup, check_with};
 use metastore_harness::eventually;
-use metastore_proto::etcdserverpb::AlarmType;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
+use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use metastore_proto::etcdserverpb::{AlarmType, SnapshotRequest};
 
 use page::Page;
 
@@ -277,6 +278,21 @@ fn metrics_change_with_the_same_requests_as_in_etcd() -> Result<()> {
             bail!("these are not what they should be: {unexpected:?}");
         }
         Ok(())
+    })
+}
+
+#[test]
+fn the_snapshot_of_a_client_is_timed() -> Result<()> {
+    check_with(&Setup::single(), async |t| {
+        let name = "etcd_disk_backend_snapshot_duration_seconds";
+        let before = Page::get(t).await?.value(name, "");
+        let mut client = MaintenanceClient::new(t.channel());
+        let mut parts = client.snapshot(SnapshotRequest {}).await?.into_inner();
+        while parts.message().await?.is_some() {}
+        eventually("the snapshot should be counted", async || {
+            Ok(Page::get(t).await?.value(name, "") > before)
+        })
+        .await
     })
 }
 

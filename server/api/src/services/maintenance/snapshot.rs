@@ -53,7 +53,9 @@ impl MaintenanceService {
         let writing = metastore_blocking::spawn_blocking(move || {
             // Released together with the data.
             let _reservation = reservation;
-            write(&node, announce, sender).inspect_err(|error| {
+            let result = write(&node, announce, sender);
+            node.record_client_snapshot(since.elapsed());
+            result.inspect_err(|error| {
                 tracing::warn!(%error, "failed to send a database snapshot");
             })
         });

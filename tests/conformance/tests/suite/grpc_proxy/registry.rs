@@ -40,6 +40,15 @@ fn clients_learn_the_addresses_of_all_registered_proxies() -> Result<()> {
             wait_for_proxies(&p, 2).await?,
             expected.to_vec(),
         )?;
+        // etcd's proxy sends no header, on which some formats of etcdctl crash.
+        if !t.is_etcd().await {
+            let cluster_id = t.unrecorded().status().await?.header.map(|h| h.cluster_id);
+            eventually("the list lacks the header of the member", async || {
+                let list = p.member_list(MemberListRequest::default()).await?;
+                Ok(list.header.map(|header| header.cluster_id) == cluster_id)
+            })
+            .await?;
+        }
         for kv in t.unrecorded().range(prefix("proxies/")).await?.kvs {
             let text = String::from_utf8_lossy(&kv.value).into_owned();
             let address = String::from_utf8_lossy(&kv.key).replace("proxies/", "");
