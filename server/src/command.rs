@@ -141,10 +141,11 @@ pub fn list() -> String {
     )
 }
 
-/// Writes to standard output or error. Ignores errors, because a closed pipe is not a failure of the command.
+/// Writes to standard output or error, with control characters escaped. Ignores errors, because a
+/// closed pipe is not a failure of the command.
 pub fn write_line(mut stream: impl Write, text: &str) {
     let _ = stream
-        .write_all(text.as_bytes())
+        .write_all(metastore_files::printable_lines(text).as_bytes())
         .and_then(|()| stream.flush());
 }
 

@@ -434,3 +434,72 @@ fn errors_about_a_file_have_its_name() {
         assert_eq!((output.code, output.stderr.as_str()), (Some(1), error));
     }
 }
+
+#[test]
+fn the_name_of_a_file_controls_neither_the_terminal_nor_an_advised_command() {
+    let name = "a b\x1b[2J.db";
+    let output = Run::new(&["hashkv", name])
+        .with_file(name, "BZh91AY&SY")
+        .run();
+    assert_eq!(
+        output.stderr,
+        "Error: a b\\u001b[2J.db: the file is compressed: unpack it with \
+         `bzip2 -dc $'a b\\x1b[2J.db' > snapshot.db`\n"
+    );
+
+    let status = Run::new(&["snapshot", "status", "."])
+        .with_file("a\nb\x1b.db", "")
+        .with_file("a\nb\x1b.changes", "");
+    let errors = status.run().stderr;
+    assert!(errors.contains(r"backup a\u000ab\u001b is"), "{errors}");
+    assert_eq!(errors.lines().count(), 1, "{errors}");
+
+    let log = Run::new(&["--log-format=console", "--data-dir=\u{9b}", "x"]).run();
+    assert!(log.stderr.contains(r"--data-dir=\u009b"), "{log:?}");
+}
+
+#[test]
+fn no_message_repeats_the_password_of_an_endpoint() {
+    let url = "https://root:hush/,hush@127.0.0.1:1";
+    let plain = "root:hush@127.0.0.1:1";
+    let listen = "--listen-peer-urls=http://127.0.0.1:0 --listen-client-urls=http://127.0.0.1:0 \
+                  --advertise-client-urls=http://127.0.0.1:1";
+    let lines = [
+        format!("top --endpoints {url}"),
+        format!("check --from {plain}"),
+        format!("archive-changes --from {url} --after 1 --into a"),
+        format!("gateway start --endpoints {url}"),
+        format!("grpc-proxy start --listen-addr 127.0.0.1:0 --endpoints {plain}"),
+        format!("--advertise-client-urls {url}"),
+        format!("{listen} --initial-cluster default={url}"),
+        format!("--discovery-token a --discovery-endpoints={plain}"),
+    ];
+    let mut runs = Vec::new();
+    for line in &lines {
+        runs.push(Run::new(&Vec::from_iter(line.split(' '))));
+    }
+    runs.push(Run::new(&["top"]).with_variable("ETCDCTL_ENDPOINTS", url));
+    runs.push(Run::new(&[]).with_variable("ETCD_LISTEN_PEER_URLS", url));
+    let file = format!("listen-peer-urls: {url}");
+    runs.push(Run::new(&["--config-file=a"]).with_file("a", &file));
+
+    for output in runs.into_iter().map(Run::run) {
+        let text = format!("{output:?}");
+        assert!(text.contains("must not contain a password"), "{text}");
+        assert!(!text.contains("hush"), "{text}");
+    }
+}
+
+#[test]
+fn a_file_without_an_end_is_not_read_whole() {
+    let tls = "--listen-client-urls=https://127.0.0.1:0 --advertise-client-urls=https://a:1 \
+               --listen-peer-urls=http://127.0.0.1:0 --key-file=/dev/zero --cert-file=/dev/zero";
+    let jwt = "--listen-client-urls=http://127.0.0.1:0 --advertise-client-urls=http://a:1 \
+               --listen-peer-urls=http://127.0.0.1:0 \
+               --auth-token=jwt,sign-method=HS256,priv-key=/dev/zero";
+    for flags in [tls, jwt] {
+        let output = Run::new(&Vec::from_iter(flags.split(' '))).run();
+        let error = "/dev/zero: the file has more than 33554432 bytes";
+        assert!(output.stderr.contains(error), "{output:?}");
+    }
+}

@@ -38,7 +38,8 @@ impl Verified {
     pub fn describe_damage(&self) -> Option<String> {
         let name = &self.backup.name;
         let damage = self.coverage.damage.as_ref()?;
-        Some(format!("the backup {name} is damaged: {damage:#}"))
+        let text = format!("the backup {name} is damaged: {damage:#}");
+        Some(metastore_files::printable_line(&text).into_owned())
     }
 }
 

@@ -18,6 +18,7 @@ const CHANGES_SUFFIX: &str = ".changes";
 /// A snapshot with its change archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Backup {
+    /// Without control characters, because messages show it. Any program can name a backup.
     pub name: String,
     pub snapshot: PathBuf,
     pub changes: PathBuf,
@@ -29,7 +30,7 @@ impl Backup {
         Self {
             snapshot: directory.join(format!("{name}{}", SNAPSHOT_SUFFIXES[0])),
             changes: directory.join(format!("{name}{CHANGES_SUFFIX}")),
-            name,
+            name: metastore_files::printable_line(&name).into_owned(),
         }
     }
 

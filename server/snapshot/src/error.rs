@@ -14,7 +14,7 @@ pub enum Error {
         "expected sha256 {expected}, got {found}: the file is damaged, or a program has written into it, as `etcdutl hashkv` does"
     )]
     Checksum { expected: String, found: String },
-    #[error("the file is compressed: unpack it with `{tool} -dc {} > snapshot.db`", .path.display())]
+    #[error("the file is compressed: unpack it with `{tool} -dc {} > snapshot.db`", metastore_files::shell_word(.path))]
     Compressed {
         /// The program that unpacks it.
         tool: &'static str,

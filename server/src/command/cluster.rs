@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use clap::Args;
 use metastore_transport::remote::{ClientTimeouts, ClusterAccess};
 use metastore_transport::tls::TlsOptions;
+use metastore_transport::url::reject_passwords;
 
 use crate::flag::number::parse_bool;
 
@@ -64,10 +65,10 @@ impl ClusterArgs {
         let endpoints = if self.from.is_empty() {
             let list = variables.text("ETCDCTL_ENDPOINTS");
             let is_secure = wants_tls || tls != TlsOptions::default();
-            urls(list.as_deref().unwrap_or(default_endpoint), is_secure)
+            urls(list.as_deref().unwrap_or(default_endpoint), is_secure)?
         } else {
             // Scripts rely on what `--from` means, whatever they have set for etcdctl.
-            urls(&self.from.join(","), false)
+            urls(&self.from.join(","), false)?
         };
         ensure!(
             !endpoints.is_empty(),
@@ -102,14 +103,15 @@ impl ClusterArgs {
     }
 }
 
-fn urls(list: &str, is_secure: bool) -> Vec<String> {
+fn urls(list: &str, is_secure: bool) -> anyhow::Result<Vec<String>> {
+    reject_passwords(list).map_err(|error| anyhow!("{error}; use --user or ETCDCTL_USER"))?;
     let with_scheme = |url: &str| match url {
         _ if url.contains("://") => url.to_owned(),
         _ if is_secure => format!("https://{url}"),
         _ => format!("http://{url}"),
     };
     let urls = list.split(',').map(str::trim).filter(|url| !url.is_empty());
-    urls.map(with_scheme).collect()
+    Ok(urls.map(with_scheme).collect())
 }
 
 /// The environment. As in etcdctl, an empty variable counts as unset.

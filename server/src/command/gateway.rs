@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::{ArgAction, Args, Parser};
+use metastore_transport::url::reject_passwords;
 use tokio::net::{TcpListener, lookup_host};
 
 use super::client_discovery::ClientDiscovery;
@@ -64,6 +65,7 @@ fn duration(text: &str) -> Result<Duration, crate::duration::Error> {
 
 fn serve(start: &Start) -> anyhow::Result<()> {
     logging::start(&LogOptions::default())?;
+    reject_passwords(&start.endpoints.join(","))?;
     let limit = process::raise_file_limit()?;
     let configured = start.endpoints.iter().map(|text| endpoint(text));
     let runtime = metastore_machine::runtime_builder(crate::process::MAX_WORKERS)?.build()?;

@@ -13,7 +13,7 @@ use clap::Parser;
 use metastore_proxy::{MemberAccess, Options, Proxy, Registration};
 use metastore_transport::listen::{self, BoundListener};
 use metastore_transport::tls::{PeerClientTls, ServerTls};
-use metastore_transport::url::Url;
+use metastore_transport::url::{Url, reject_passwords};
 use tokio_util::sync::CancellationToken;
 
 use super::client_discovery::ClientDiscovery;
@@ -116,6 +116,7 @@ fn listener_tls(start: &Start, url: &Url) -> anyhow::Result<Option<ServerTls>> {
 }
 
 async fn options(start: &Start) -> anyhow::Result<Options> {
+    reject_passwords(&start.endpoints.join(","))?;
     let discovery = ClientDiscovery {
         domain: &start.discovery_srv,
         service: &start.discovery_srv_name,

@@ -10,6 +10,7 @@ use metastore_backup::Hold;
 use metastore_backup::catalog::is_backup_directory;
 use metastore_change_archive::{Restored, Target};
 use metastore_data_dir::{SavedMember, build_data_dir, save_member};
+use metastore_files::shell_word;
 use metastore_raft::AtGap;
 use metastore_snapshot::{Integrity, RevisionBump, Status, read_auth};
 
@@ -164,7 +165,7 @@ impl Restore {
                 members == 1,
                 "each member has other backups, and all must restore the same state: write it once with `metastore snapshot save \
                  --backup-dir {} [--until-time TIME] FILE`, and restore that file on each member",
-                path.display()
+                shell_word(path)
             );
             return backups::select(path, target, self.bump_revision, seen, progress);
         }
@@ -173,7 +174,7 @@ impl Restore {
         if self.changes.is_none() && archive.is_dir() {
             progress.print(&format!(
                 "warning: the changes after this snapshot are not restored: for them, add --changes {}",
-                archive.display()
+                shell_word(&archive)
             ));
         }
         let by = self.bump_revision.filter(|by| *by > 0);

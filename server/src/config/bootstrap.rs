@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use metastore_data_dir::Identity;
 use metastore_state_machine::membership::identity::{InitialMember, cluster_id, member_id};
 use metastore_transport::go_errors;
-use metastore_transport::url::{self, Url};
+use metastore_transport::url::{self, Url, reject_passwords};
 
 use super::{ClusterState, Config, ConfigError, Discovery, Members};
 use crate::logging::DeferredEvent;
@@ -93,7 +93,9 @@ pub fn parse_members(text: &str) -> Result<Members, ConfigError> {
     let mut members = Members::new();
     for pair in text.split(',').filter(|pair| !pair.is_empty()) {
         let (name, url) = pair.split_once('=').unwrap_or((pair, ""));
-        let url = Url::parse(url).map_err(ConfigError::InitialCluster)?;
+        // A password can contain a comma.
+        let url = Url::parse(url).or_else(|error| reject_passwords(text).and(Err(error)));
+        let url = url.map_err(ConfigError::InitialCluster)?;
         members.entry(name.to_owned()).or_default().push(url);
     }
     for urls in members.values_mut() {

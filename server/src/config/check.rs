@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use metastore_transport::tls::cipher;
-use metastore_transport::url::Url;
+use metastore_transport::url::{Url, reject_passwords};
 
 use super::load::Source;
 use super::{ConfigError, compaction, discovery};
@@ -87,6 +87,9 @@ fn check_bootstrap(values: &Values, source: Source) -> Result<(), ConfigError> {
     }
     if endpoints.iter().any(|endpoint| endpoint.trim().is_empty()) {
         return Err(ConfigError::EmptyDiscoveryEndpoint);
+    }
+    for endpoint in endpoints {
+        reject_passwords(endpoint).map_err(ConfigError::DiscoveryEndpoint)?;
     }
     Ok(())
 }

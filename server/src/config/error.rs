@@ -9,7 +9,7 @@ use crate::logging;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    #[error("{0:?} is not a valid flag")]
+    #[error("{:?} is not a valid flag", url::redact_passwords(.0))]
     NotAFlag(String),
     #[error(transparent)]
     Environment(#[from] environment::Error),
@@ -47,6 +47,8 @@ pub enum ConfigError {
     IncompleteDiscovery,
     #[error("--discovery-endpoints must not contain empty endpoints")]
     EmptyDiscoveryEndpoint,
+    #[error("--discovery-endpoints: {0}")]
+    DiscoveryEndpoint(url::Error),
     #[error("--heartbeat-interval must be >0 (set to 0ms)")]
     NoHeartbeat,
     #[error("--election-timeout must be >0 (set to 0ms)")]

@@ -1,6 +1,6 @@
 //! Logs the configuration at the start, as etcd's `print` in `server/embed/etcd.go`.
 
-use metastore_transport::url::to_strings;
+use metastore_transport::url::{redact_passwords, to_strings};
 
 use super::{Config, Discovery, Listen};
 use crate::duration::GoDuration;
@@ -47,7 +47,7 @@ impl Config {
             .with("listen-client-urls", to_strings(client))
             .with("listen-client-http-urls", to_strings(client_http))
             .with("listen-metrics-urls", to_strings(metrics))
-            .with("initial-cluster", self.cluster.initial.as_str())
+            .with("initial-cluster", redact_passwords(&self.cluster.initial))
             .with("initial-cluster-token", self.cluster.token.as_str())
             .with("discovery", discovery.map_or("none", Discovery::name))
             .with("quota-backend-bytes", quota)

@@ -3,6 +3,8 @@
 //! `-f v`, `--f v`, `-f=v`, `--f=v`, `--f` and `--f=false` for booleans. The flags end at `--` or at the first argument
 //! that is not a flag. The last value of a flag wins, except that feature gates and limits add up.
 
+use metastore_transport::url::redact_passwords;
+
 use super::table::{self, FLAGS};
 use super::values::Values;
 
@@ -26,7 +28,7 @@ pub enum Error {
     Unknown(String),
     #[error("flag needs an argument: -{0}")]
     NoArgument(String),
-    #[error("invalid value {value:?} for flag -{name}: {error}")]
+    #[error("invalid value {:?} for flag -{name}: {error}", redact_passwords(.value))]
     Value {
         name: String,
         value: String,

@@ -11,6 +11,8 @@ mod mistakes;
 
 pub use mistakes::warn_of_mistakes;
 
+use metastore_transport::url::redact_passwords;
+
 use super::redaction;
 use super::table::FLAGS;
 use super::values::Values;
@@ -19,7 +21,7 @@ use crate::logging::DeferredEvent;
 /// Why the environment prevents the start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("invalid value {value:?} for {variable}: {error}")]
+    #[error("invalid value {:?} for {variable}: {error}", redact_passwords(.value))]
     Value {
         variable: String,
         value: String,

@@ -1,16 +1,16 @@
 //! Redacts the values of flags that contain passwords, in the log and in HTTP responses.
 
-/// Replaces a secret value.
-const REDACTED: &str = "********";
+use metastore_transport::url::{REDACTED, redact_passwords};
+
 /// The first one may contain `name:password`.
 const SECRET_FLAGS: [&str; 2] = ["discovery-user", "discovery-password"];
 
 /// Returns the value of a flag for display.
-pub(super) fn redact_value<'a>(flag: &str, value: &'a str) -> &'a str {
+pub(super) fn redact_value(flag: &str, value: &str) -> String {
     if SECRET_FLAGS.contains(&flag) {
-        REDACTED
+        REDACTED.to_owned()
     } else {
-        value
+        redact_passwords(value)
     }
 }
 
@@ -22,7 +22,7 @@ pub fn redact_arguments(arguments: impl IntoIterator<Item = String>) -> Vec<Stri
             return REDACTED.to_owned();
         }
         let Some(flag) = argument.strip_prefix('-') else {
-            return argument;
+            return redact_passwords(&argument);
         };
         let flag = flag.trim_start_matches('-');
         match flag.split_once('=') {

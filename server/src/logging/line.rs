@@ -1,8 +1,10 @@
 //! A line of the log in its two formats: JSON and console, as zap writes them.
 
+use std::borrow::Cow;
 use std::fmt::Write;
 use std::time::SystemTime;
 
+use metastore_files::printable_lines;
 use serde_json::Value;
 
 use super::{Format, Level, timestamp};
@@ -34,12 +36,12 @@ impl EncodedLine {
         }
     }
 
-    /// Creates a line that is written as it is.
+    /// Creates a line without a time or fields.
     pub(super) fn plain(level: Level, text: &str) -> Self {
         Self {
             level,
             caller: String::new(),
-            text: text.to_owned(),
+            text: printable_lines(text).into_owned(),
         }
     }
 
@@ -55,6 +57,9 @@ impl Line<'_> {
         match format {
             Format::Json => self.encode_json(&mut text),
             Format::Console => self.encode_console(&mut text),
+        }
+        if let Cow::Owned(printable) = printable_lines(&text) {
+            text = printable;
         }
         text.push('\n');
         text

@@ -6,6 +6,7 @@
 
 use std::path::Path;
 
+use metastore_files::shell_word;
 use metastore_node::DataState;
 use metastore_proto::exit::{DATA_CORRUPT_CODE, ERROR_CODE};
 use metastore_repair::Cause;
@@ -41,7 +42,7 @@ pub(super) fn log_advice(error: &Error, data_dir: &Path) -> u8 {
         "{first_step}: keep the data directory, which may hold the only copy of a write. If the other members have a \
          quorum, replace this member by one with a new directory. Otherwise recover from an intact member, or restore \
          a backup or the result of `metastore snapshot save --salvage --data-dir {} FILE`",
-        data_dir.display()
+        shell_word(data_dir)
     );
     code
 }
@@ -69,7 +70,7 @@ pub(super) fn log_repair(error: &Error, cause: Cause, data_dir: &Path) {
             "the data of this member is corrupt or incomplete; it repairs itself when the others are a quorum without it. If they \
              cannot be one, stop it, and recover from an intact member, or restore a backup or the result of `metastore snapshot \
              save --salvage --data-dir {} FILE`",
-            data_dir.display()
+            shell_word(data_dir)
         ),
     }
 }

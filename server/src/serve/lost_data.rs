@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use metastore_backup::catalog::{Summary, summarize};
 use metastore_data_dir::DataDirectory;
+use metastore_files::shell_word;
 
 use super::error::Error;
 use crate::config::{ClusterState, Config, parse_members};
@@ -19,8 +20,10 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 #[error(
     "this member has lost its data, and does not serve an empty store: {data_dir} has none, but {backups} has its backups up \
      to revision {revision}. If its volume is not mounted, mount it. If its cluster has other members, replace this one. \
-     Otherwise run `metastore snapshot restore {backups} --data-dir {data_dir}` with its flags --name, --initial-*, \
-     --wal-dir and --storage-engine. To begin with an empty store, move the backups away"
+     Otherwise run `metastore snapshot restore {} --data-dir {}` with its flags --name, --initial-*, \
+     --wal-dir and --storage-engine. To begin with an empty store, move the backups away",
+    shell_word(.backups),
+    shell_word(.data_dir)
 )]
 pub(super) struct LostData {
     data_dir: PathBuf,

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use metastore_files::shell_word;
 use metastore_raft::DataState;
 use metastore_transport::go_errors;
 
@@ -68,8 +69,8 @@ pub enum Error {
         "the log of this member was last in {}, and there still is one: start with --wal-dir={}, or with --wal-dir={} if \
          the whole log has been brought there since",
         .former.display(),
-        .former.display(),
-        .log.display()
+        shell_word(.former),
+        shell_word(.log)
     )]
     LogMoved { log: PathBuf, former: PathBuf },
     #[error(

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, bail};
+use metastore_files::shell_word;
 
 use super::fingerprint::{EtcdFingerprint, is_restored};
 use super::state::{EtcdData, Facts, State};
@@ -120,7 +121,7 @@ pub fn current_data_dir(data_dir: &Path) -> anyhow::Result<PathBuf> {
         State::Waiting | State::Diverged | State::Unverified { .. } => bail!(
             "{}. To run this command on the import as it is, pass --data-dir {}",
             stores.refusal(),
-            stores.import.display()
+            shell_word(&stores.import)
         ),
     }
 }
@@ -139,7 +140,7 @@ pub fn database_warning(path: &Path) -> Option<String> {
         State::Started => Some(format!(
             "{} is outdated: it lacks all writes since MetaStore imported it. To get them, run `metastore snapshot save --data-dir {} FILE`",
             path.display(),
-            data_dir.display()
+            shell_word(data_dir)
         )),
         State::Native
         | State::Waiting
