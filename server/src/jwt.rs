@@ -15,7 +15,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use metastore_api::{TokenClaims, TokenSigner};
 use metastore_transport::reload::ReloadedFiles;
 use parking_lot::Mutex;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::json;
 
 use crate::duration::GoDuration;
@@ -45,10 +45,17 @@ struct Header {
 /// The claims of a token. Go parses its numbers as floats, so every notation is valid.
 #[derive(Deserialize)]
 struct Claims {
+    #[serde(default, deserialize_with = "read_time")]
     exp: Option<f64>,
+    #[serde(default, deserialize_with = "read_time")]
     nbf: Option<f64>,
     revision: f64,
     username: String,
+}
+
+/// Reads a time that a token has. As in etcd, a time may be missing, but not `null`.
+fn read_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::Error> {
+    f64::deserialize(deserializer).map(Some)
 }
 
 impl Jwt {

@@ -76,6 +76,26 @@ fn a_token_expires() {
 }
 
 #[test]
+fn a_time_is_a_number_or_missing() {
+    let jwt = jwt("HS256", "", "ed.pub").expect("a key");
+    let is_valid = |times: &str| {
+        let header = BASE64.encode(r#"{"alg":"HS256"}"#);
+        let claims = BASE64.encode(format!(r#"{{{times}"username":"ann","revision":7}}"#));
+        let signed = format!("{header}.{claims}");
+        let signature = BASE64.encode(jwt.key().sign(signed.as_bytes()).expect("a signature"));
+        let token = format!("{signed}.{signature}");
+        jwt.read_at(100.0, &token).is_some()
+    };
+
+    for times in ["", r#""exp":101,"#, r#""exp":1e3,"nbf":99.5,"#] {
+        assert!(is_valid(times), "{times}");
+    }
+    for times in [r#""exp":null,"#, r#""nbf":null,"#, r#""exp":"101","#] {
+        assert!(!is_valid(times), "{times}");
+    }
+}
+
+#[test]
 fn a_token_cannot_choose_its_signing_method() {
     let rsa = jwt("RS256", "rsa.pub", "rsa.key").expect("keys");
     // Signed with the public key as an HMAC secret, which everyone can know.
