@@ -35,6 +35,7 @@ pub(super) async fn run(
         flags: flags(&config),
         connect: connect_on_demand(config.clone()),
         has_peer_certificates: config.peer_tls.trusted_ca_file.is_some()
+            && !config.peer_tls.is_self_signed()
             && config.listen.peer.iter().all(Url::is_secure),
     };
     let repairer = Repairer::open(options).map_err(Error::Conversion)?;

@@ -239,7 +239,8 @@ pub(crate) async fn try_forwarding(
 }
 
 fn client_dialer(config: &Config, mut tls: TlsOptions) -> anyhow::Result<Dialer> {
-    // The allowed names are those of clients, not of the members that this one connects to.
+    // These rules are for clients, not for the members that this one connects to.
+    tls.crl_file = None;
     tls.allowed_cns.clear();
     tls.allowed_hostnames.clear();
     let has_tls = client_urls(config).iter().any(Url::is_secure);

@@ -17,8 +17,10 @@ use tokio_rustls::client::TlsStream;
 use super::error::{Error, with_handshake_text};
 use super::names::AllowedNames;
 use super::options::TlsOptions;
-use super::server::{client_files, display_path, provider};
-use super::verify::{ChainRules, NoCertificateVerification, ServerVerifier};
+use super::server::{client_files, display_path, provider, revocations};
+use super::verify::{
+    ChainRules, IdentityRules, NoCertificateVerification, ReloadedRevocations, ServerVerifier,
+};
 use super::{files, hostname};
 use crate::reload::ReloadedFiles;
 
@@ -49,8 +51,9 @@ impl PeerClientTls {
             .collect();
         paths.extend(options.trusted_ca_file.clone());
         let server_name = options.server_name.clone();
+        let revocations = revocations(options)?;
         let options = options.clone();
-        let load = Box::new(move || load_files(&options, pair.as_ref()));
+        let load = Box::new(move || load_files(&options, pair.as_ref(), revocations.clone()));
         Ok(Self {
             loaded: Arc::new(ReloadedFiles::new("peer client TLS", paths, load)?),
             server_name,
@@ -115,7 +118,11 @@ fn client_key_pair(options: &TlsOptions) -> Result<Option<(PathBuf, PathBuf)>, E
         .or(server_pair))
 }
 
-fn load_files(options: &TlsOptions, pair: Option<&(PathBuf, PathBuf)>) -> Result<Loaded, Error> {
+fn load_files(
+    options: &TlsOptions,
+    pair: Option<&(PathBuf, PathBuf)>,
+    revocations: Option<ReloadedRevocations>,
+) -> Result<Loaded, Error> {
     let (provider, versions) = provider(options)?;
     let identity = pair
         .map(|(cert, key)| files::read_key_pair(cert, key, &provider))
@@ -134,7 +141,10 @@ fn load_files(options: &TlsOptions, pair: Option<&(PathBuf, PathBuf)>) -> Result
                 trusted: trusted.certificates,
                 algorithms,
             },
-            rule: AllowedNames::from_options(options)?,
+            identity_rules: IdentityRules {
+                names: AllowedNames::from_options(options)?,
+                revocations,
+            },
         }))
     };
     let builder = builder.dangerous();

@@ -15,7 +15,7 @@ pub struct TlsOptions {
     pub client_cert_auth: bool,
     /// The trusted CAs. Setting only this makes client certificates mandatory, too.
     pub trusted_ca_file: Option<PathBuf>,
-    /// The revoked certificates.
+    /// The revoked certificates, of clients and of the servers of outgoing connections.
     pub crl_file: Option<PathBuf>,
     /// The accepted common names; all if empty.
     pub allowed_cns: Vec<String>,

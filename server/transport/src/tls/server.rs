@@ -21,7 +21,7 @@ use super::names::AllowedNames;
 use super::options::{TlsOptions, Version};
 use super::san;
 use super::self_signed;
-use super::verify::{ChainRules, ClientVerifier, ReloadedRevocations};
+use super::verify::{ChainRules, ClientVerifier, IdentityRules, ReloadedRevocations};
 use crate::reload::ReloadedFiles;
 use crate::url::Url;
 
@@ -209,9 +209,9 @@ pub(super) fn provider(
     ))
 }
 
-/// Returns the revocation list if client certificates are checked. It is reloaded on its own, so that it applies even while
-/// another file is invalid.
-fn revocations(options: &TlsOptions) -> Result<Option<ReloadedRevocations>, Error> {
+/// Returns the revocation list if the port checks certificates. It is reloaded on its own, so that
+/// it applies even while another file is invalid.
+pub(super) fn revocations(options: &TlsOptions) -> Result<Option<ReloadedRevocations>, Error> {
     let path = options
         .crl_file
         .clone()
@@ -241,7 +241,10 @@ fn server_config(
     for path in files_with_dates.into_iter().flatten() {
         files::log_invalid_dates(path);
     }
-    let rule = AllowedNames::from_options(options)?;
+    let identity_rules = IdentityRules {
+        names: AllowedNames::from_options(options)?,
+        revocations,
+    };
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(&versions)?;
     let builder = if options.requires_client_certificates() {
@@ -259,8 +262,7 @@ fn server_config(
         builder.with_client_cert_verifier(Arc::new(ClientVerifier {
             chain,
             chain_rules,
-            rule,
-            revocations,
+            identity_rules,
         }))
     } else {
         builder.with_no_client_auth()

@@ -73,14 +73,38 @@ fn is_unsupported_form(error: &Error) -> bool {
         )
 }
 
+/// Decides whether the owner of a valid chain is accepted. The rules are the same in both
+/// directions, because a connection carries data both ways, whichever side has opened it.
+#[derive(Clone, Debug)]
+pub(super) struct IdentityRules {
+    pub(super) names: AllowedNames,
+    pub(super) revocations: Option<ReloadedRevocations>,
+}
+
+impl IdentityRules {
+    fn check(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> Result<(), Error> {
+        self.names.check(end_entity)?;
+        if let Some(revocations) = &self.revocations {
+            let revoked = revocations.current();
+            for certificate in std::iter::once(end_entity).chain(intermediates) {
+                revoked.check(certificate)?;
+            }
+        }
+        Ok(())
+    }
+}
+
 /// Verifies clients: chain, names, revocation.
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
     /// None without any CA, because webpki requires one.
     pub(super) chain: Option<Arc<dyn ClientCertVerifier>>,
     pub(super) chain_rules: ChainRules,
-    pub(super) rule: AllowedNames,
-    pub(super) revocations: Option<ReloadedRevocations>,
+    pub(super) identity_rules: IdentityRules,
 }
 
 impl ClientVerifier {
@@ -98,14 +122,7 @@ impl ClientVerifier {
         };
         self.chain_rules
             .check(by_webpki, end_entity, intermediates, Usage::Client, now)?;
-        self.rule.check(end_entity)?;
-        if let Some(revocations) = &self.revocations {
-            let revoked = revocations.current();
-            for certificate in std::iter::once(end_entity).chain(intermediates) {
-                revoked.check(certificate)?;
-            }
-        }
-        Ok(())
+        self.identity_rules.check(end_entity, intermediates)
     }
 }
 
@@ -151,14 +168,14 @@ impl ClientCertVerifier for ClientVerifier {
     }
 }
 
-/// Verifies the server of an outgoing connection: chain and host, then names.
+/// Verifies the server of an outgoing connection: chain and host, then names and revocation.
 #[derive(Clone, Debug)]
 pub(super) struct ServerVerifier {
     pub(super) anchors: Arc<RootCertStore>,
     /// Replaces the name of the handshake.
     pub(super) host: Option<String>,
     pub(super) chain_rules: ChainRules,
-    pub(super) rule: AllowedNames,
+    pub(super) identity_rules: IdentityRules,
 }
 
 impl ServerVerifier {
@@ -183,8 +200,7 @@ impl ServerVerifier {
             .check(by_webpki, end_entity, intermediates, Usage::Server, now)?;
         let name = server_name.to_str();
         hostname::verify(end_entity, self.host.as_deref().unwrap_or(&name))?;
-        self.rule.check(end_entity)?;
-        Ok(())
+        self.identity_rules.check(end_entity, intermediates)
     }
 }
 

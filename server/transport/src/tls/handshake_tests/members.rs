@@ -34,6 +34,24 @@ async fn members_authenticate_with_the_same_files() {
     );
 }
 
+#[tokio::test]
+async fn a_member_does_not_connect_to_a_revoked_certificate() {
+    let pki = TestPki::new();
+    let server = pki.serve(&pki.options());
+    let list = pki.directory.path().join("revoked.crl");
+    pki.ca.revoke(&[], &list).expect("written");
+    let member = dialer(&TlsOptions {
+        crl_file: Some(list.clone()),
+        ..pki.mutual()
+    });
+    assert_eq!(join(&server, &member, "localhost").await, Ok(()));
+
+    pki.ca.revoke(&[&pki.server], &list).expect("written");
+    let error = join(&server, &member, "localhost").await;
+    let error = error.expect_err("an error");
+    assert!(error.ends_with(" revoked"), "{error}");
+}
+
 /// A name in a certificate, a host, and whether Go's `VerifyHostname` accepts the pair.
 const HOSTS: &[(&str, &str, bool)] = &[
     ("*.etcd", "etcd-0.etcd", true),
