@@ -153,7 +153,7 @@ async fn options(start: &Start) -> anyhow::Result<Options> {
         |endpoint: &String| endpoint.starts_with("https:") || endpoint.starts_with("unixs:");
     let needs_tls = start.has_member_tls() || endpoints.iter().any(is_secure);
     let tls = if needs_tls {
-        Some(PeerClientTls::open(&start.member_tls()?)?)
+        Some(PeerClientTls::open(&start.member_tls())?)
     } else {
         None
     };

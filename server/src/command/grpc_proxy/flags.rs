@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use clap::{ArgAction, Args};
-use metastore_transport::tls::{self, TlsOptions, Version, cipher};
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
+use metastore_transport::tls::{TlsOptions, Version, cipher};
 
 use super::port::ConnectionOptions;
 use crate::duration::GoDuration;
@@ -216,27 +214,16 @@ impl Start {
     }
 
     /// Returns the options for connections to the members.
-    ///
-    /// # Errors
-    /// The certificate has a common name. With `--client-cert-auth` every client of the proxy would then have the
-    /// permissions of that user.
-    pub(super) fn member_tls(&self) -> anyhow::Result<TlsOptions> {
-        if !self.cert.is_empty() {
-            let certificate = CertificateDer::from_pem_file(&self.cert);
-            let name = certificate
-                .ok()
-                .and_then(|certificate| tls::common_name(&certificate));
-            if let Some(name) = name.filter(|name| !name.is_empty()) {
-                bail!("cert has non empty Common Name ({name}): {}", self.cert);
-            }
-        }
-        Ok(TlsOptions {
+    pub(super) fn member_tls(&self) -> TlsOptions {
+        TlsOptions {
             cert_file: path(&self.cert),
             key_file: path(&self.key),
             trusted_ca_file: path(&self.cacert),
             insecure_skip_verify: self.insecure_skip_tls_verify,
+            // With `--client-cert-auth` every client would have the permissions of that user.
+            forbids_common_name: true,
             ..TlsOptions::default()
-        })
+        }
     }
 
     pub(super) fn connection_options(&self) -> ConnectionOptions {

@@ -3,19 +3,20 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::ClientConfig;
 use rustls::client::Resumption;
-use rustls::sign::SingleCertAndKey;
+use rustls::crypto::CryptoProvider;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::error::{Error, with_handshake_text};
-use super::names::AllowedNames;
+use super::names::{AllowedNames, common_name};
 use super::options::TlsOptions;
 use super::server::{client_files, display_path, provider, revocations};
 use super::verify::{
@@ -118,6 +119,22 @@ fn client_key_pair(options: &TlsOptions) -> Result<Option<(PathBuf, PathBuf)>, E
         .or(server_pair))
 }
 
+/// Reads the key pair to present, at the start and after each renewal.
+fn read_identity(
+    options: &TlsOptions,
+    cert: &Path,
+    key: &Path,
+    provider: &CryptoProvider,
+) -> Result<Arc<CertifiedKey>, Error> {
+    let identity = files::read_key_pair(cert, key, provider)?;
+    let name = common_name(identity.end_entity_cert()?).unwrap_or_default();
+    if options.forbids_common_name && !name.is_empty() {
+        let path = cert.to_owned();
+        return Err(Error::CommonName { name, path });
+    }
+    Ok(identity)
+}
+
 fn load_files(
     options: &TlsOptions,
     pair: Option<&(PathBuf, PathBuf)>,
@@ -125,7 +142,7 @@ fn load_files(
 ) -> Result<Loaded, Error> {
     let (provider, versions) = provider(options)?;
     let identity = pair
-        .map(|(cert, key)| files::read_key_pair(cert, key, &provider))
+        .map(|(cert, key)| read_identity(options, cert, key, &provider))
         .transpose()?;
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(&versions)?;

@@ -46,6 +46,8 @@ pub enum Error {
     },
     #[error("{}: {reason}", .path.display())]
     Content { path: PathBuf, reason: String },
+    #[error("cert has non empty Common Name ({name}): {}", .path.display())]
+    CommonName { name: String, path: PathBuf },
     /// The versions and suites cannot be combined.
     #[error("{0}")]
     Rustls(#[from] rustls::Error),

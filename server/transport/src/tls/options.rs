@@ -27,6 +27,9 @@ pub struct TlsOptions {
     pub server_name: Option<String>,
     /// For outgoing connections: whether every server certificate is accepted.
     pub insecure_skip_verify: bool,
+    /// For outgoing connections: whether the presented certificate must not name a user, because
+    /// the requests are those of others.
+    pub forbids_common_name: bool,
     /// Whether a certificate is generated if none is given.
     pub auto: bool,
     /// Its validity in years.

@@ -6,7 +6,7 @@ use metastore_harness::certificate::{CertificateContent, extension};
 use metastore_harness::{CertificateAuthority, Identity};
 
 use super::{HERE, TestPki, dialer, join, presenting, write_identity};
-use crate::tls::{ServerTls, TlsOptions};
+use crate::tls::{PeerClientTls, ServerTls, TlsOptions};
 
 #[tokio::test]
 async fn members_authenticate_with_the_same_files() {
@@ -50,6 +50,31 @@ async fn a_member_does_not_connect_to_a_revoked_certificate() {
     let error = join(&server, &member, "localhost").await;
     let error = error.expect_err("an error");
     assert!(error.ends_with(" revoked"), "{error}");
+}
+
+#[tokio::test]
+async fn a_renewal_cannot_add_a_forbidden_common_name() {
+    let pki = TestPki::new();
+    let server = pki.serve(&TlsOptions {
+        allowed_cns: vec![String::new()],
+        ..pki.mutual()
+    });
+    let anonymous = pki.issue("", HERE);
+    let options = TlsOptions {
+        trusted_ca_file: Some(pki.ca.file()),
+        forbids_common_name: true,
+        ..presenting(&anonymous)
+    };
+    let proxy = dialer(&options);
+    assert_eq!(join(&server, &proxy, "localhost").await, Ok(()));
+
+    let renewed = pki.issue("root", HERE);
+    fs::rename(renewed.certificate_file, &anonymous.certificate_file).expect("renamed");
+    fs::rename(renewed.key_file, &anonymous.key_file).expect("renamed");
+    // The server accepts only the former certificate.
+    assert_eq!(join(&server, &proxy, "localhost").await, Ok(()));
+    let error = PeerClientTls::open(&options).err().expect("an error");
+    assert!(error.to_string().contains("Common Name (root)"), "{error}");
 }
 
 /// A name in a certificate, a host, and whether Go's `VerifyHostname` accepts the pair.
