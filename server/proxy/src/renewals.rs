@@ -1,7 +1,8 @@
 //! Renewals of leases, combined for all clients of the proxy.
 //!
-//! Guarantees: concurrent renewals of a lease are one request to a member, and so are those that follow soon. The TTL in a
-//! response is never longer than the remaining TTL of the lease.
+//! Guarantees: concurrent renewals of a lease with the same token are one request to a member, and
+//! so are those that follow soon. A client gets no response that a member has given for another
+//! token. The TTL in a response is never longer than the remaining TTL of the lease.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -39,6 +40,8 @@ struct Leases {
 }
 
 struct Renewal {
+    /// The member has checked the permission of this caller only.
+    caller: Caller,
     response: LeaseKeepAliveResponse,
     at: Instant,
 }
@@ -65,7 +68,7 @@ impl Renewals {
     ) -> Result<LeaseKeepAliveResponse, Status> {
         let lease = self.leases.lock().entry(id);
         let mut last = lease.lock().await;
-        if let Some(response) = last.as_ref().and_then(Renewal::reuse) {
+        if let Some(response) = last.as_ref().and_then(|renewal| renewal.reuse(caller)) {
             return Ok(response);
         }
         loop {
@@ -73,7 +76,11 @@ impl Renewals {
             let at = Instant::now();
             match self.request(id, caller).await {
                 Ok(response) => {
-                    *last = (response.ttl > 0).then_some(Renewal { response, at });
+                    *last = (response.ttl > 0).then(|| Renewal {
+                        caller: caller.clone(),
+                        response,
+                        at,
+                    });
                     return Ok(response);
                 }
                 Err(status) if !is_permanent(status.code()) => {
@@ -126,8 +133,11 @@ impl Renewal {
         Duration::from_secs(u64::try_from(self.response.ttl).unwrap_or_default())
     }
 
-    /// Returns the response with the remaining TTL, if the renewal was recent.
-    fn reuse(&self) -> Option<LeaseKeepAliveResponse> {
+    /// Returns the response with the remaining TTL, if the same caller has renewed recently.
+    fn reuse(&self, caller: &Caller) -> Option<LeaseKeepAliveResponse> {
+        if self.caller != *caller {
+            return None;
+        }
         let age = self.at.elapsed();
         (age < self.ttl() / REUSED_PART).then(|| {
             let remaining = (self.ttl() - age).as_secs_f64().ceil();
@@ -148,19 +158,30 @@ mod tests {
             ttl,
             ..LeaseKeepAliveResponse::default()
         };
-        let at = Instant::now();
-        Renewal { response, at }
+        Renewal {
+            caller: Caller::with_token("owner"),
+            response,
+            at: Instant::now(),
+        }
     }
 
     #[tokio::test(start_paused = true)]
     async fn reuses_a_recent_renewal_with_the_remaining_ttl() {
         let renewal = renewal(60);
-        let ttl = || renewal.reuse().map(|response| response.ttl);
+        let owner = Caller::with_token("owner");
+        let ttl = || renewal.reuse(&owner).map(|response| response.ttl);
         assert_eq!(ttl(), Some(60));
         tokio::time::advance(Duration::from_millis(10_500)).await;
         assert_eq!(ttl(), Some(50));
         tokio::time::advance(Duration::from_millis(4_500)).await;
         assert_eq!(ttl(), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_renewal_is_not_reused_for_other_callers() {
+        for other in [Caller::default(), Caller::with_token("other")] {
+            assert_eq!(renewal(60).reuse(&other), None);
+        }
     }
 
     #[tokio::test(start_paused = true)]
