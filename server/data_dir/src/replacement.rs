@@ -26,6 +26,8 @@ use crate::{Identity, Location};
 const STAGED: &str = "repair";
 /// The file beside the new member with the name of its repair, and the inode of the old one.
 const NAME_FILE: &str = "NAME";
+/// The empty file in `member` that exists while authentication is enabled.
+const AUTH_FILE: &str = "AUTH_ENABLED";
 /// The disk space that a new member needs beside its state.
 const RESERVE_BYTES: u64 = 256 << 20;
 
@@ -146,8 +148,27 @@ pub fn inspect(location: &Location) -> (Option<Identity>, KnownHistory) {
     let directory = layout.find().ok().flatten().unwrap_or(&location.directory);
     let member = directory.join("member");
     let log = separate_log(location).unwrap_or_else(|| member.join("log"));
-    let history = StateDirectory::read_history(&member.join("state"), &log, location.engine);
+    let mut history = StateDirectory::read_history(&member.join("state"), &log, location.engine);
+    history.is_auth_enabled |= member.join(AUTH_FILE).exists();
     (Identity::load(directory).ok().flatten(), history)
+}
+
+/// Records whether authentication is enabled, so that [`inspect`] knows it without the state.
+pub fn record_auth(location: &Location, is_enabled: bool) -> anyhow::Result<()> {
+    let layout = Layout::of(&location.directory);
+    let directory = layout.find()?.unwrap_or(&location.directory);
+    let file = directory.join("member").join(AUTH_FILE);
+    // A directory that was emptied must stay empty.
+    if file.exists() == is_enabled || !Identity::exists(directory) {
+        return Ok(());
+    }
+
+    if is_enabled {
+        fs::write(&file, "")?;
+    } else {
+        fs::remove_file(&file)?;
+    }
+    Ok(sync_parent(&file)?)
 }
 
 /// Returns an error if the old member cannot be moved, or a state of this size does not fit beside it.

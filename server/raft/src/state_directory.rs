@@ -129,22 +129,24 @@ impl StateDirectory {
             let rows = Snapshot::of(offline::read(kind, state).ok()??).ok()?;
             let applied = AppliedState::read_from(&rows).ok()?.applied?;
             let history = AppliedState::read_history(&rows).ok()?;
-            Some(HistoryReport {
+            let report = HistoryReport {
                 applied: Some(chain::decode(history, Some(applied))),
                 origin: AppliedState::read_origin(&rows).ok(),
                 origin_content: AppliedState::read_origin_content(&rows).ok().flatten(),
                 ..HistoryReport::default()
-            })
+            };
+            let is_auth_enabled = AppliedState::read_auth_enabled(&rows).unwrap_or(false);
+            Some((report, is_auth_enabled))
         };
+        let found = Self::candidates(path).iter().find_map(read_state);
+        let (state, is_auth_enabled) = found.unwrap_or_default();
         let committed = Wal::<LogEntry>::verify(log, u64::MAX)
             .ok()
             .and_then(|log| log.committed);
         KnownHistory {
             is_diverged: lost_index == Some(None),
-            state: Self::candidates(path)
-                .iter()
-                .find_map(read_state)
-                .unwrap_or_default(),
+            state,
+            is_auth_enabled,
             committed: committed.map(|Position { term, index }| LogId { term, index }),
         }
     }

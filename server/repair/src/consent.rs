@@ -5,6 +5,8 @@ use std::time::Duration;
 use metastore_proto::peerpb::OfferRequest;
 use metastore_raft::KnownHistory;
 
+use crate::obstacle::Obstacle;
+
 /// Maximum number of repairs of one data directory in a day.
 pub(crate) const MAX_REPAIRS: usize = 3;
 /// How long after the start of the process the volume of a separate log may still be mounted.
@@ -30,6 +32,8 @@ pub(crate) struct Receiver<'a> {
     pub(crate) recent_repairs: usize,
     /// The time since the start of this process.
     pub(crate) uptime: Duration,
+    /// Whether the sender of the offer has a verified certificate.
+    pub(crate) has_peer_certificates: bool,
     pub(crate) old: OldMember,
 }
 
@@ -49,6 +53,8 @@ impl Receiver<'_> {
         match self.find_refusal(offer) {
             Some(reason) => Answer::Refuse(reason),
             None if is_replaced && offer.is_settled => Answer::Join,
+            // Only a consent discloses the new id, so no such sender gets to the case above.
+            None if !self.can_trust_sender() => Answer::Wait(Obstacle::NoCertificates.to_string()),
             None if self.old.lacks_separate_log && self.uptime < MOUNT_TIMEOUT => {
                 Answer::Wait("--wal-dir has no log, and its volume may still be mounted".to_owned())
             }
@@ -64,6 +70,11 @@ impl Receiver<'_> {
     pub(crate) fn is_expected(&self, offer: &OfferRequest) -> bool {
         let has_old_id = self.old.ids.is_some_and(|(_, id)| id == offer.receiver);
         self.find_refusal(offer).is_none() && (self.old.is_running || !has_old_id)
+    }
+
+    fn can_trust_sender(&self) -> bool {
+        let mut histories = self.old.histories.iter();
+        self.has_peer_certificates || !histories.any(|history| history.is_auth_enabled)
     }
 
     fn find_refusal(&self, offer: &OfferRequest) -> Option<String> {
@@ -145,6 +156,7 @@ mod tests {
             new_id: 9,
             recent_repairs: MAX_REPAIRS - 1,
             uptime: Duration::ZERO,
+            has_peer_certificates: false,
             old: OldMember {
                 ids: Some((1, 2)),
                 histories: vec![KnownHistory {
@@ -198,6 +210,18 @@ mod tests {
             Answer::Wait(String::new())
         );
         assert_eq!(answer(|_, offer| offer.receiver = 9), Answer::Join);
+    }
+
+    #[test]
+    fn with_authentication_only_a_sender_with_a_certificate_gets_consent() {
+        let anonymous = answer(|own, _| own.old.histories[0].is_auth_enabled = true);
+        assert!(matches!(anonymous, Answer::Wait(reason) if reason.contains("https")));
+
+        let verified = answer(|own, _| {
+            own.old.histories[0].is_auth_enabled = true;
+            own.has_peer_certificates = true;
+        });
+        assert_eq!(verified, Answer::Consent);
     }
 
     #[test]

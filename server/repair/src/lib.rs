@@ -3,13 +3,15 @@
 //!
 //! The leader offers a damaged member a new id if the others have a quorum without it (`offers`,
 //! `obstacle`). The member refuses if its files show a write that the cluster lacks (`service`,
-//! `consent`), or if it has no identity and is not the member that was called (`adoption`).
+//! `consent`), or if it has no identity and is not the member that was called (`adoption`). With
+//! authentication, each side requires a certificate of the other (`auth_record`).
 //! [`Repairer`] runs both sides around a member.
 //!
 //! Guarantees: no id votes with files that it did not begin with, and old files are moved only after a quorum without them has
 //! taken their vote away.
 
 mod adoption;
+mod auth_record;
 mod cause;
 mod cleanup;
 mod consent;

@@ -17,7 +17,7 @@ use crate::adoption::Flags;
 use crate::cause::Cause;
 use crate::consent::{MAX_REPAIRS, OldMember, too_often};
 use crate::service::{Phase, Service, describe};
-use crate::{cleanup, id, initial_peers, offers, unix_time};
+use crate::{auth_record, cleanup, id, initial_peers, offers, unix_time};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long an empty member waits for a former cluster before it founds one.
@@ -47,7 +47,6 @@ pub enum Outcome<T> {
 
 pub struct Repairer {
     service: Arc<Service>,
-    has_peer_certificates: bool,
     has_new_files: bool,
 }
 
@@ -63,8 +62,8 @@ impl Repairer {
                 options.location,
                 options.flags,
                 options.connect,
+                options.has_peer_certificates,
             )),
-            has_peer_certificates: options.has_peer_certificates,
             has_new_files: old_files.is_some(),
         })
     }
@@ -72,7 +71,11 @@ impl Repairer {
     /// To be called when the member has started its node. Returns further routes for its peer port.
     pub fn attach(&self, node: &Node) -> Router {
         *self.service.phase.lock() = Phase::Running(node.clone());
-        tokio::spawn(offers::run(node.clone(), self.has_peer_certificates));
+        tokio::spawn(offers::run(
+            node.clone(),
+            self.service.has_peer_certificates,
+        ));
+        tokio::spawn(auth_record::run(node.clone(), self.service.clone()));
         let cleanup = cleanup::run(node.clone(), self.service.clone(), self.has_new_files);
         tokio::spawn(async move {
             if let Err(error) = cleanup.await {

@@ -38,6 +38,8 @@ pub(crate) struct Service {
     pub(crate) location: Location,
     pub(crate) flags: Flags,
     pub(crate) initial_peers: InitialPeers,
+    /// Whether each caller has a verified certificate.
+    pub(crate) has_peer_certificates: bool,
     started: Instant,
     new_id: u64,
     pub(crate) phase: Mutex<Phase>,
@@ -55,11 +57,17 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    pub(crate) fn new(location: Location, flags: Flags, connect: Connect) -> Self {
+    pub(crate) fn new(
+        location: Location,
+        flags: Flags,
+        connect: Connect,
+        has_peer_certificates: bool,
+    ) -> Self {
         Self {
             location,
             flags,
             initial_peers: InitialPeers::new(connect),
+            has_peer_certificates,
             started: Instant::now(),
             new_id: id::generate(),
             phase: Mutex::new(Phase::Unknown),
@@ -125,7 +133,10 @@ impl Service {
             }
             Phase::Running(node) => {
                 let own = node.header(0);
-                if offer.cluster_id == own.cluster_id && offer.removed.contains(&own.member_id) {
+                let is_removed =
+                    offer.cluster_id == own.cluster_id && offer.removed.contains(&own.member_id);
+                let is_trusted = self.has_peer_certificates || !node.view().is_auth_enabled();
+                if is_removed && is_trusted {
                     node.replacer()
                         .report_replaced(offer.sender, offer.history.clone()?);
                 }
@@ -151,6 +162,7 @@ impl Service {
             new_id: self.new_id,
             recent_repairs: self.count_recent_repairs().await?,
             uptime: self.started.elapsed(),
+            has_peer_certificates: self.has_peer_certificates,
             old,
         };
         self.is_expected
@@ -243,6 +255,7 @@ pub(crate) fn describe(node: &Node) -> OldMember {
         ids: state.origin.map(|_| (own.cluster_id, own.member_id)),
         histories: vec![KnownHistory {
             state,
+            is_auth_enabled: node.view().is_auth_enabled(),
             ..KnownHistory::default()
         }],
         is_running: !node.is_stopped(),

@@ -41,6 +41,10 @@ impl AppliedState {
         system_rows::read_number(snapshot, system_rows::ORIGIN_CONTENT)
     }
 
+    pub fn read_auth_enabled(snapshot: &Snapshot) -> Result<bool, FatalError> {
+        Ok(snapshot.read_system(system_rows::AUTH_ENABLED)?.is_some())
+    }
+
     /// Reads the values of [`crate::StateMachine::raft_history`].
     pub fn read_history(snapshot: &Snapshot) -> Result<[Option<Vec<u8>>; 2], FatalError> {
         Ok([

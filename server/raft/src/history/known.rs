@@ -12,6 +12,8 @@ pub struct KnownHistory {
     pub committed: Option<LogId>,
     /// Whether the member has recorded that it has entries of its own.
     pub is_diverged: bool,
+    /// Whether this history is known to have left authentication enabled.
+    pub is_auth_enabled: bool,
 }
 
 impl KnownHistory {

@@ -1,0 +1,35 @@
+//! Records beside the state whether authentication is enabled. A member needs to know that when it
+//! gets an offer, and its state may be unreadable by then.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use metastore_data_dir::{Location, replacement};
+use metastore_node::Node;
+
+use crate::service::Service;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Runs until the node stops.
+pub(crate) async fn run(node: Node, service: Arc<Service>) {
+    let mut recorded = None;
+    while !node.is_stopped() {
+        let is_enabled = node.view().is_auth_enabled();
+        // After a start, the member may not have applied the entry that enables it yet.
+        let is_certain = is_enabled || node.header(0).leader_id != 0;
+
+        if is_certain && recorded != Some(is_enabled) {
+            let record = move |location: &Location| replacement::record_auth(location, is_enabled);
+            match service.with_directory(record).await.flatten() {
+                Ok(()) => recorded = Some(is_enabled),
+                Err(error) => {
+                    tracing::warn!(%error, "failed to record whether authentication is enabled; trying again");
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                }
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
