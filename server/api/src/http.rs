@@ -1,7 +1,6 @@
 //! The HTTP endpoints on the client port (`server/etcdserver/api/etcdhttp`): health, version, metrics and variables, with
 //! the same content as in etcd.
 
-mod access;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod gzip;
@@ -16,6 +15,7 @@ use http::{Method, Request, Response, StatusCode};
 use hyper::body::Body as _;
 use metastore_grpc::Body;
 use metastore_node::{Node, Status};
+use metastore_transport::access::set_allowed_origin;
 use metastore_transport::clean_path::redirect_to_clean_path;
 use metastore_transport::http_response::{document, http_error, method_not_allowed, not_found};
 use metastore_transport::pprof::{self, Profiler};
@@ -26,7 +26,7 @@ use crate::connection::{ConnectionInfo, RequestBody};
 use crate::gateway;
 use crate::interceptor::Interceptor;
 use crate::metrics::Metrics;
-pub use access::AccessControl;
+pub use metastore_transport::access::AccessControl;
 
 /// The content type of the metrics in etcd.
 const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
@@ -91,10 +91,8 @@ impl Endpoints {
         } else {
             self.respond(&request, served).await
         };
-        if let Some(origin) = origin
-            && served == EndpointSet::All
-        {
-            access::allow(response.headers_mut(), origin);
+        if served == EndpointSet::All {
+            set_allowed_origin(response.headers_mut(), origin);
         }
         if is_head {
             let length = response.body().size_hint().exact().unwrap_or_default();

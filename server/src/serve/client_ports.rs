@@ -203,6 +203,13 @@ pub(super) fn connections(config: &Config) -> ConnectionOptions {
     connections
 }
 
+pub(super) fn access_control(config: &Config) -> AccessControl {
+    AccessControl {
+        hosts: config.http.hosts.iter().cloned().collect(),
+        origins: config.http.origins.iter().cloned().collect(),
+    }
+}
+
 /// Reads the keys of signed tokens, so that invalid ones prevent the start.
 pub(super) fn tokens(config: &Config) -> Result<TokenProvider, jwt::Error> {
     Ok(match &config.auth.token {
@@ -229,10 +236,7 @@ fn client_api_options(
         response_memory_bytes: config.memory.response_bytes(),
         max_response_memory_bytes: config.memory.max_response_bytes(),
         response_stall_timeout: RESPONSE_STALL_TIMEOUT,
-        access: AccessControl {
-            hosts: config.http.hosts.iter().cloned().collect(),
-            origins: config.http.origins.iter().cloned().collect(),
-        },
+        access: access_control(config),
         read_peer_urls,
         gateway: config.grpc.gateway,
         command_line: redact_arguments(std::env::args()),

@@ -13,7 +13,7 @@ use metastore_data_dir::{DataDirectory, Identity};
 use metastore_proto::exit::ALREADY_BOOTSTRAPPED;
 use metastore_switch::decision::Outcome;
 use metastore_switch::{
-    ExpectedCertificate, Member, Options, PortRole, TrialOutcome, WaitObserver, WaitRecord,
+    ExpectedCertificate, Guards, Member, Options, PortRole, TrialOutcome, WaitObserver, WaitRecord,
     WaitingMember, find_etcd_cluster, find_former_cluster,
 };
 use metastore_transport::accept::Acceptor;
@@ -23,7 +23,7 @@ use metastore_transport::listen::BoundListener;
 use metastore_transport::tls::{PeerClientTls, ServerTls, TlsOptions};
 use metastore_transport::url::Url;
 
-use super::client_ports::{BoundPorts, client_urls, connections};
+use super::client_ports::{BoundPorts, access_control, client_urls, connections};
 use super::error::Error;
 use super::joining::JoinError;
 use super::{ExitReason, identity, node_options, peer_port};
@@ -192,8 +192,8 @@ async fn serve_and_wait(
     });
     let client_ports = [
         (&ports.clients.client, PortRole::Clients, &client_limit),
-        (&ports.clients.client_http, PortRole::Probes, &client_limit),
-        (&ports.clients.metrics, PortRole::Probes, &files.metrics),
+        (&ports.clients.client_http, PortRole::Http, &client_limit),
+        (&ports.clients.metrics, PortRole::Metrics, &files.metrics),
     ];
     let mut serve_clients = Vec::new();
     for (listeners, role, limit) in client_ports {
@@ -260,6 +260,13 @@ fn options(config: &Config) -> anyhow::Result<Options> {
             max_concurrent_streams: connections.max_concurrent_streams,
             keepalive_interval: connections.keepalive_interval,
             keepalive_timeout: connections.keepalive_timeout,
+        },
+        guards: Guards {
+            access: access_control(config),
+            tls: config.client_tls.clone(),
+            // With separate ports for HTTP, those that are forwarded have no gateway.
+            has_gateway: config.grpc.gateway && config.listen.client_http.is_empty(),
+            has_profiles: config.profiles,
         },
         engine: config.data.location.engine.name(),
     })

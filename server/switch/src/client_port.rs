@@ -4,14 +4,19 @@ use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 
-use http::{Request, StatusCode};
+use axum::body::Body;
+use http::{Request, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use metastore_transport::accept::{Acceptor, Connection, ServerStream};
+use metastore_transport::access::set_allowed_origin;
 use metastore_transport::authority_filter::AuthorityFilter;
-use metastore_transport::http_response::http_error;
+use metastore_transport::clean_path::redirect_to_clean_path;
+use metastore_transport::http_response::{http_error, not_found};
+use metastore_transport::http2::is_grpc;
 use metastore_transport::tls::EndpointKind;
+use tonic::transport::Channel;
 
 use crate::forward::forward;
 use crate::health;
@@ -23,8 +28,20 @@ const NOT_FORWARDED: &str = "the member waits for a majority, and this port serv
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PortRole {
     Clients,
-    /// A port for metrics, or only for HTTP. Members do not advertise these, so there is none to forward to.
-    Probes,
+    /// `--listen-client-http-urls`. Members do not advertise these ports, or those for metrics, so
+    /// there is none to forward to.
+    Http,
+    Metrics,
+}
+
+/// A connection whose requests this member reads.
+#[derive(Clone)]
+struct Client {
+    role: PortRole,
+    /// Whether the client uses TLS, whatever the connection to etcd does.
+    is_secure: bool,
+    transport: Transport,
+    channel: Channel,
 }
 
 impl WaitingMember {
@@ -50,51 +67,80 @@ impl WaitingMember {
         mut connection: Connection,
         role: PortRole,
     ) -> io::Result<()> {
-        let transport = if !connection.detect_tls().await? {
+        let is_secure = connection.detect_tls().await?;
+        let transport = if !is_secure {
             self.view.borrow().transport_for_plaintext()
-        } else if role == PortRole::Probes || self.access() == AnonymousAccess::Allowed {
+        } else if role != PortRole::Clients || self.access() == AnonymousAccess::Allowed {
             Transport::OwnTls
         } else {
             let etcd = self.connect(Transport::ClientTls).await;
-            let mut etcd = etcd.map_err(io::Error::other)?;
-            tokio::io::copy_bidirectional(&mut connection.into_raw(), &mut etcd).await?;
-            return Ok(());
+            let etcd = etcd.map_err(io::Error::other)?;
+            return connection.pass_tls_to(etcd).await;
         };
+
         let stream = connection.handshake(EndpointKind::Client).await?;
-        self.serve_http(stream, role, transport).await
+        let client = Client {
+            role,
+            is_secure,
+            transport,
+            channel: self.channel(transport),
+        };
+        self.serve_http(stream, client).await
     }
 
     /// Serves a connection until it ends. One that is forwarded with this member's certificate also ends when authentication
     /// is enabled, so that its client connects again, with its own identity.
-    async fn serve_http(
-        self: &Arc<Self>,
-        stream: ServerStream,
-        role: PortRole,
-        transport: Transport,
-    ) -> io::Result<()> {
-        let (member, channel) = (self.clone(), self.channel(transport));
+    async fn serve_http(self: &Arc<Self>, stream: ServerStream, client: Client) -> io::Result<()> {
+        let uses_own_certificate =
+            client.role == PortRole::Clients && client.transport == Transport::OwnTls;
+        let member = self.clone();
         let service = service_fn(move |request: Request<Incoming>| {
-            let (member, channel) = (member.clone(), channel.clone());
-            async move {
-                let local = health::respond(&member, request.uri());
-                Ok::<_, Infallible>(match (local, role) {
-                    (Some(response), _) => response,
-                    (None, PortRole::Clients) => {
-                        forward(&member, transport, channel, request).await
-                    }
-                    (None, PortRole::Probes) => {
-                        http_error(StatusCode::SERVICE_UNAVAILABLE, NOT_FORWARDED)
-                    }
-                })
-            }
+            let member = member.clone();
+            let client = client.clone();
+            async move { Ok::<_, Infallible>(member.respond(client, request).await) }
         });
+
         let builder = self.options.http2.server();
         let stream = TokioIo::new(AuthorityFilter::new(stream));
-        let uses_own_certificate = role == PortRole::Clients && transport == Transport::OwnTls;
         let is_denied = |view: &ClusterView| view.access == AnonymousAccess::Denied;
         tokio::select! {
             served = builder.serve_connection(stream, service) => served.map_err(io::Error::other),
             () = self.wait_for_view(is_denied), if uses_own_certificate => Ok(()),
+        }
+    }
+
+    /// Applies the same access control as a member that runs: none to gRPC and to metrics ports.
+    async fn respond(&self, client: Client, request: Request<Incoming>) -> Response<Body> {
+        if client.role == PortRole::Clients && is_grpc(&request) {
+            return forward(self, client.transport, client.channel, request).await;
+        }
+        if client.role == PortRole::Metrics {
+            return self.respond_http(client, request).await;
+        }
+
+        let access = &self.options.guards.access;
+        if !client.is_secure
+            && let Some(rejection) = access.check_host(&request)
+        {
+            return rejection;
+        }
+        let origin = access.allowed_origin(&request);
+        let mut response = self.respond_http(client, request).await;
+        set_allowed_origin(response.headers_mut(), origin);
+        response
+    }
+
+    async fn respond_http(&self, client: Client, request: Request<Incoming>) -> Response<Body> {
+        if let Some(redirect) = redirect_to_clean_path(&request, &[]) {
+            redirect.map(Body::from)
+        } else if let Some(response) = health::respond(self, request.uri()) {
+            response
+        } else if client.role != PortRole::Clients {
+            http_error(StatusCode::SERVICE_UNAVAILABLE, NOT_FORWARDED)
+        } else if self.options.guards.can_forward(request.uri().path()) {
+            forward(self, client.transport, client.channel, request).await
+        } else {
+            not_found()
         }
     }
 

@@ -8,13 +8,14 @@
 //! wait ─► probe ─► the peer ports of the others (`peer_routes` on a member of MetaStore)
 //!      └► decision
 //! client_port ─► health
-//!             └► forward ─► upstream ─► the client port of an etcd
+//!             └► guards ─► forward ─► upstream ─► the client port of an etcd
 //! trial ─► one round of both, for `metastore check`
 //! ```
 
 mod client_port;
 pub mod decision;
 mod forward;
+mod guards;
 mod health;
 mod peer_routes;
 mod probe;
@@ -25,6 +26,7 @@ mod upstream;
 mod wait;
 
 pub use client_port::PortRole;
+pub use guards::Guards;
 pub use peer_routes::{started_routes, switched_members_route};
 pub use probe::{find_etcd_cluster, find_former_cluster};
 pub use record::{Member, WaitRecord};

@@ -10,6 +10,7 @@ use metastore_transport::url::Url;
 use tokio::sync::watch;
 
 use crate::decision::Peers;
+use crate::guards::Guards;
 use crate::record::WaitRecord;
 
 pub struct Options {
@@ -22,6 +23,7 @@ pub struct Options {
     /// The limit of those ports, which allows one connection to etcd for each client.
     pub client_limit: Arc<ConnectionLimit>,
     pub http2: ListenerSettings,
+    pub guards: Guards,
     /// The name of the storage engine.
     pub engine: &'static str,
 }

@@ -33,7 +33,10 @@ pub enum TrialOutcome {
     Starts,
     Forwards,
     /// It would forward, and connections with TLS would pass unchanged.
-    PassesTls,
+    PassesTls {
+        /// The flags of the member that would not apply to those connections.
+        unenforced_flags: Vec<&'static str>,
+    },
     /// No member runs, so nothing can be tried.
     ClusterStopped,
     /// It would not start beside these members.
@@ -130,7 +133,9 @@ impl WaitingMember {
                 return Err(TrialError::Passthrough { url, cause, error });
             }
         }
-        Ok(TrialOutcome::PassesTls)
+        Ok(TrialOutcome::PassesTls {
+            unenforced_flags: self.options.guards.unenforced_in_passthrough(),
+        })
     }
 
     fn upstream_urls(&self, transport: Transport) -> Vec<String> {

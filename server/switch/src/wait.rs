@@ -13,7 +13,7 @@ use crate::decision::{
 use crate::forward::check_anonymous_access;
 use crate::probe::probe_members;
 use crate::record::WaitRecord;
-use crate::state::{AnonymousAccess, ClusterView, WaitingMember};
+use crate::state::{AnonymousAccess, ClusterView, Options, WaitingMember};
 use crate::upstream::{NoRoute, Transport};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -39,6 +39,8 @@ struct Summary {
     tolerated_faults: Option<usize>,
     /// Whether there are ports with TLS whose connections pass unchanged.
     tls_passthrough: bool,
+    /// The flags of this member that do not apply to those connections.
+    unenforced_flags: Vec<&'static str>,
     etcd: Vec<String>,
     metastore: Vec<String>,
     /// Members of MetaStore that have not imported the data of etcd.
@@ -74,7 +76,7 @@ impl WaitingMember {
                 return Ok(outcome);
             }
             self.update_view(record, peers, channel.clone()).await;
-            let summary = Summary::of(&self.view.borrow(), &self.options.client_urls);
+            let summary = Summary::of(&self.view.borrow(), &self.options);
             if logged.as_ref() != Some(&summary) {
                 summary.log();
                 if summary.can_forward {
@@ -106,8 +108,10 @@ impl WaitingMember {
 }
 
 impl Summary {
-    fn of(view: &ClusterView, ports: &[Url]) -> Self {
-        let has_tls = !view.upstreams(Transport::ClientTls).is_empty();
+    fn of(view: &ClusterView, options: &Options) -> Self {
+        let ports = &options.client_urls;
+        let has_tls =
+            ports.iter().any(Url::is_secure) && !view.upstreams(Transport::ClientTls).is_empty();
         let mut summary = Self {
             can_forward: view.can_forward(),
             routes: view.check_routes(ports),
@@ -115,6 +119,7 @@ impl Summary {
             engine_mismatch: find_engine_mismatch(&view.record, &view.peers),
             tolerated_faults: tolerated_faults(&view.peers),
             tls_passthrough: has_tls && view.access != AnonymousAccess::Allowed,
+            unenforced_flags: options.guards.unenforced_in_passthrough(),
             etcd: Vec::new(),
             metastore: Vec::new(),
             without_import: Vec::new(),
@@ -158,6 +163,12 @@ impl Summary {
             tls_passthrough = self.tls_passthrough,
             "{message}"
         );
+        if self.tls_passthrough && !self.unenforced_flags.is_empty() {
+            tracing::warn!(
+                flags = self.unenforced_flags.join(" "),
+                "connections with TLS pass unchanged; the flags of the other members apply to them instead of these"
+            );
+        }
         if let (true, Err(error)) = (self.can_forward, &self.routes) {
             tracing::warn!(%error, "a client port is not served; the member is not ready");
         }

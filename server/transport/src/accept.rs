@@ -96,8 +96,13 @@ impl Connection {
         })
     }
 
-    /// Returns the bytes as the client sends them, for a handshake with another server.
-    pub fn into_raw(self) -> Limited<Stream> {
-        self.stream
+    /// Leaves the TLS handshake to `server`, and passes the bytes unchanged until the connection
+    /// ends. Of the port's rules, only the lowest version of TLS applies.
+    ///
+    /// # Errors
+    /// The connection has no TLS, is broken, or was rejected, which has been logged.
+    pub async fn pass_tls_to(self, server: Stream) -> io::Result<()> {
+        let tls = self.tls.ok_or(io::ErrorKind::InvalidInput)?;
+        tls.pass(self.stream, server, self.remote).await
     }
 }

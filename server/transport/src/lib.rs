@@ -5,6 +5,7 @@
 //! depend on flags, nor on what is sent over a connection.
 
 pub mod accept;
+pub mod access;
 pub mod authority_filter;
 pub mod clean_path;
 pub mod connection_limit;

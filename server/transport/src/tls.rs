@@ -18,6 +18,7 @@ mod handshake_tests;
 mod hostname;
 mod names;
 mod options;
+mod passthrough;
 mod path;
 #[cfg(test)]
 mod path_tests;

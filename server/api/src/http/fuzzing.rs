@@ -2,6 +2,7 @@
 
 use http::Request;
 use metastore_fuzzing::Decoder;
+use metastore_grpc::Body;
 use metastore_transport::clean_path::redirect_to_clean_path;
 use metastore_transport::query;
 
@@ -47,7 +48,7 @@ fn read(request: &Request<()>) -> bool {
     gzip::is_accepted(request.headers());
     query::values(request.uri().query().unwrap_or_default(), "exclude").for_each(drop);
     let is_valid = gateway::read_headers(request) && Metadata::read(request.headers()).is_ok();
-    access.check_host(request).is_none() && is_valid
+    access.check_host::<_, Body>(request).is_none() && is_valid
 }
 
 #[cfg(test)]

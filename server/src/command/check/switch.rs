@@ -136,6 +136,11 @@ fn check_clients(config: &Config, etcd: EtcdInspection) -> anyhow::Result<String
     let advise =
         |error| anyhow!("{error:#}. Correct that, or stop all members and switch them together");
     let outcome = outcome.map_err(advise)?;
+    let waits = matches!(
+        outcome,
+        TrialOutcome::Forwards | TrialOutcome::PassesTls { .. }
+    );
+    let mut unenforced = Vec::new();
     let text = match outcome {
         TrialOutcome::Refuses(found) => return Err(found.into()),
         TrialOutcome::OtherEngine(found) => anyhow::bail!(
@@ -144,24 +149,31 @@ fn check_clients(config: &Config, etcd: EtcdInspection) -> anyhow::Result<String
         ),
         TrialOutcome::Starts => "the member will serve them itself, as part of a majority",
         TrialOutcome::Forwards => "the member can forward them to etcd",
-        TrialOutcome::PassesTls => {
+        TrialOutcome::PassesTls { unenforced_flags } => {
+            unenforced = unenforced_flags;
             "the member can forward them to etcd; with TLS they will see the certificate of another member"
         }
         TrialOutcome::ClusterStopped => {
             "all members are stopped; a majority that is switched will serve them"
         }
     };
-    let waits = matches!(outcome, TrialOutcome::Forwards | TrialOutcome::PassesTls);
     ensure!(
         !(waits && etcd.is_restored),
         "a restored member does not work with members that run etcd: start etcd on this one first, or stop and restore them, too"
     );
+
+    let mut text = text.to_owned();
     if waits && !config.listen.client_http.is_empty() {
-        return Ok(format!(
-            "{text}; --listen-client-http-urls will serve only probes until a majority is switched"
-        ));
+        text += "; --listen-client-http-urls will serve only probes until a majority is switched";
     }
-    Ok(text.to_owned())
+    if !unenforced.is_empty() {
+        text += &format!(
+            "\nclients: WARNING: until a majority is switched, the flags of the other members apply to clients with TLS \
+             instead of {}. Make sure that those are as strict",
+            unenforced.join(", ")
+        );
+    }
+    Ok(text)
 }
 
 fn describe_voters(voters: usize) -> String {

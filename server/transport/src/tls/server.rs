@@ -19,6 +19,7 @@ use super::error::{Error, handshake_text, with_handshake_text};
 use super::files::{self, RevocationList};
 use super::names::AllowedNames;
 use super::options::{TlsOptions, Version};
+use super::passthrough;
 use super::san;
 use super::self_signed;
 use super::verify::{ChainRules, ClientVerifier, IdentityRules, ReloadedRevocations};
@@ -40,6 +41,7 @@ pub enum EndpointKind {
 pub struct ServerTls {
     config: Arc<ReloadedFiles<Arc<ServerConfig>, Error>>,
     check_san: bool,
+    min_version: Option<Version>,
     host_matcher: Arc<san::HostMatcher>,
 }
 
@@ -64,12 +66,14 @@ impl ServerTls {
         paths.extend(options.trusted_ca_file.clone());
         let revocations = revocations(options)?;
         let check_san = !options.skip_client_san_verification;
+        let min_version = options.min_version;
         let options = options.clone();
         let load = move || server_config(&options, &cert, &key, revocations.clone()).map(Arc::new);
         let config = ReloadedFiles::new(what, paths, Box::new(load))?;
         Ok(Self {
             config: Arc::new(config),
             check_san,
+            min_version,
             host_matcher: Arc::default(),
         })
     }
@@ -121,6 +125,25 @@ impl ServerTls {
             ));
         }
         Ok(stream)
+    }
+
+    /// Lets `server` perform the handshake of a client, and copies between them until both close.
+    ///
+    /// # Errors
+    /// The connection is broken, or was rejected, which has been logged.
+    pub(crate) async fn pass(
+        &self,
+        client: impl AsyncRead + AsyncWrite,
+        server: impl AsyncRead + AsyncWrite,
+        remote: SocketAddr,
+    ) -> io::Result<()> {
+        let passed = passthrough::pass(client, server, self.min_version).await;
+        if let Err(error) = &passed
+            && error.kind() == io::ErrorKind::PermissionDenied
+        {
+            log_rejection(EndpointKind::Client, remote, "", &error.to_string(), &[]);
+        }
+        passed
     }
 }
 

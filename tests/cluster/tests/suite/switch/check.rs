@@ -164,6 +164,8 @@ async fn it_fails_if_tls_or_authentication_would_exclude_clients() -> Result<()>
 
     enable_authentication(&cluster).await?;
     expect_result(&mut cluster, 0, &[], 0, "certificate of another member").await?;
+    let unenforced = "instead of --client-cert-auth, --trusted-ca-file, --cors,";
+    expect_result(&mut cluster, 0, &["--cors=http://a.test:80"], 0, unenforced).await?;
     expect_result(&mut cluster, 0, &own_name, 1, "own.test").await?;
     let reason = "only URLs with TLS, and authentication is enabled";
     expect_result(&mut cluster, 0, &[&local_port], 1, reason).await?;

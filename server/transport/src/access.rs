@@ -1,15 +1,17 @@
 //! Access control of the HTTP endpoints: the host names of `--host-whitelist` and the origins of `--cors`
-//! (`accessController` in `server/embed/serve.go`).
+//! (`accessController` in `server/embed/serve.go`). A member applies it to its client ports, also
+//! while it waits in a switch.
 
 use std::collections::HashSet;
 
+use bytes::Bytes;
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, HOST,
     HeaderMap, HeaderValue, ORIGIN,
 };
 use http::{Request, Response, StatusCode};
-use metastore_grpc::Body;
-use metastore_transport::http_response::http_error;
+
+use crate::http_response::http_error;
 
 /// Stands for any host or origin.
 const WILDCARD: &str = "*";
@@ -33,8 +35,9 @@ impl Default for AccessControl {
 }
 
 impl AccessControl {
-    /// Returns an error response if the host is not allowed. This protects against DNS rebinding.
-    pub(super) fn check_host<B>(&self, request: &Request<B>) -> Option<Response<Body>> {
+    /// Returns an error response if the host of a request without TLS is not allowed. This
+    /// protects against DNS rebinding.
+    pub fn check_host<B, R: From<Bytes>>(&self, request: &Request<B>) -> Option<Response<R>> {
         if self.hosts.is_empty() || self.hosts.contains(WILDCARD) {
             return None;
         }
@@ -57,9 +60,13 @@ impl AccessControl {
         ))
     }
 
+    pub fn allows_all_origins(&self) -> bool {
+        self.origins.contains(WILDCARD)
+    }
+
     /// Returns the origin that is allowed to read the response.
-    pub(super) fn allowed_origin<B>(&self, request: &Request<B>) -> Option<HeaderValue> {
-        if self.origins.contains(WILDCARD) {
+    pub fn allowed_origin<B>(&self, request: &Request<B>) -> Option<HeaderValue> {
+        if self.allows_all_origins() {
             return Some(HeaderValue::from_static(WILDCARD));
         }
         let origin = request.headers().get(ORIGIN)?;
@@ -69,8 +76,14 @@ impl AccessControl {
     }
 }
 
-/// Adds the headers that allow `origin` to read the response.
-pub(super) fn allow(headers: &mut HeaderMap, origin: HeaderValue) {
+/// Lets only `origin` read a response, even if it is forwarded from a member that allows others.
+pub fn set_allowed_origin(headers: &mut HeaderMap, origin: Option<HeaderValue>) {
+    let Some(origin) = origin else {
+        headers.remove(ACCESS_CONTROL_ALLOW_METHODS);
+        headers.remove(ACCESS_CONTROL_ALLOW_ORIGIN);
+        headers.remove(ACCESS_CONTROL_ALLOW_HEADERS);
+        return;
+    };
     headers.insert(
         ACCESS_CONTROL_ALLOW_METHODS,
         HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE"),
@@ -111,10 +124,15 @@ mod tests {
             .expect("valid")
     }
 
+    fn rejection(access: &AccessControl, host: &str) -> Option<StatusCode> {
+        let response: Response<Bytes> = access.check_host(&request(host))?;
+        Some(response.status())
+    }
+
     #[test]
     fn by_default_all_origins_and_hosts_are_allowed() {
         let access = AccessControl::default();
-        assert!(access.check_host(&request("evil.example:2379")).is_none());
+        assert_eq!(rejection(&access, "evil.example:2379"), None);
         assert_eq!(
             access.allowed_origin(&request("x")),
             Some(HeaderValue::from_static("*"))
@@ -127,12 +145,12 @@ mod tests {
             hosts: ["etcd.example".to_owned(), "::1".to_owned()].into(),
             ..AccessControl::default()
         };
-        assert!(access.check_host(&request("etcd.example:2379")).is_none());
-        assert!(access.check_host(&request("[::1]:2379")).is_none());
-        let response = access
-            .check_host(&request("evil.example:2379"))
-            .expect("rejected");
-        assert_eq!(response.status(), StatusCode::MISDIRECTED_REQUEST);
+        assert_eq!(rejection(&access, "etcd.example:2379"), None);
+        assert_eq!(rejection(&access, "[::1]:2379"), None);
+        assert_eq!(
+            rejection(&access, "evil.example:2379"),
+            Some(StatusCode::MISDIRECTED_REQUEST)
+        );
     }
 
     #[test]
