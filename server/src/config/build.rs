@@ -243,8 +243,6 @@ fn client_tls(values: &Values, source: Source) -> TlsOptions {
         allowed_cns: allowed(values.list("client-cert-allowed-cn"), source),
         allowed_hostnames: allowed(values.list("client-cert-allowed-hostname"), source),
         auto: values.bool("auto-tls"),
-        // etcd compares names with addresses only on the peer port and on metrics listeners.
-        skip_client_san_verification: false,
         ..shared_tls(values)
     }
 }

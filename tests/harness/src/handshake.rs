@@ -15,7 +15,7 @@ use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{
     CertificateDer, PrivateKeyDer, ServerName, SubjectPublicKeyInfoDer, UnixTime,
 };
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -65,14 +65,9 @@ pub async fn get_over_tls(
 ) -> Result<TlsResponse> {
     let address = url.trim_start_matches("https://");
     let mut stream = connect(url, client_config(options)?).await?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut response = Vec::new();
-    // The member does not have to close the connection properly.
-    let read = stream.read_to_end(&mut response).await;
-    let response = String::from_utf8_lossy(&response);
+    let head = format!("GET {path} HTTP/1.1\r\nHost: {address}");
+    let response = exchange_over(&mut stream, &head).await?;
     let response = response.lines().next().unwrap_or_default().to_owned();
-    ensure!(!response.is_empty(), "refused: {read:?}");
     let connection = stream.get_ref().1;
     let version = connection.protocol_version().context("a version")?;
     let suite = connection.negotiated_cipher_suite().context("a suite")?;
@@ -81,6 +76,30 @@ pub async fn get_over_tls(
         suite: format!("{:?}", suite.suite()),
         status_line: response,
     })
+}
+
+/// Sends the request line and the headers of `head` to `url`, with TLS if it is `https`. Returns the
+/// whole response, and fails without one.
+pub async fn exchange(url: &str, head: &str, options: TlsClientOptions<'_>) -> Result<String> {
+    match url.strip_prefix("http://") {
+        Some(address) => exchange_over(TcpStream::connect(address).await?, head).await,
+        None => exchange_over(connect(url, client_config(options)?).await?, head).await,
+    }
+}
+
+async fn exchange_over(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    head: &str,
+) -> Result<String> {
+    let request = format!("{head}\r\nConnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes()).await?;
+    stream.flush().await?;
+
+    let mut response = Vec::new();
+    // The member does not have to close the connection properly.
+    let read = stream.read_to_end(&mut response).await;
+    ensure!(!response.is_empty(), "refused: {read:?}");
+    Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
 /// Connects like [`get_over_tls`], sends `bytes` and closes the sending side. Returns all received bytes.

@@ -29,8 +29,8 @@ pub use cluster::{Cluster, Spec, TOKEN};
 pub use codec::BytesCodec;
 pub use collector::Collector;
 pub use handshake::{
-    TlsClientOptions, TlsResponse, accept_client_name, common_name, get_over_http2, get_over_tls,
-    is_accepted, provider, send, server_certificate, validity_days,
+    TlsClientOptions, TlsResponse, accept_client_name, common_name, exchange, get_over_http2,
+    get_over_tls, is_accepted, provider, send, server_certificate, validity_days,
 };
 pub use http::{HttpResponse, begin_post, first_lines, get, normalize_json, post, request};
 pub use identity::{cluster_id, member_id};

@@ -114,6 +114,7 @@ impl ServerTls {
         };
         let (_, connection) = stream.get_ref();
         let leaf = connection.peer_certificates().and_then(<[_]>::first);
+        // etcd also does this on metrics ports, but scrapers rely on its absence there.
         if let Some(leaf) = leaf.filter(|_| self.check_san && kind == EndpointKind::Peer)
             && let Err(mismatch) = san::check(leaf, remote.ip(), &self.host_matcher).await
         {

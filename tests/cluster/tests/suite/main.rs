@@ -16,6 +16,7 @@ mod failover;
 mod feature_level;
 mod frozen_leader;
 mod fsync;
+mod guards;
 mod hanging_sync;
 mod huge;
 mod identity;

@@ -1,6 +1,7 @@
 //! Members with `--auto-repair`. The simulation interrupts their repairs.
 
 mod adoption;
+mod certificates;
 mod soak;
 mod starts;
 
