@@ -27,7 +27,7 @@ mod upgrade;
 pub use append_session::AppendSession;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use client::decode as decode_response;
-pub use client::{CallError, FrameClient};
+pub use client::{CallError, FrameClient, NewConnection, Opener};
 pub use frame::Kind;
 pub(crate) use requests::OpenConnection;
 pub use responder::{AppendFuture, AppendReply, RequestHandler, ResponseFuture};

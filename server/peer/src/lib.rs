@@ -13,8 +13,8 @@ mod peer_metrics;
 mod peers;
 
 pub use connection::{
-    AppendFuture, AppendReply, AppendSession, CallError, FrameClient, Kind, PATH, PeerUpgrade,
-    Purpose, RequestHandler, ResponseFuture,
+    AppendFuture, AppendReply, AppendSession, CallError, FrameClient, Kind, NewConnection, Opener,
+    PATH, PeerUpgrade, Purpose, RequestHandler, ResponseFuture,
 };
 pub use dial::{Connect, PeerStream, PeerStreamFuture, plain_tcp};
 pub use future_set::FutureSet;

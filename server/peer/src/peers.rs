@@ -26,7 +26,7 @@ use tonic::Status;
 use tonic::service::interceptor::InterceptedService;
 
 use crate::MAX_MESSAGE_BYTES;
-use crate::connection::{FrameClient, PeerDialer, Purpose, RequestHandler};
+use crate::connection::{FrameClient, NewConnection, PeerDialer, Purpose, RequestHandler};
 use crate::dial::Connect;
 use crate::identity::{LocalIds, PeerHeaders};
 use crate::peer_metrics::{self, PeerMetrics};
@@ -180,6 +180,16 @@ impl Peers {
     /// Returns how long a member has been responding without interruption; none if it does not respond.
     pub fn active_for(&self, id: u64) -> Option<Duration> {
         self.metrics(id)?.active_for()
+    }
+
+    /// Returns the frame connections that have been established since the previous call.
+    pub fn take_new_connections(&self) -> Vec<NewConnection> {
+        let peers = self.peers.lock();
+        let links = peers.values().map(|peer| &peer.links);
+        let clients = links.flat_map(|links| [&links.control, &links.log]);
+        clients
+            .flat_map(FrameClient::take_new_connections)
+            .collect()
     }
 
     pub fn cluster_id(&self) -> u64 {

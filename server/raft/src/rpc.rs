@@ -1,5 +1,6 @@
 //! Requests to other members, and the handlers of theirs.
 
+mod connection_log;
 pub(crate) mod grpc_service;
 mod heartbeat;
 mod known_entries;

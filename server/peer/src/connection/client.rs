@@ -3,6 +3,7 @@
 //! A connection carries requests in both directions, so the member can be reached as long as either of the two can open
 //! a connection to the other.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use super::requests::OpenConnection;
 use super::responder::RequestHandler;
 use super::selector::{ConnectionSelector, Contact};
 use super::task::ConnectionTask;
-use super::upgrade::{PeerDialer, UpgradeRejected};
+use super::upgrade::{PeerDialer, Purpose, UpgradeRejected};
 use crate::Malformed;
 use crate::peer_metrics::PeerMetrics;
 
@@ -44,6 +45,21 @@ impl CallError {
     }
 }
 
+/// A connection with another member that has been established.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NewConnection {
+    pub member: u64,
+    pub purpose: Purpose,
+    pub opener: Opener,
+}
+
+/// The member that has opened a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Opener {
+    Local,
+    Remote,
+}
+
 /// Returns the handler of the requests that arrive over connections opened here; none before the member can handle
 /// requests.
 pub(crate) type FindHandler = Arc<dyn Fn() -> Option<Arc<dyn RequestHandler>> + Send + Sync>;
@@ -65,6 +81,17 @@ struct ClientInner {
     selector: Mutex<ConnectionSelector>,
     /// Notified when the member has opened a connection.
     accepted: Notify,
+    new_connections: Mutex<BTreeSet<NewConnection>>,
+}
+
+impl ClientInner {
+    fn record_connection(&self, opener: Opener) {
+        self.new_connections.lock().insert(NewConnection {
+            member: self.dialer.to,
+            purpose: self.dialer.purpose,
+            opener,
+        });
+    }
 }
 
 impl FrameClient {
@@ -82,6 +109,7 @@ impl FrameClient {
             handler,
             selector: Mutex::default(),
             accepted: Notify::new(),
+            new_connections: Mutex::default(),
         }))
     }
 
@@ -153,7 +181,12 @@ impl FrameClient {
         connection.set_metrics(self.0.metrics.clone(), true);
         self.0.selector.lock().accept(connection);
         self.0.accepted.notify_waiters();
-        self.0.dialer.log_established(true);
+        self.0.record_connection(Opener::Remote);
+    }
+
+    /// Returns the connections that have been established since the previous call.
+    pub(crate) fn take_new_connections(&self) -> BTreeSet<NewConnection> {
+        std::mem::take(&mut self.0.new_connections.lock())
     }
 
     /// Sends a ping over a connection that this member has opened, or opens one.
@@ -193,7 +226,7 @@ impl FrameClient {
                 let connection = task.connection().clone();
                 connection.set_metrics(inner.metrics.clone(), true);
                 inner.runtime.spawn(task.run());
-                inner.dialer.log_established(false);
+                inner.record_connection(Opener::Local);
                 connection
             });
             let connection = connection.map_err(|error| {

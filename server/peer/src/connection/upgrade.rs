@@ -27,7 +27,7 @@ pub(crate) const PROTOCOL: &str = "metastore-peer/1";
 #[error("{0}")]
 pub(super) struct UpgradeRejected(String);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
     /// Short requests: heartbeats, read index, forwarded commands, leases.
     Control,
@@ -64,22 +64,6 @@ pub(crate) struct PeerDialer {
 }
 
 impl PeerDialer {
-    /// Logs a new connection with etcd's line, for which scripts wait. In etcd the member that opens a stream reads it
-    /// (`server/etcdserver/api/rafthttp/stream.go`).
-    pub(super) fn log_established(&self, is_accepted: bool) {
-        let stream_type = match self.purpose {
-            Purpose::Control => "stream Message",
-            Purpose::Log => "stream MsgApp v2",
-        };
-        tracing::info!(
-            stream_reader_type = (!is_accepted).then_some(stream_type),
-            stream_writer_type = is_accepted.then_some(stream_type),
-            local_member_id = format_args!("{:x}", self.from.member),
-            remote_peer_id = format_args!("{:x}", self.to),
-            "established TCP streaming connection with remote peer"
-        );
-    }
-
     /// Opens a connection. Returns the stream, and the bytes that have already arrived on it. `responds`: the other
     /// member may send requests as well.
     ///

@@ -18,6 +18,7 @@ use tonic::Code;
 
 use crate::feature_level::LevelTracker;
 use crate::replica::Replica;
+use crate::rpc::connection_log::{ConnectionLog, Standing};
 use crate::rpc::grpc_service::LocalMemberInfo;
 
 /// Interval between two calls of a member.
@@ -82,16 +83,32 @@ impl PeerProber {
     }
 
     pub(crate) async fn call_all(&self) {
+        self.run_round().await;
+    }
+
+    async fn run_round(&self) -> Standing {
         let others = self.replica.other_members();
-        join_all(others.into_iter().map(|id| self.call(id))).await;
+        let standings = join_all(others.into_iter().map(|id| self.call(id))).await;
         self.levels.refresh();
+
+        if self.replica.shared.is_removed() || standings.contains(&Standing::Removed) {
+            Standing::Removed
+        } else if standings.contains(&Standing::Member) {
+            Standing::Member
+        } else {
+            Standing::Unknown
+        }
     }
 
     /// Runs until the group is stopped.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut calls = 0;
+        let mut connections = ConnectionLog::default();
         while !self.replica.shared.is_stopped() {
-            self.call_all().await;
+            connections.add(self.replica.peers.take_new_connections());
+            let standing = self.run_round().await;
+            connections.flush(self.replica.shared.member_id, standing);
+
             calls += 1;
             let pause = if calls < INITIAL_CALLS {
                 INITIAL_INTERVAL
@@ -106,12 +123,13 @@ impl PeerProber {
         }
     }
 
-    async fn call(&self, id: u64) {
+    /// Calls a member, and returns what it knows about this one.
+    async fn call(&self, id: u64) -> Standing {
         let Some(mut links) = self.replica.links(id) else {
-            return;
+            return Standing::Unknown;
         };
         let Some(peer_metrics) = self.replica.peers.metrics(id) else {
-            return;
+            return Standing::Unknown;
         };
         let request = self.replica.hello_request();
         let since = Instant::now();
@@ -123,6 +141,12 @@ impl PeerProber {
         } else {
             self.intact.lock().remove(&id);
         }
+
+        let standing = match &result {
+            Ok(Ok(hello)) if hello.get_ref().asker_removed => Standing::Removed,
+            Ok(Ok(_)) => Standing::Member,
+            _ => Standing::Unknown,
+        };
         match result {
             Ok(Ok(response)) => {
                 peer_metrics.record_round_trip(since.elapsed());
@@ -153,6 +177,7 @@ impl PeerProber {
                 self.log_inactive(id, "no response in time");
             }
         }
+        standing
     }
 
     /// A member that was forced to be a new cluster ends the old one, as in etcd, or both would accept writes.

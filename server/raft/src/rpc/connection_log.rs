@@ -1,0 +1,85 @@
+//! Logs new connections between members with etcd's line.
+//!
+//! Scripts such as Bitnami's entry point take that line as proof that this process is still a
+//! member. The others also accept the connections of a removed member, whose vote may still count.
+//! So a line waits for a round of Hello calls that has begun after its connection.
+
+use std::collections::BTreeSet;
+
+use metastore_peer::{NewConnection, Opener, Purpose};
+
+/// What a round of Hello calls has shown about this member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Standing {
+    /// A member has responded, and none knows of a removal.
+    Member,
+    /// No member has responded.
+    Unknown,
+    Removed,
+}
+
+/// The connections that have not been logged yet.
+#[derive(Default)]
+pub(super) struct ConnectionLog {
+    pending: BTreeSet<NewConnection>,
+}
+
+impl ConnectionLog {
+    /// Adds connections; to be called before a round.
+    pub(super) fn add(&mut self, connections: Vec<NewConnection>) {
+        self.pending.extend(connections);
+    }
+
+    /// Logs the connections that the result of a round allows.
+    pub(super) fn flush(&mut self, local_id: u64, standing: Standing) {
+        for connection in self.take_confirmed(standing) {
+            log_established(local_id, connection);
+        }
+    }
+
+    fn take_confirmed(&mut self, standing: Standing) -> Vec<NewConnection> {
+        let is_confirmed = |connection: &NewConnection| match standing {
+            Standing::Member => true,
+            // A firewall may block all calls of this member. The others connect only to members.
+            Standing::Unknown => connection.opener == Opener::Remote,
+            Standing::Removed => false,
+        };
+        self.pending.extract_if(.., is_confirmed).collect()
+    }
+}
+
+/// In etcd the member that opens a stream reads it (`server/etcdserver/api/rafthttp/stream.go`).
+fn log_established(local_id: u64, connection: NewConnection) {
+    let stream_type = match connection.purpose {
+        Purpose::Control => "stream Message",
+        Purpose::Log => "stream MsgApp v2",
+    };
+    tracing::info!(
+        stream_reader_type = (connection.opener == Opener::Local).then_some(stream_type),
+        stream_writer_type = (connection.opener == Opener::Remote).then_some(stream_type),
+        local_member_id = format_args!("{local_id:x}"),
+        remote_peer_id = format_args!("{:x}", connection.member),
+        "established TCP streaming connection with remote peer"
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connection_is_logged_once_and_only_by_a_member() {
+        let [opened, accepted] = [Opener::Local, Opener::Remote].map(|opener| NewConnection {
+            member: 2,
+            purpose: Purpose::Log,
+            opener,
+        });
+        let mut log = ConnectionLog::default();
+        log.add(vec![opened, accepted]);
+
+        assert_eq!(log.take_confirmed(Standing::Removed), []);
+        assert_eq!(log.take_confirmed(Standing::Unknown), [accepted]);
+        assert_eq!(log.take_confirmed(Standing::Member), [opened]);
+        assert_eq!(log.take_confirmed(Standing::Member), []);
+    }
+}
