@@ -62,7 +62,7 @@ is_selected() { [[ " ${cases[*]}" == *" $1"* ]]; }
 
 missing=()
 command -v strace >/dev/null || missing+=(strace)
-if is_selected names_and_certificates::; then command -v ip >/dev/null || missing+=(iproute2); fi
+if is_selected names_and_certificates:: || is_selected privileged::wrong_mtu::; then command -v ip >/dev/null || missing+=(iproute2); fi
 if is_selected privileged::; then
   require_root
   [ -e /dev/fuse ] || die "the privileged cases need FUSE: there is no /dev/fuse"

@@ -141,6 +141,12 @@ impl Node {
         self.inner.raft.is_log_stalled()
     }
 
+    /// Returns whether this member has given up its leadership because its entries did not get
+    /// through, and the fault may persist.
+    pub fn cannot_replicate(&self) -> bool {
+        self.inner.raft.cannot_replicate()
+    }
+
     /// Returns the damage of this member's files, unless the member is about to repair it.
     pub fn damage(&self) -> Option<Damage> {
         self.inner

@@ -29,6 +29,7 @@ pub use append_session::AppendSession;
 pub(crate) use client::decode as decode_response;
 pub use client::{CallError, FrameClient, NewConnection, Opener};
 pub use frame::Kind;
+pub use frame_reader::PartialFrame;
 pub(crate) use requests::OpenConnection;
 pub use responder::{AppendFuture, AppendReply, RequestHandler, ResponseFuture};
 pub(crate) use selector::Contact;

@@ -45,6 +45,7 @@ fn generate() -> Vec<Vec<u8>> {
     let matched = append_response::Result::Matched(AppendMatched::default());
     let response = AppendResponse {
         result: Some(matched),
+        ..AppendResponse::default()
     };
     encode(&mut buffer, Kind::Response, 1, &response).expect("short");
     let refusal = Refusal {

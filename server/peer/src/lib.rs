@@ -14,7 +14,7 @@ mod peers;
 
 pub use connection::{
     AppendFuture, AppendReply, AppendSession, CallError, FrameClient, Kind, NewConnection, Opener,
-    PATH, PeerUpgrade, Purpose, RequestHandler, ResponseFuture,
+    PATH, PartialFrame, PeerUpgrade, Purpose, RequestHandler, ResponseFuture,
 };
 pub use dial::{Connect, PeerStream, PeerStreamFuture, plain_tcp};
 pub use future_set::FutureSet;

@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use metastore_metrics::Scrape;
+use metastore_metrics::{Counter, Scrape};
 use metastore_proto::peerpb::peer_client::PeerClient;
 use metastore_proto::peerpb::{HelloRequest, HelloResponse};
 use parking_lot::Mutex;
@@ -78,6 +78,8 @@ pub struct Peers {
     /// Notified when a member stops responding.
     pub on_lost: Arc<Notify>,
     leader: Mutex<connection_monitor::LeaderContact>,
+    /// The received bytes of snapshots, also from members that are not known here yet.
+    snapshot_bytes: Arc<Counter>,
 }
 
 impl Peers {
@@ -100,6 +102,7 @@ impl Peers {
             peers: Mutex::default(),
             on_lost: Arc::default(),
             leader: Mutex::default(),
+            snapshot_bytes: Arc::new(Counter::new()),
         }
     }
 
@@ -190,6 +193,11 @@ impl Peers {
         clients
             .flat_map(FrameClient::take_new_connections)
             .collect()
+    }
+
+    /// Returns how many bytes of snapshots have arrived, including those of incomplete chunks.
+    pub fn received_snapshot_bytes(&self) -> u64 {
+        self.snapshot_bytes.get()
     }
 
     pub fn cluster_id(&self) -> u64 {

@@ -71,6 +71,11 @@ impl Collect for RaftHandle {
         replica.log.metrics().collect_metrics(scrape);
         replica.peers.collect_metrics(scrape);
         let last = replica.raft.data_metrics().borrow_watched().last_log;
+        let shared = &replica.shared;
+        let blocked = shared
+            .replication
+            .blocked_paths(shared.member_id, replica.view().leader);
+        let series = |path: [u64; 2]| (path.map(|id| format!("{id:x}")), true);
         report! { scrape,
             Gauge "etcd_server_proposals_pending" = self.pending_commands(), "The current number of pending proposals to commit.";
             Gauge "metastore_cluster_feature_level" = u64::from(self.feature_level().0), "The feature level that all members support.";
@@ -78,6 +83,7 @@ impl Collect for RaftHandle {
             Gauge "metastore_raft_last_index" = last.map_or(0, |id| id.index + 1), "Index of the last entry of the raft log, committed or not.";
             Gauge "metastore_raft_last_term" = last.map_or(0, |id| id.committed_leader_id().term), "Term of the last entry of the raft log.";
             Gauge "metastore_raft_log_bytes" = replica.log.retained_bytes(), "Bytes of the raft log that are kept.";
+            Gauge "metastore_raft_replication_blocked" ["From", "To"] = blocked.into_iter().map(series), "1 while heartbeats pass between two members, but entries do not.";
             Gauge "metastore_storage_damage" = replica.shared.damage.severity() as u64, "Damage of the data files: 0 none, 1 being repaired, 2 reads fail, 3 entries are not applied, 4 the files are gone.";
             Gauge "metastore_storage_full" = self.is_disk_full(), "1 while writes are rejected for lack of disk space.";
             Gauge "metastore_raft_voters" = replica.shared.voters(), "Members whose votes count; one that was added gets its vote when it has caught up.";
@@ -232,6 +238,12 @@ impl RaftHandle {
     /// Returns whether a sync of the log hangs while the other members keep up.
     pub fn is_log_stalled(&self) -> bool {
         self.replica.is_log_stalled.load(Relaxed)
+    }
+
+    /// Returns whether this member has given up its leadership because its entries did not get
+    /// through, and the fault may persist.
+    pub fn cannot_replicate(&self) -> bool {
+        self.replica.shared.replication.cannot_replicate()
     }
 
     /// Returns the worst known damage of this member's files.

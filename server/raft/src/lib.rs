@@ -26,6 +26,7 @@ mod process;
 mod proposal;
 mod read;
 mod replica;
+mod replication;
 mod rpc;
 mod shared_state;
 mod snapshot;

@@ -1,6 +1,9 @@
 //! The state that the parts of this crate share: the leader, the applied index, the waiting clients.
 
+mod arrivals;
 mod damage;
+pub(crate) mod lost_proposals;
+pub(crate) mod replication;
 mod sole_member;
 pub(crate) mod waiters;
 
@@ -15,6 +18,7 @@ use tokio::sync::{Notify, watch};
 use crate::leadership::{self, Event, LeadershipMachine};
 use crate::metrics::GroupMetrics;
 use crate::shared_state::damage::DamageState;
+use crate::shared_state::replication::ReplicationState;
 use crate::shared_state::sole_member::SoleMember;
 use crate::shared_state::waiters::ProposalWaiters;
 
@@ -34,6 +38,7 @@ pub(crate) struct SharedState {
     pub(crate) group_metrics: GroupMetrics,
     pub(crate) sole_member: SoleMember,
     pub(crate) damage: DamageState,
+    pub(crate) replication: ReplicationState,
     leadership_machine: Mutex<LeadershipMachine>,
     /// Notified when the next tick of that machine becomes due earlier.
     tick_advanced: Notify,
@@ -61,6 +66,7 @@ impl SharedState {
             group_metrics: GroupMetrics::default(),
             sole_member: SoleMember::default(),
             damage: DamageState::default(),
+            replication: ReplicationState::default(),
             leadership_machine: Mutex::new(LeadershipMachine::new(options, Instant::now())),
             tick_advanced: Notify::new(),
             leadership: watch::Sender::default(),

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 /// Duration of one sync after which a member can count as stalled.
 pub(crate) const SYNC_STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// A member keeps up if its syncs are shorter. The margin keeps equally slow members from passing
+/// leadership around.
+pub(crate) const MAX_PEER_SYNC_TIME: Duration = Duration::from_secs(5);
 
 /// Timeouts of the group. All follow from the heartbeat interval and the election timeout.
 #[derive(Debug, Clone, Copy)]
@@ -20,6 +23,8 @@ pub(crate) struct Timeouts {
     /// How long a response or a heartbeat may be missing before another connection is used. One late heartbeat is not
     /// enough, but it happens before an election starts.
     pub(crate) failover_timeout: Duration,
+    /// How long a follower that lacks entries may receive no new byte before it is blocked.
+    pub(crate) replication_timeout: Duration,
 }
 
 impl Timeouts {
@@ -31,6 +36,7 @@ impl Timeouts {
             max_election_time: election_timeout * 2,
             call_timeout: (election_timeout * 2).max(Duration::from_secs(1)),
             failover_timeout: (election_timeout / 4).max(heartbeat * 2),
+            replication_timeout: Duration::from_secs(3) + election_timeout * 2,
         }
     }
 }

@@ -116,6 +116,7 @@ pub(crate) fn append_response(result: AppendResult<TypeConfig>) -> peerpb::Appen
     };
     peerpb::AppendResponse {
         result: Some(result),
+        ..Default::default()
     }
 }
 

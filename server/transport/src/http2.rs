@@ -44,7 +44,8 @@ impl FlowControl {
     pub const PEER_REQUESTS: Self = Self {
         stream_window: 8 << 20,
         connection_window: 32 << 20,
-        max_frame_bytes: 1 << 20,
+        // Only whole frames show that a snapshot makes progress on a slow link.
+        max_frame_bytes: 64 << 10,
     };
 
     /// For responses of etcd's services, each of which has a header.

@@ -13,6 +13,7 @@ use anyhow::{Result, ensure};
 
 use crate::cluster::Cluster;
 use crate::disk::DiskFaults;
+use crate::network::blockage::Blockage;
 use crate::trace_writer;
 pub(crate) use generation::{generate, is_from_first_start};
 use membership::MembershipChange;
@@ -202,6 +203,12 @@ fn set_condition(cluster: &mut Cluster, fault: Fault, is_faulty: bool) {
             .network
             .set_cut(member, fault.other_member(), is_faulty),
         Kind::Isolate => cluster.set_isolated([member, fault.other_member()], is_faulty),
+        Kind::HalfBroken if is_faulty => {
+            world
+                .network
+                .set_blockage(member, Blockage::from_number(value));
+        }
+        Kind::HalfBroken => world.network.set_blockage(member, None),
         Kind::Delay => {
             let delay = Duration::from_millis(value.unsigned_abs());
             world.network.set_delay(member, is_faulty.then_some(delay));

@@ -80,7 +80,8 @@ struct Arguments {
     #[arg(long, value_name = "FAULTS", value_delimiter = ',', value_parser = Fault::parse, requires = "seed")]
     fault_list: Option<Vec<Fault>>,
     /// Adds conditions that last, separated by commas: round-trip:MS, sync:MS, bandwidth:KB_PER_SECOND, throttle:MS,
-    /// no-new-connections:MS, hanging-sync:MEMBERS. The cluster must keep its leader and execute every request
+    /// no-new-connections:MS, hanging-sync:MEMBERS, half-broken:NUMBER, needed-leader:SECONDS,
+    /// slow-entry:SECONDS. The cluster must keep its leader and execute every request
     #[arg(long, value_delimiter = ',', value_parser = Condition::parse, conflicts_with_all = ["faults", "fault_list", "bug"])]
     conditions: Vec<Condition>,
     /// Begins with clients and faults when the members start, instead of when all serve clients

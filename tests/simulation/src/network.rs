@@ -4,11 +4,12 @@
 //! arrive later. When a connection is reset, its messages are lost, and the members send some of them twice. Every delay
 //! is at least [`MIN_DELAY`]; during that time, the processes do not affect each other.
 
+pub(crate) mod blockage;
 mod pipe;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -19,6 +20,7 @@ use tokio::time::sleep;
 use crate::address::{Address, CLIENTS};
 use crate::clock;
 use crate::trace_writer::Tap;
+use blockage::{Blockage, Link, Messages};
 use pipe::Pipe;
 pub(crate) use pipe::Stream;
 
@@ -35,6 +37,9 @@ const RESET_INTERVAL: u32 = 20;
 /// Accepts a connection.
 pub(crate) type Accept = Arc<dyn Fn(Stream) + Send + Sync>;
 
+/// The kind of a connection, which its first message sets for both directions.
+type SharedLink = Arc<OnceLock<Option<Link>>>;
+
 /// The network. A clone is another handle.
 #[derive(Clone)]
 pub(crate) struct Network(Arc<Mutex<NetworkState>>);
@@ -45,6 +50,7 @@ struct NetworkState {
     ports: BTreeMap<String, (Address, Accept)>,
     /// Pairs of sender and receiver whose messages do not arrive. A pair can have several reasons.
     cuts: Vec<(Address, Address)>,
+    blockages: BTreeMap<Address, Blockage>,
     /// The maximum additional delay of the messages from and to a process.
     delays: BTreeMap<Address, Duration>,
     /// The additional time of each message between members.
@@ -66,6 +72,7 @@ impl Network {
             random: StdRng::seed_from_u64(seed),
             ports: BTreeMap::new(),
             cuts: Vec::new(),
+            blockages: BTreeMap::new(),
             delays: BTreeMap::new(),
             distance: Duration::ZERO,
             bandwidth: None,
@@ -124,14 +131,22 @@ impl Network {
             return None;
         }
         let (tap_there, tap_back) = Tap::open(from, to).unzip();
-        let there = self.new_pipe(from, to, tap_there);
-        let back = self.new_pipe(to, from, tap_back);
-        accept(Stream::new(there.clone(), back.clone()));
-        Some(Ok(Stream::new(back, there)))
+        let link = Arc::new(OnceLock::new());
+        let there = self.new_pipe(from, to, link.clone(), tap_there);
+        let back = self.new_pipe(to, from, link, tap_back);
+        let (opened, accepted) = Stream::pair(there, back);
+        accept(accepted);
+        Some(Ok(opened))
     }
 
-    fn new_pipe(&self, from: Address, to: Address, tap: Option<Tap>) -> Arc<Pipe> {
-        let pipe = Arc::new(Pipe::new(self.clone(), from, to, tap));
+    fn new_pipe(
+        &self,
+        from: Address,
+        to: Address,
+        link: SharedLink,
+        tap: Option<Tap>,
+    ) -> Arc<Pipe> {
+        let pipe = Arc::new(Pipe::new(self.clone(), from, to, link, tap));
         let mut state = self.0.lock();
         state.pipes.retain(|pipe| pipe.strong_count() > 0);
         state.pipes.push(Arc::downgrade(&pipe));
@@ -148,6 +163,26 @@ impl Network {
         }
         drop(state);
         self.wake_readers();
+    }
+
+    /// Sets which messages between a member and the others do not arrive.
+    pub(crate) fn set_blockage(&self, member: Address, blockage: Option<Blockage>) {
+        let mut state = self.0.lock();
+        match blockage {
+            Some(blockage) => state.blockages.insert(member, blockage),
+            None => state.blockages.remove(&member),
+        };
+        drop(state);
+        self.wake_readers();
+    }
+
+    /// Returns the messages that do not arrive in one direction of a connection.
+    fn blocked_messages(&self, from: Address, to: Address, link: Option<Link>) -> Option<Messages> {
+        let state = self.0.lock();
+        let blockages = state.blockages.iter();
+        let affecting =
+            blockages.filter(|(member, blockage)| blockage.affects(**member, from, to, link));
+        affecting.map(|(_, blockage)| blockage.messages).max()
     }
 
     /// Sets the maximum additional delay of the messages from and to a process.

@@ -65,6 +65,25 @@ fn a_hanging_follower_postpones_a_purge_only_once() {
     simulate(23, 5, 1, "hanging-sync:1");
 }
 
+/// A wrong MTU, each half of it, and lost acknowledgements. `make soak` has all blockages.
+#[test]
+fn half_broken_networks() {
+    simulate(1, 3, 1, "half-broken:1");
+    simulate(2, 5, 1, "half-broken:2");
+    simulate(3, 3, 1, "half-broken:3");
+    simulate(4, 3, 1, "half-broken:12");
+}
+
+#[test]
+fn a_leader_that_cannot_be_replaced_stays() {
+    simulate(1, 3, 1, "needed-leader:15");
+}
+
+#[test]
+fn the_bytes_of_a_slow_entry_are_progress() {
+    simulate(1, 3, 1, "slow-entry:12");
+}
+
 #[test]
 fn lost_data() {
     for kind in [

@@ -215,6 +215,14 @@ const ALERTS: &[Alert] = &[
         summary: "a sync of the log on {{ $labels.pod }} has not returned for {{ $value | humanize }} s",
     },
     Alert {
+        name: "metastoreReplicationBlocked",
+        severity: Critical,
+        minutes: 1,
+        // Both ends of a path may report it.
+        condition: "max by (job, namespace, From, To) (metastore_raft_replication_blocked{$job}) == 1",
+        summary: "heartbeats pass from member {{ $labels.From }} to {{ $labels.To }}, but entries do not; check the MTU",
+    },
+    Alert {
         name: "metastoreLogTooLong",
         severity: Warning,
         minutes: 10,

@@ -36,6 +36,8 @@ impl Check {
 const LOG_SYNC: &str = "log_sync";
 /// Another such check. Probes of liveness ignore it, because a restart would cost a vote, or the last copy of the data.
 const DATA_FILES: &str = "data_files";
+/// Another such check. An operator makes no member the leader that is not ready.
+const REPLICATION: &str = "replication";
 
 const LIVEZ: &[Check] = &[Check::SerializableRead];
 const READYZ: &[Check] = &[
@@ -81,18 +83,11 @@ pub(super) async fn run(endpoints: &Endpoints, checks: Checks, query: &str) -> R
         query_values(query, "exclude")
     };
     warn_of_unknown(&excluded, checks.list);
+    // These come first, because the linearizable read of such a member might only time out.
     if checks.list == READYZ
-        && let Some(damage) = damage(endpoints, &excluded)
+        && let Some((name, reason)) = first_own_failure(endpoints, &excluded)
     {
-        return failure(checks, &format!("[-]{DATA_FILES} failed: {damage}\n"));
-    }
-    // The linearizable read of such a member could only time out.
-    if checks.list == READYZ
-        && endpoints.node.is_log_stalled()
-        && !excluded.iter().any(|name| name == LOG_SYNC)
-    {
-        let reason = "a sync of the raft log does not return, while the other members keep up";
-        return failure(checks, &format!("[-]{LOG_SYNC} failed: {reason}\n"));
+        return failure(checks, &format!("[-]{name} failed: {reason}\n"));
     }
     let mut report = String::new();
     let mut failed = false;
@@ -117,6 +112,22 @@ pub(super) async fn run(endpoints: &Endpoints, checks: Checks, query: &str) -> R
     }
     report.push_str("ok\n");
     plain(report)
+}
+
+/// Returns the name of the first failed check that etcd lacks, and the reason.
+fn first_own_failure(endpoints: &Endpoints, excluded: &[String]) -> Option<(&'static str, String)> {
+    let is_checked = |check: &str| !excluded.iter().any(|name| name == check);
+    if let Some(damage) = damage(endpoints, excluded) {
+        Some((DATA_FILES, damage.to_string()))
+    } else if endpoints.node.is_log_stalled() && is_checked(LOG_SYNC) {
+        let reason = "a sync of the raft log does not return, while the other members keep up";
+        Some((LOG_SYNC, reason.to_owned()))
+    } else if endpoints.node.cannot_replicate() && is_checked(REPLICATION) {
+        let reason = "large messages do not pass between this member and the others; check the MTU";
+        Some((REPLICATION, reason.to_owned()))
+    } else {
+        None
+    }
 }
 
 fn damage(endpoints: &Endpoints, excluded: &[String]) -> Option<Damage> {
@@ -170,7 +181,7 @@ fn record_result(endpoints: &Endpoints, kind: &str, name: &str, success: bool) {
 
 fn warn_of_unknown(excluded: &[String], list: &[Check]) {
     let unknown = |name: &&String| {
-        ![LOG_SYNC, DATA_FILES].contains(&name.as_str())
+        ![LOG_SYNC, DATA_FILES, REPLICATION].contains(&name.as_str())
             && !list.iter().any(|check| check.name() == name.as_str())
     };
     let missing: Vec<_> = excluded.iter().filter(unknown).collect();

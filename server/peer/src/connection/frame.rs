@@ -30,7 +30,7 @@ pub enum Kind {
     LeaseRenew = 5,
     /// `LeaseRemainingRequest`.
     LeaseRemaining = 6,
-    /// Empty; checks whether the member responds.
+    /// Checks whether the member responds. The receiver ignores the body.
     Ping = 7,
     /// The response message of the request; empty for a ping.
     Response = 8,
@@ -134,6 +134,11 @@ pub(crate) fn decode(buffer: &mut BytesMut) -> Result<Option<Frame>, Malformed> 
     buffer.advance(HEADER_BYTES);
     let body = buffer.split_to(length).freeze();
     Ok(Some(Frame { kind, number, body }))
+}
+
+/// Returns the kind of the first frame in `buffer`, if that has arrived.
+pub(crate) fn first_kind(buffer: &BytesMut) -> Option<Kind> {
+    Kind::from_number(*buffer.get(size_of::<u32>())?)
 }
 
 /// Returns how many bytes are missing to complete the first frame in `buffer`, as far as its header is known.

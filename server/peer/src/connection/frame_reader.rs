@@ -3,12 +3,13 @@
 use std::io;
 use std::pin::pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, ReadHalf};
 use tokio::time::Instant;
 
-use super::frame::{self, Frame};
+use super::frame::{self, Frame, Kind};
 use crate::dial::PeerStream;
 
 /// Buffer size for one read. The buffer for a longer frame grows as its bytes arrive, so that a length alone allocates
@@ -17,6 +18,16 @@ const READ_BYTES: usize = 16 << 10;
 const MAX_READ_BYTES: usize = 1 << 20;
 const MIN_READ_BYTES: usize = 1 << 10;
 
+/// The part of a frame that has arrived.
+#[derive(Clone, Copy, Debug)]
+pub struct PartialFrame {
+    /// None until the header has arrived.
+    pub kind: Option<Kind>,
+    pub bytes: usize,
+    /// The time from the first of these bytes to the last.
+    pub duration: Duration,
+}
+
 /// The reading half of one end of a connection.
 pub(crate) struct FrameReader {
     half: ReadHalf<Box<dyn PeerStream>>,
@@ -24,6 +35,8 @@ pub(crate) struct FrameReader {
     last_received: Instant,
     /// Whether bytes have arrived since [`Self::take_progress`] was called.
     has_read: bool,
+    /// When the first bytes of the incomplete frame arrived.
+    partial_since: Option<Instant>,
 }
 
 impl FrameReader {
@@ -36,6 +49,7 @@ impl FrameReader {
             buffer,
             last_received,
             has_read: false,
+            partial_since: None,
         }
     }
 
@@ -43,9 +57,17 @@ impl FrameReader {
         self.last_received
     }
 
-    /// Returns whether a part of a frame has arrived since the previous call, and the rest is still missing.
-    pub(crate) fn take_progress(&mut self) -> bool {
-        std::mem::take(&mut self.has_read) && !self.buffer.is_empty()
+    /// Returns the incomplete frame, if a part of it has arrived since the previous call.
+    pub(crate) fn take_progress(&mut self) -> Option<PartialFrame> {
+        if !std::mem::take(&mut self.has_read) || self.buffer.is_empty() {
+            return None;
+        }
+        let since = *self.partial_since.get_or_insert(self.last_received);
+        Some(PartialFrame {
+            kind: frame::first_kind(&self.buffer),
+            bytes: self.buffer.len(),
+            duration: self.last_received - since,
+        })
     }
 
     /// Returns the next frame; none if the other side has closed the connection.
@@ -56,6 +78,7 @@ impl FrameReader {
         loop {
             let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
             if let Some(frame) = frame::decode(&mut self.buffer).map_err(invalid)? {
+                self.partial_since = None;
                 return Poll::Ready(Ok(Some(frame)));
             }
             self.reserve();

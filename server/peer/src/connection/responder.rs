@@ -13,6 +13,7 @@ use prost::Message;
 
 use super::append_session::MAX_IN_FLIGHT;
 use super::frame::{Frame, Kind};
+use super::frame_reader::PartialFrame;
 use super::ordered_start::OrderedStart;
 use super::requests::OpenConnection;
 use crate::future_set::FutureSet;
@@ -41,6 +42,8 @@ pub trait RequestHandler: Send + Sync + 'static {
     fn handle_request(self: Arc<Self>, kind: Kind, number: u64, request: Bytes) -> ResponseFuture;
     /// Handles a request of an append session. The first poll determines its place in the order of requests.
     fn handle_append(&self, request: Bytes) -> AppendFuture;
+    /// Called when more bytes of a request of an append session have arrived, but not all.
+    fn append_arriving(&self, _part: PartialFrame) {}
     /// Called when a connection with a member has ended, whichever of the two opened it.
     fn connection_ended(&self, member: u64) -> BoxFuture<'static, ()>;
 }
@@ -108,6 +111,12 @@ impl Responder {
             _ => self.call(frame),
         }
         Ok(())
+    }
+
+    pub(super) fn handle_partial_frame(&self, part: PartialFrame) {
+        if part.kind == Some(Kind::Append) {
+            self.handler.append_arriving(part);
+        }
     }
 
     fn call(&self, frame: Frame) {

@@ -145,10 +145,7 @@ impl ConnectionTask {
                         return Poll::Ready(io::ErrorKind::ConnectionAborted.into());
                     }
                     Poll::Ready(Err(error)) => return Poll::Ready(error),
-                    Poll::Pending if self.frame_reader.take_progress() => {
-                        self.connection.set_receiving();
-                    }
-                    Poll::Pending => {}
+                    Poll::Pending => self.report_progress(),
                 }
             }
             match self.connection.frame_writer().poll_flush(context) {
@@ -166,6 +163,16 @@ impl ConnectionTask {
             if let Err(error) = self.check_idle_timeout() {
                 return Poll::Ready(error);
             }
+        }
+    }
+
+    fn report_progress(&mut self) {
+        let Some(part) = self.frame_reader.take_progress() else {
+            return;
+        };
+        self.connection.set_receiving();
+        if let Some(responder) = &self.responder {
+            responder.handle_partial_frame(part);
         }
     }
 

@@ -292,6 +292,7 @@ fn matched(body: &[u8]) -> AppendResponse {
     let id = request.entries[0].id;
     AppendResponse {
         result: Some(append_response::Result::Matched(AppendMatched { id })),
+        ..AppendResponse::default()
     }
 }
 

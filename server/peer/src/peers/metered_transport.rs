@@ -11,6 +11,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http::{Request, Response};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use metastore_metrics::Counter;
 use metastore_proto::peerpb::SENDER_KEY;
 use tonic::body::Body;
 use tonic::server::NamedService;
@@ -19,6 +20,8 @@ use tower::Service;
 
 use super::Peers;
 use crate::peer_metrics::PeerMetrics;
+
+const SNAPSHOT_PATH: &str = "/peerpb.Peer/Snapshot";
 
 type ResponseFuture<E> = Pin<Box<dyn Future<Output = Result<Response<Body>, E>> + Send>>;
 
@@ -89,7 +92,12 @@ where
         self.inner.poll_ready(context)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        if request.uri().path() == SNAPSHOT_PATH {
+            let bytes = self.peers.snapshot_bytes.clone();
+            request = request.map(|body| Body::new(SnapshotBody { body, bytes }));
+        }
+
         let sender = request
             .headers()
             .get(SENDER_KEY)
@@ -167,5 +175,28 @@ impl HttpBody for MeteredBody {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
+    }
+}
+
+/// The body of a snapshot, whose bytes are counted as they arrive.
+struct SnapshotBody {
+    body: Body,
+    bytes: Arc<Counter>,
+}
+
+impl HttpBody for SnapshotBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        if let Some(Ok(frame)) = &frame {
+            let bytes = frame.data_ref().map_or(0, Bytes::len);
+            self.bytes.add(bytes as u64);
+        }
+        Poll::Ready(frame)
     }
 }

@@ -12,13 +12,11 @@ use std::time::Duration;
 
 use crate::leadership::Event;
 use crate::replica::Replica;
-use crate::timeouts::SYNC_STALL_TIMEOUT;
+use crate::timeouts::{MAX_PEER_SYNC_TIME, SYNC_STALL_TIMEOUT};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Duration after which the first line is logged. Each further line follows after twice the time.
 const MIN_LOGGED_TIME: Duration = Duration::from_secs(2);
-/// Another member keeps up if its syncs are shorter. The margin keeps equally slow members from passing leadership around.
-const MAX_PEER_SYNC_TIME: Duration = Duration::from_secs(5);
 
 /// Runs until the group is stopped.
 pub(crate) async fn watch_syncs(replica: Arc<Replica>) {

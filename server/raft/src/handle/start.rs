@@ -40,6 +40,7 @@ use crate::replica::history_check::HistoryCheck;
 use crate::replica::own_process::OwnProcess;
 use crate::replica::twin_search::TwinSearch;
 use crate::replica::{OpenRaft, Replica, leadership_task};
+use crate::replication::watch_replication;
 use crate::rpc::grpc_service::PeerService;
 use crate::rpc::network::NetworkFactory;
 use crate::rpc::prober::PeerProber;
@@ -328,7 +329,7 @@ fn start_prober(
     prober
 }
 
-/// Starts the tasks that react to changes of the disk and of the members.
+/// Starts the tasks that react to changes of the disk, the network and the members.
 fn spawn_background_tasks(runtime: &Handle, replica: &Arc<Replica>) {
     runtime.spawn(full_disk_transfer::transfer_leadership_when_full(
         replica.clone(),
@@ -336,6 +337,7 @@ fn spawn_background_tasks(runtime: &Handle, replica: &Arc<Replica>) {
     runtime.spawn(transfer_leadership_when_damaged(replica.clone()));
     runtime.spawn(sync::sync_membership(replica.clone()));
     runtime.spawn(slow_sync::watch_syncs(replica.clone()));
+    runtime.spawn(watch_replication(replica.clone()));
 }
 
 fn log_options(options: &Options, disk_space: &Arc<DiskSpace>) -> wal::Options {

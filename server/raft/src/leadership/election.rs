@@ -274,10 +274,12 @@ impl PreVote {
                 .answer
                 .is_some_and(|answer| !answer.knows_leader && goes_first(answer))
         });
-        let turns: Duration = earlier.map(|_| turn).sum();
-        // A damaged member goes after all others, although they may wait a turn for it.
-        let round: Duration = rivals().map(|_| turn).sum();
-        let turns = turns + (round + turn) * u32::from(observed.damage > Severity::Intact);
+        let mut turns: Duration = earlier.map(|_| turn).sum();
+        // A bad leader goes after all others, although they may wait a turn for it.
+        if observed.damage > Severity::Intact || observed.cannot_replicate {
+            let round: Duration = rivals().map(|_| turn).sum();
+            turns += round + turn;
+        }
         if is_starting {
             turns + heartbeat * RESTART_HEARTBEAT_INTERVALS + round_trip
         } else if rivals().any(|(_, voter)| voter.round_trip.is_none()) {

@@ -21,8 +21,11 @@ pub(crate) struct Observation {
     pub(crate) round_trip: Duration,
     /// The duration of the last sync of the log.
     pub(crate) sync_time: Duration,
-    /// Whether the other members continue without this one, because its disk hangs or is full.
+    /// Whether the other members continue without this one, because its disk hangs or is full,
+    /// or because entries do not reach it.
     pub(crate) is_log_stalled: bool,
+    /// Whether this member has given up its leadership because its entries did not get through.
+    pub(crate) cannot_replicate: bool,
     pub(crate) damage: Severity,
     /// Whether this member was restored, and has neither voted nor followed a leader since.
     pub(crate) is_newly_restored: bool,

@@ -56,6 +56,7 @@ impl Member {
             round_trip: Duration::ZERO,
             sync_time: Duration::ZERO,
             is_log_stalled: false,
+            cannot_replicate: false,
             damage: Default::default(),
             is_newly_restored: false,
         };
@@ -419,6 +420,17 @@ fn a_stalled_follower_hides_its_leader_only_from_clients() {
     member.observed.is_log_stalled = false;
     member.run_until(900);
     assert_eq!(member.machine.published, Some((3, TERM)));
+}
+
+#[test]
+fn a_member_that_cannot_replicate_campaigns_last_despite_the_longest_log() {
+    let first_election = |cannot_replicate| {
+        let mut member = Member::follower();
+        member.observed.cannot_replicate = cannot_replicate;
+        member.answer(1, false, Less);
+        member.first_election().expect("an election")
+    };
+    assert_eq!(first_election(true) - first_election(false), 600);
 }
 
 #[test]

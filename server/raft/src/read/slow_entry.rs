@@ -102,7 +102,7 @@ async fn visible_state_of(replica: &Replica, id: u64) -> Option<peerpb::VisibleS
     let control = replica.links(id)?.control;
     let request = ReadIndexRequest {
         visible: true,
-        asks_process: false,
+        ..ReadIndexRequest::default()
     };
     let response = control.call(Kind::ReadIndex, &request);
     let limit = ASK_INTERVAL + replica.peers.longest_round_trip() * 2;

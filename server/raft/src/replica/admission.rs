@@ -222,6 +222,7 @@ impl Replica {
         let request = ReadIndexRequest {
             visible: true,
             asks_process: true,
+            replication: None,
         };
         let call = tokio::time::timeout(ANSWER_TIMEOUT, control.call(Kind::ReadIndex, &request));
         let response: ReadIndexResponse = call.await.ok()?.ok()?;

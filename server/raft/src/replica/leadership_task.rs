@@ -77,7 +77,9 @@ fn observe(replica: &Replica) -> Observation {
         sync_time: replica.log.metrics().last_sync_time(),
         damage: replica.shared.damage.severity(),
         is_log_stalled: replica.is_log_stalled.load(Relaxed)
-            || replica.disk_space.blocks_replication(replica.log.length()),
+            || replica.disk_space.blocks_replication(replica.log.length())
+            || replica.shared.replication.blocked_leader.lock().is_some(),
+        cannot_replicate: replica.shared.replication.cannot_replicate(),
         is_newly_restored: replica.is_newly_restored(),
     }
 }

@@ -63,7 +63,7 @@ impl Replica {
     }
 
     /// Returns the voter with the longest log, of those for which `is_candidate` returns true and without this member.
-    /// Only a leader knows it.
+    /// Only a leader knows it. A voter that cannot replicate is the last choice.
     pub(crate) fn most_up_to_date_voter(&self, is_candidate: impl Fn(u64) -> bool) -> Option<u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -71,6 +71,9 @@ impl Replica {
         let voters = metrics.membership_config.voter_ids();
         voters
             .filter(|id| *id != self.shared.member_id && is_candidate(*id))
-            .max_by_key(|id| replication.get(id).and_then(|matched| *matched))
+            .max_by_key(|id| {
+                let can_replicate = self.shared.replication.can_follower_replicate(*id);
+                (can_replicate, replication.get(id).copied().flatten())
+            })
     }
 }

@@ -26,8 +26,9 @@ pub(crate) async fn transfer_leadership(replica: &Replica, is_candidate: impl Fn
 pub(crate) async fn transfer_leadership_to(replica: &Replica, target: u64) {
     while replica.shared.leadership().leader != target {
         let votes = replica.other_voters().contains(&target);
+        let can_replicate = replica.shared.replication.can_follower_replicate(target);
         // The leader accepts no writes during a transfer, so none begins that would fail.
-        if votes && replica.has_caught_up(target) {
+        if votes && can_replicate && replica.has_caught_up(target) {
             let attempt = async {
                 wait_for_transfer(replica, target).await;
                 let mut leadership = replica.shared.watch_leadership();

@@ -154,6 +154,9 @@ impl PeerNetwork {
         let request = wire::append_request(&request, self.shared.origin(), history);
         let response = heartbeats.send(request).await;
         self.has_accepted_history = response.is_ok();
+        if let Ok(response) = &response {
+            self.shared.replication.record_faults(self.target, response);
+        }
         let response = self.append_result(response);
         Ok(futures::stream::iter([response]).boxed())
     }

@@ -1,12 +1,15 @@
 //! Handles the requests that arrive over connections with other members.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use metastore_peer::{AppendFuture, AppendReply, Kind, RequestHandler, ResponseFuture};
+use metastore_peer::{
+    AppendFuture, AppendReply, Kind, PartialFrame, RequestHandler, ResponseFuture,
+};
 use metastore_proto::peerpb::{self, Refusal, propose_response, refusal::Reason};
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use openraft::{EntryPayload, LogIdOptionExt};
 use prost::Message;
 
@@ -16,6 +19,7 @@ use crate::proposal::append::{AppendOutcome, append};
 use crate::read::read_index::read_index;
 use crate::replica::Replica;
 use crate::replica::history_check::Evidence;
+use crate::replication::report;
 use crate::rpc::heartbeat;
 use crate::types::{Entry, Proposal, TypeConfig};
 use crate::wire;
@@ -36,8 +40,9 @@ impl PeerRequestHandler {
     async fn dispatch(&self, kind: Kind, body: Bytes) -> Result<Vec<u8>, Refusal> {
         Ok(match kind {
             Kind::Heartbeat => {
-                let reply = self.append_entries(body, true).await?;
-                reply.response.encode_to_vec()
+                let mut response = self.append_entries(body, true).await?.response;
+                self.replica.shared.replication.add_faults(&mut response);
+                response.encode_to_vec()
             }
             Kind::Ping => Vec::new(),
             // The sender has followed this founder before it lost its data.
@@ -54,6 +59,11 @@ impl PeerRequestHandler {
                 let request: peerpb::ReadIndexRequest = decode_request(body)?;
                 if request.asks_process {
                     self.identify()?.encode_to_vec()
+                } else if let Some(query) = request.replication {
+                    // The rare case does not enlarge the future of every request.
+                    Box::pin(self.report_replication(query))
+                        .await
+                        .encode_to_vec()
                 } else {
                     self.read_index(request).await.encode_to_vec()
                 }
@@ -118,6 +128,8 @@ impl PeerRequestHandler {
                     vote: request.vote,
                     lacks_quorum,
                 });
+                let leader_committed = &replica.shared.replication.leader_committed;
+                leader_committed.store(request.leader_commit.next_index(), Relaxed);
             }
             replica.shared.record(Event::LeaderContact(request.vote));
             if must_reject_for_space(&replica, &request) {
@@ -132,6 +144,9 @@ impl PeerRequestHandler {
                 result.map_err(|fatal| fatal.to_string())
             };
             let result = result.map_err(unavailable)?;
+            if !is_heartbeat && matches!(result, Err(AppendError::Conflict { .. })) {
+                replica.shared.replication.arrivals.lock().record_conflict();
+            }
             Ok(AppendReply {
                 continues: result.is_ok(),
                 response: wire::append_response(result),
@@ -181,6 +196,16 @@ impl PeerRequestHandler {
             synced: process.synced,
             ..Default::default()
         })
+    }
+
+    async fn report_replication(
+        &self,
+        query: peerpb::ReplicationQuery,
+    ) -> peerpb::ReadIndexResponse {
+        peerpb::ReadIndexResponse {
+            replication: Some(report::respond(&self.replica, query).await),
+            ..Default::default()
+        }
     }
 
     async fn read_index(&self, request: peerpb::ReadIndexRequest) -> peerpb::ReadIndexResponse {
@@ -233,6 +258,12 @@ impl RequestHandler for PeerRequestHandler {
 
     fn handle_append(&self, request: Bytes) -> AppendFuture {
         Box::pin(self.append_entries(request, false))
+    }
+
+    fn append_arriving(&self, part: PartialFrame) {
+        let log_end = self.replica.log.last();
+        let arrivals = &self.replica.shared.replication.arrivals;
+        arrivals.lock().record_part(log_end, part);
     }
 
     fn connection_ended(&self, member: u64) -> BoxFuture<'static, ()> {

@@ -136,11 +136,15 @@ impl SnapshotReceiver {
             "receiving database snapshot"
         );
         let (this, header_copy) = (self.clone(), header.clone());
+        let writes = &replica.shared.replication.snapshot_writes;
+        let writing = writes.track();
         blocking(move || this.begin(&header_copy)).await?;
+        drop(writing);
         let mut next = Some(first);
         while let Some(chunk) = next {
             let last = chunk.last;
             let this = self.clone();
+            let writing = writes.track();
             blocking(move || this.store(&chunk)).await?;
             if last {
                 tracing::info!(
@@ -151,6 +155,7 @@ impl SnapshotReceiver {
                 );
                 return self.install(replica, header, since).await;
             }
+            drop(writing);
             replica.shared.record(Event::LeaderContact(vote));
             next = next_chunk(&mut chunks, &mut newest).await?;
         }

@@ -533,6 +533,21 @@ async fn leadership_moves_to_any_member_under_load() -> Result<()> {
     Ok(())
 }
 
+/// Bitnami's entry point keeps the data if it finds that line.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_was_removed_while_down_logs_no_established_connection() -> Result<()> {
+    let mut membership = ChangingCluster::start(Engine::Memory, 3, 0).await?;
+    membership.cluster.member(2).stop().await?;
+    membership.remove(2).await?;
+
+    membership.cluster.member(2).launch()?;
+    membership.wait_for_exit(2).await?;
+    let lines = membership.cluster.member(2).process()?.lines();
+    let connected = lines.iter().find(|line| line.contains("established TCP"));
+    ensure!(connected.is_none(), "{connected:?}");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_is_removed_before_it_has_a_log_exits() -> Result<()> {
     let mut membership = ChangingCluster::start(Engine::Memory, 1, 1).await?;

@@ -7,3 +7,4 @@ mod memory_limit;
 mod power_loss;
 mod resources;
 mod restore;
+mod wrong_mtu;

@@ -64,6 +64,9 @@ metastore_engine_write_stall_seconds_total 0+30x60
 metastoreSyncHangs 1
 metastore_wal_running_sync_seconds 0+60x60
 
+metastoreReplicationBlocked 1
+metastore_raft_replication_blocked,From="1",To="2" 1+0x60
+
 metastoreLogTooLong 1
 metastore_raft_log_bytes 3000000000+0x60
 "#;

@@ -20,11 +20,21 @@ use crate::network::Network;
 
 /// Writes and reads through a member until both succeed. Then the result becomes true.
 pub(crate) fn start(network: &Network, runtime: &Handle, member: Address) -> Arc<AtomicBool> {
+    start_with_value(network, runtime, member, 0)
+}
+
+/// As [`start`], with a value of this size.
+pub(crate) fn start_with_value(
+    network: &Network,
+    runtime: &Handle,
+    member: Address,
+    value_bytes: usize,
+) -> Arc<AtomicBool> {
     let has_responded = Arc::new(AtomicBool::new(false));
     let (network, result) = (network.clone(), has_responded.clone());
     runtime.spawn(async move {
         let connection = Connection::new(&network, vec![member]);
-        while let Err(status) = write_and_read(&connection.channel, member, 0).await {
+        while let Err(status) = write_and_read(&connection.channel, member, value_bytes).await {
             tracing::info!(%status, member, "a member does not serve clients");
             sleep(RETRY_INTERVAL).await;
         }

@@ -13,6 +13,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::plan::{Fault, Kind};
 use crate::address::Address;
+use crate::network::blockage::Blockage;
 
 /// The maximum times between the end of a fault and the next one of its sequence: before the cluster has recovered, and
 /// mostly afterwards.
@@ -64,7 +65,7 @@ fn weight(kind: Kind) -> usize {
     match kind {
         // These cause elections, and repeated or lost requests.
         Kind::Kill | Kind::PowerFailure | Kind::Freeze | Kind::Cut | Kind::Isolate => 4,
-        Kind::Transfer => 3,
+        Kind::Transfer | Kind::HalfBroken => 3,
         // Members only slow down, or reject a part of the requests.
         Kind::Suspend | Kind::FullDisk | Kind::SlowDisk => 2,
         Kind::Delay | Kind::Reset | Kind::ClockRate => 2,
@@ -151,6 +152,8 @@ impl Generator {
             Kind::Lag => 4_000..8_000,
             // Afterwards, the member can be a learner, a voter or the leader.
             Kind::Join => 1_000..15_000,
+            // A leader hands over after about eight seconds.
+            Kind::HalfBroken => 1_000..20_000,
             // A short fault ends before or during the election that it causes.
             _ => 10..self.select(&[2_000, 8_000, 8_000]),
         }
@@ -162,6 +165,7 @@ impl Generator {
                 self.random.random_range(1..=FLUSH_STEPS)
             }
             Kind::Cut => self.other_member(member),
+            Kind::HalfBroken => self.random.random_range(1..=Blockage::COUNT),
             Kind::Isolate if self.members > 3 && self.random.random() => self.other_member(member),
             Kind::Delay | Kind::SlowDisk => {
                 let limit = self.select(&[200, 2_000]);

@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum;
 
 use crate::address::Address;
+use crate::network::blockage::Blockage;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -31,6 +32,9 @@ pub(crate) enum Kind {
     Cut,
     /// The member and the other members cannot reach each other. With a value, that member is on its side.
     Isolate,
+    /// A part of the messages between the member and the others does not arrive. The value is the
+    /// number of a [`Blockage`].
+    HalfBroken,
     /// All messages from and to the member take up to so many milliseconds longer.
     Delay,
     /// The connections of the member are reset again and again. Their messages are lost.
@@ -72,7 +76,12 @@ impl Kind {
     pub(super) fn needs_other_members(self) -> bool {
         matches!(
             self,
-            Self::Cut | Self::Isolate | Self::Transfer | Self::Lag | Self::Replace
+            Self::Cut
+                | Self::Isolate
+                | Self::HalfBroken
+                | Self::Transfer
+                | Self::Lag
+                | Self::Replace
         )
     }
 }
@@ -132,6 +141,7 @@ impl Fault {
             Kind::Join => return self.member == 0,
             Kind::Cut => has_other_member,
             Kind::Isolate => self.value == 0 || has_other_member,
+            Kind::HalfBroken => Blockage::from_number(self.value).is_some(),
             Kind::ClockRate => (500..=2_000).contains(&self.value),
             Kind::Delay | Kind::SlowDisk => (1..=60_000).contains(&self.value),
             Kind::Kill | Kind::PowerFailure => self.value >= 0,
@@ -182,6 +192,10 @@ impl Fault {
             Kind::Isolate => {
                 format!("member{member} and member{value} cannot reach the other members.")
             }
+            Kind::HalfBroken => {
+                let blockage = Blockage::from_number(*value).expect("the fault fits");
+                format!("member{member} loses {blockage}.")
+            }
             Kind::Delay => format!("Messages of member{member} take up to {value} ms longer."),
             Kind::Reset => format!("The connections of member{member} are reset repeatedly."),
             Kind::ClockRate => {
@@ -203,7 +217,7 @@ impl Fault {
             Kind::Freeze | Kind::Suspend => format!("member{member} continues."),
             Kind::FullDisk => format!("The disk of member{member} has free space again."),
             Kind::SlowDisk => format!("The disk of member{member} is fast again."),
-            Kind::Cut | Kind::Isolate | Kind::Delay | Kind::Reset => {
+            Kind::Cut | Kind::Isolate | Kind::HalfBroken | Kind::Delay | Kind::Reset => {
                 format!("The network of member{member} works again.")
             }
             Kind::ClockRate | Kind::WallClockJump | Kind::WallClockStop => {

@@ -12,7 +12,8 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::{Address, Network};
+use super::blockage::{Link, MAX_SMALL_BYTES, Messages};
+use super::{Address, Network, SharedLink};
 use crate::trace_writer::Tap;
 use crate::{clock, trace};
 
@@ -22,11 +23,15 @@ const MAX_BYTES: usize = 1 << 20;
 /// With limited bandwidth, longer messages arrive in parts.
 const MAX_PART_BYTES: usize = 4 << 10;
 
+/// So many bytes of a blocked large message arrive, which must not count as progress each time.
+const PASSING_BYTES: usize = 600;
+
 /// The messages from one process to another on a connection.
 pub(super) struct Pipe {
     network: Network,
     from: Address,
     to: Address,
+    link: SharedLink,
     /// None if the trace is not written.
     tap: Option<Tap>,
     state: Mutex<PipeState>,
@@ -49,12 +54,19 @@ struct PipeState {
 }
 
 impl Pipe {
-    pub(super) fn new(network: Network, from: Address, to: Address, tap: Option<Tap>) -> Self {
+    pub(super) fn new(
+        network: Network,
+        from: Address,
+        to: Address,
+        link: SharedLink,
+        tap: Option<Tap>,
+    ) -> Self {
         let state = Mutex::default();
         Self {
             network,
             from,
             to,
+            link,
             tap,
             state,
         }
@@ -78,6 +90,11 @@ impl Pipe {
         }
     }
 
+    fn blocked_messages(&self) -> Option<Messages> {
+        let link = self.link.get().copied().flatten();
+        self.network.blocked_messages(self.from, self.to, link)
+    }
+
     /// Sends a message; an empty one ends the stream.
     fn send(&self, bytes: &[u8]) {
         if self.network.is_unresponsive(self.from) {
@@ -88,6 +105,8 @@ impl Pipe {
         }
         trace::record(&[self.from as u8, self.to as u8]);
         trace::record(bytes);
+        let is_split = self.blocked_messages() == Some(Messages::Large)
+            && bytes.len() > PASSING_BYTES + MAX_SMALL_BYTES;
         let is_reset = self.network.is_reset(self.from, self.to);
         let arrival = self.network.arrival(self.from, self.to);
         let bandwidth = self.network.bandwidth(self.from, self.to);
@@ -111,9 +130,12 @@ impl Pipe {
             .back()
             .map_or(arrival, |(last, _)| arrival.max(*last))
             + transfer_time.unwrap_or_default();
-        state
-            .messages
-            .push_back((arrival, Bytes::copy_from_slice(bytes)));
+        let mut message = Bytes::copy_from_slice(bytes);
+        if is_split {
+            let beginning = message.split_to(PASSING_BYTES);
+            state.messages.push_back((arrival, beginning));
+        }
+        state.messages.push_back((arrival, message));
         state.bytes += bytes.len();
         state.is_ended = bytes.is_empty();
         drop(state);
@@ -147,10 +169,16 @@ impl Pipe {
 
     /// Reads what has arrived. If nothing has, returns when the next message arrives, if one was sent.
     fn read(&self, context: &Context<'_>, out: &mut ReadBuf<'_>) -> Arrival {
-        let is_cut = self.network.is_cut(self.from, self.to);
+        let blocked = self.blocked_messages();
+        let is_cut = self.network.is_cut(self.from, self.to) || blocked == Some(Messages::All);
+        let is_blocked = |message: &Bytes| blocked.is_some() && message.len() > MAX_SMALL_BYTES;
         let mut state = self.state.lock();
         let now = Instant::now();
-        let next = state.messages.front().map(|(arrival, _)| *arrival);
+        let next = state
+            .messages
+            .front()
+            .filter(|(_, message)| !is_blocked(message));
+        let next = next.map(|(arrival, _)| *arrival);
         let next = state.reset_at.or(next).map(clock::instant);
         match next.filter(|_| !is_cut) {
             Some(arrival) if arrival <= now => {}
@@ -163,7 +191,8 @@ impl Pipe {
             return Arrival::Reset;
         }
         while let Some((arrival, message)) = state.messages.front_mut() {
-            if clock::instant(*arrival) > now || message.is_empty() || out.remaining() == 0 {
+            let has_arrived = clock::instant(*arrival) <= now && !is_blocked(message);
+            if !has_arrived || message.is_empty() || out.remaining() == 0 {
                 break;
             }
             let count = message.len().min(out.remaining());
@@ -211,17 +240,28 @@ enum Arrival {
 pub(crate) struct Stream {
     incoming: Arc<Pipe>,
     outgoing: Arc<Pipe>,
+    /// An HTTP/2 server may write before its client, so only the client's bytes tell the kind.
+    is_opener: bool,
     /// Ends when the next message arrives.
     arrival: Option<Pin<Box<Sleep>>>,
 }
 
 impl Stream {
-    pub(super) fn new(incoming: Arc<Pipe>, outgoing: Arc<Pipe>) -> Self {
-        Self {
-            incoming,
-            outgoing,
+    /// Returns the end that opens a connection, and the end that accepts it.
+    pub(super) fn pair(there: Arc<Pipe>, back: Arc<Pipe>) -> (Self, Self) {
+        let accepted = Self {
+            incoming: there.clone(),
+            outgoing: back.clone(),
+            is_opener: false,
             arrival: None,
-        }
+        };
+        let opened = Self {
+            incoming: back,
+            outgoing: there,
+            is_opener: true,
+            arrival: None,
+        };
+        (opened, accepted)
     }
 }
 
@@ -267,6 +307,11 @@ impl AsyncWrite for Stream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<Result<usize>> {
+        if self.is_opener {
+            self.outgoing
+                .link
+                .get_or_init(|| Link::of_first_message(bytes));
+        }
         self.outgoing.poll_write(context, bytes)
     }
 

@@ -1,6 +1,7 @@
 //! Conditions that last until the end of a cluster: distance, slow disks, little bandwidth, few processor cycles, no new
 //! connections. They are no faults, so the cluster must keep its leader and execute every request meanwhile.
 
+mod half_broken;
 mod hanging_sync;
 mod lost_data;
 pub(super) mod repair;
@@ -43,6 +44,12 @@ enum Kind {
     NoNewConnections,
     /// For a while, no sync returns on so many members, the leader first. The leader may change.
     HangingSync,
+    /// For a while, the leader and then a follower have the blockage with this number.
+    HalfBroken,
+    /// For so many seconds, the leader has a wrong MTU while no healthy quorum can replace it.
+    NeededLeader,
+    /// All links become so slow that one entry needs so many seconds.
+    SlowEntry,
     /// One member has an empty disk. With this kind and the following ones, all members restart at most so many
     /// milliseconds apart.
     Emptied,
@@ -126,6 +133,18 @@ impl Condition {
         }
     }
 
+    /// Runs a condition that lasts only for a while, with its own checks.
+    fn check_episode(self, cluster: &mut Cluster) -> Result<()> {
+        let seconds = Duration::from_secs(self.value.into());
+        match self.kind {
+            Kind::HangingSync => hanging_sync::check(cluster, self.value as usize),
+            Kind::HalfBroken => half_broken::check(cluster, self.value.into()),
+            Kind::NeededLeader => half_broken::check_needed_leader(cluster, seconds),
+            Kind::SlowEntry => half_broken::check_slow_entry(cluster, self.value),
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the size of values that make this condition felt.
     fn value_bytes(self) -> usize {
         match self.kind {
@@ -148,8 +167,8 @@ pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
             .iter()
             .find(|condition| condition.kind == kind)
     };
-    if let Some(condition) = find(Kind::HangingSync) {
-        hanging_sync::check(&mut cluster, condition.value as usize)?;
+    for condition in plan.conditions {
+        condition.check_episode(&mut cluster)?;
     }
     let loss = plan
         .conditions

@@ -1,0 +1,84 @@
+//! A follower that committed entries do not reach reports no leader, so that clients move their
+//! watches to another member. One whose proposals get lost tells its leader.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use openraft::LogIdOptionExt;
+
+use super::report;
+use crate::replica::Replica;
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Position {
+    committed: u64,
+    arrivals: u64,
+}
+
+#[derive(Default)]
+pub(super) struct FollowerCheck {
+    position: Position,
+    stalled_for: Duration,
+}
+
+impl FollowerCheck {
+    /// `elapsed` is the time since the previous check.
+    pub(super) fn check(&mut self, replica: &Replica, elapsed: Duration) {
+        let state = &replica.shared.replication;
+        let position = Position {
+            committed: replica.log.committed().next_index(),
+            arrivals: report::arrivals(replica),
+        };
+        let has_progress = std::mem::replace(&mut self.position, position) != position;
+        let is_behind = position.committed < state.leader_committed.load(Relaxed);
+        if has_progress || !is_behind || report::is_waiting_for_disk(replica) {
+            self.stalled_for = Duration::ZERO;
+            if state.blocked_leader.lock().take().is_some() {
+                tracing::info!("entries of the leader arrive again");
+            }
+            return;
+        }
+
+        // Without heartbeats, the member reports no leader anyway.
+        if replica.shared.leadership_machine().is_without_leader() {
+            return;
+        }
+        let Some(leader) = replica.view().leader else {
+            return;
+        };
+        self.stalled_for += elapsed;
+
+        // The leader gets the time to hand over first.
+        if self.stalled_for >= replica.timeouts.replication_timeout * 2
+            && leader != replica.shared.member_id
+            && state.blocked_leader.lock().replace(leader) != Some(leader)
+        {
+            tracing::warn!(
+                remote_peer_id = format_args!("{leader:x}"),
+                "heartbeats of the leader arrive, but its entries do not; this member reports no \
+                 leader until they do; the network probably drops large packets, check the MTU"
+            );
+        }
+    }
+}
+
+/// Publishes whether the large proposals of this follower keep getting lost.
+pub(super) fn check_proposals(replica: &Replica) {
+    let state = &replica.shared.replication;
+    let term = replica.shared.leadership().term;
+    let timeout = replica.timeouts.replication_timeout;
+    if !state
+        .lost_proposals
+        .lock()
+        .is_lasting(Instant::now(), term, timeout)
+    {
+        state.lost_proposals_term.store(0, Relaxed);
+    } else if state.lost_proposals_term.swap(term, Relaxed) != term {
+        let leader = replica.vote().leader_id.voted_for;
+        tracing::warn!(
+            remote_peer_id = format_args!("{leader:x}"),
+            "large proposals do not reach the leader, so their writes fail; the network probably \
+             drops large packets, check the MTU"
+        );
+    }
+}

@@ -1,0 +1,110 @@
+//! What this member knows about entries and proposals that do not get through.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+use metastore_metrics::Gauge;
+use metastore_proto::peerpb::AppendResponse;
+use parking_lot::Mutex;
+
+use crate::shared_state::arrivals::Arrivals;
+use crate::shared_state::lost_proposals::LostProposals;
+
+/// The sender and the receiver of messages.
+pub(crate) type Path = [u64; 2];
+
+pub(crate) struct ReplicationState {
+    pub(crate) arrivals: Mutex<Arrivals>,
+    pub(crate) lost_proposals: Mutex<LostProposals>,
+    /// Above 0 while a chunk of a snapshot is stored, or a snapshot is installed.
+    pub(crate) snapshot_writes: Gauge,
+    /// The number of committed entries according to the last heartbeat.
+    pub(crate) leader_committed: AtomicU64,
+    /// The term in which the proposals of this follower keep getting lost; 0 if they do not.
+    pub(crate) lost_proposals_term: AtomicU64,
+    /// The leader whose committed entries do not reach this follower.
+    pub(crate) blocked_leader: Mutex<Option<u64>>,
+    /// The followers that the entries of this leader do not reach.
+    pub(crate) blocked_followers: Mutex<BTreeSet<u64>>,
+    /// The paths for which this member has given up its leadership, until it can lead again.
+    pub(crate) handover_paths: Mutex<BTreeSet<Path>>,
+    cannot_replicate: AtomicBool,
+    /// The last responses to this member's heartbeats, if they have reported a fault.
+    follower_faults: Mutex<BTreeMap<u64, AppendResponse>>,
+}
+
+impl Default for ReplicationState {
+    fn default() -> Self {
+        Self {
+            arrivals: Mutex::default(),
+            lost_proposals: Mutex::default(),
+            snapshot_writes: Gauge::new(),
+            leader_committed: AtomicU64::new(0),
+            lost_proposals_term: AtomicU64::new(0),
+            blocked_leader: Mutex::default(),
+            blocked_followers: Mutex::default(),
+            handover_paths: Mutex::default(),
+            cannot_replicate: AtomicBool::new(false),
+            follower_faults: Mutex::default(),
+        }
+    }
+}
+
+impl ReplicationState {
+    /// Returns whether this member avoids leadership, because its entries did not get through and
+    /// the others are a quorum without it.
+    pub(crate) fn cannot_replicate(&self) -> bool {
+        self.cannot_replicate.load(Relaxed)
+    }
+
+    pub(crate) fn set_cannot_replicate(&self, cannot_replicate: bool) {
+        self.cannot_replicate.store(cannot_replicate, Relaxed);
+    }
+
+    /// Adds the faults of this member to its response to a heartbeat.
+    pub(crate) fn add_faults(&self, response: &mut AppendResponse) {
+        response.cannot_replicate = self.cannot_replicate();
+        response.lost_proposals_term = self.lost_proposals_term.load(Relaxed);
+    }
+
+    /// Records the faults in a follower's response to a heartbeat.
+    pub(crate) fn record_faults(&self, id: u64, response: &AppendResponse) {
+        let mut faults = self.follower_faults.lock();
+        if response.cannot_replicate || response.lost_proposals_term != 0 {
+            faults.insert(id, *response);
+        } else {
+            faults.remove(&id);
+        }
+    }
+
+    /// Returns false for a follower that would have to give up the leadership again.
+    pub(crate) fn can_follower_replicate(&self, id: u64) -> bool {
+        let faults = self.follower_faults.lock();
+        faults.get(&id).is_none_or(|fault| !fault.cannot_replicate)
+    }
+
+    /// Returns the followers whose proposals do not reach this member, as the leader of `term`.
+    pub(crate) fn followers_with_lost_proposals(&self, term: u64) -> BTreeSet<u64> {
+        let faults = self.follower_faults.lock();
+        let of_term = faults
+            .iter()
+            .filter(|(_, fault)| fault.lost_proposals_term == term);
+        of_term.map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the paths that large messages are known not to pass. `leader` is the current one.
+    pub(crate) fn blocked_paths(&self, local_id: u64, leader: Option<u64>) -> BTreeSet<Path> {
+        let mut paths = self.handover_paths.lock().clone();
+        paths.extend(
+            self.blocked_followers
+                .lock()
+                .iter()
+                .map(|id| [local_id, *id]),
+        );
+        paths.extend(self.blocked_leader.lock().map(|id| [id, local_id]));
+        if self.lost_proposals_term.load(Relaxed) != 0 {
+            paths.extend(leader.map(|id| [local_id, id]));
+        }
+        paths
+    }
+}
