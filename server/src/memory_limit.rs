@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 use metastore_mvcc::MemorySizes;
 
@@ -12,6 +13,8 @@ const MIN_LIMIT_BYTES: u64 = 256 << 20;
 const MAX_LIMIT_BYTES: u64 = 4 << 30;
 /// cgroup v1 reports a number near `i64::MAX` if there is no limit.
 const UNLIMITED_BYTES: u64 = 1 << 60;
+/// The kernel does not report that a process was moved to another group, or that the machine's memory has changed.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryLimit {
@@ -59,6 +62,28 @@ impl MemoryLimit {
 
     pub fn bytes(self) -> Option<u64> {
         self.group.into_iter().chain(self.machine).min()
+    }
+
+    /// Returns the memory for the requests of a member or a proxy. Admitted messages get a third of it, which is what fits into
+    /// the queue of writes: a burst waits for its admission instead of being rejected there.
+    pub fn request_bytes(self) -> usize {
+        3 * self.write_queue_bytes()
+    }
+
+    fn write_queue_bytes(self) -> usize {
+        (self.bytes().unwrap_or(u64::MAX) / 8).clamp(32 << 20, 256 << 20) as usize
+    }
+
+    /// Waits until the limit differs from this one, and returns it.
+    pub async fn wait_changed(self) -> Self {
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            if let Ok(limit) = Self::detect()
+                && limit != self
+            {
+                return limit;
+            }
+        }
     }
 
     /// A large machine does not enlarge the caches: they are always in use, and its memory is not meant for this process alone.
@@ -132,7 +157,7 @@ impl MemoryBudget {
 
     /// Returns the size of the writes that may wait for the log, and also of those that may wait for the engine.
     pub fn write_queue_bytes(&self) -> usize {
-        (self.limit_bytes() / 8).clamp(32 << 20, 256 << 20) as usize
+        self.limit.write_queue_bytes()
     }
 
     fn limit_bytes(&self) -> u64 {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use metastore_grpc::RequestBudget;
 use metastore_metrics::{Collect, Scrape};
 use metastore_node::Node;
 use metastore_transport::pprof::Profiler;
@@ -12,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use crate::caller::Authorizer;
 use crate::check;
 use crate::clients::Clients;
+use crate::connection::REQUEST_WINDOWS;
 use crate::http::{AccessControl, Endpoints};
 use crate::interceptor::{Interceptor, monitor_leader};
 use crate::metrics::{CallMetrics, Exporter, Feature, Metrics};
@@ -38,6 +40,8 @@ pub struct Options {
     pub features: Vec<Feature>,
     /// Interval of progress notifications for idle watches that request them (`--watch-progress-notify-interval`).
     pub watch_progress_interval: Duration,
+    /// Memory for requests that are received, wait or are executed.
+    pub request_memory_bytes: usize,
     /// Memory for large responses that are not sent yet (`--response-memory-bytes`).
     pub response_memory_bytes: u64,
     /// Maximum memory for one response that is built as a whole.
@@ -76,6 +80,7 @@ impl ClientApi {
     pub fn new(node: Node, options: Options) -> Result<Arc<Self>, prometheus::Error> {
         let clients = Arc::<Clients>::default();
         let exporter = Exporter {
+            requests: RequestBudget::new(options.request_memory_bytes, REQUEST_WINDOWS),
             responses: Arc::new(response_budget(node.clone(), &options)),
             node: node.clone(),
             metrics: Arc::new(Metrics::default()),
@@ -144,6 +149,11 @@ impl ClientApi {
             exporter,
             clients,
         }))
+    }
+
+    /// Changes [`Options::request_memory_bytes`]. Requests in progress keep their memory.
+    pub fn resize_request_budget(&self, bytes: usize) {
+        self.exporter.requests.resize(bytes);
     }
 
     /// Changes [`Options::response_memory_bytes`] and [`Options::max_response_memory_bytes`]. Responses in progress keep their

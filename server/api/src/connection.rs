@@ -14,7 +14,8 @@ mod write_buffer;
 
 use std::sync::Arc;
 
-use metastore_grpc::ConnectionBudget;
+use metastore_grpc::Windows;
+use metastore_transport::http2::FlowControl;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -28,14 +29,17 @@ pub(crate) use socket::Socket;
 pub(crate) use state::ConnectionState;
 pub(crate) use write_buffer::buffer_writes;
 
+pub(crate) const REQUEST_WINDOWS: Windows = Windows {
+    stream_bytes: FlowControl::CLIENT_REQUESTS.stream_window as usize,
+    connection_bytes: FlowControl::CLIENT_REQUESTS.connection_window as usize,
+};
+
 pub(crate) struct ConnectionInfo<'a> {
     /// Whether it uses TLS.
     pub(crate) secure: bool,
     /// The common name of the verified client certificate.
     pub(crate) client: Option<&'a Arc<str>>,
     pub(crate) state: Arc<ConnectionState>,
-    /// The budget for its incomplete requests.
-    pub(crate) connection_budget: ConnectionBudget,
     /// Runs the connection after it has been upgraded to another protocol.
     pub(crate) upgrades: &'a UpgradedConnections,
 }

@@ -39,7 +39,7 @@ pub(crate) async fn handle_request(
         return websocket::accept(interceptor, request, connection_info);
     }
     let (head, body) = request.into_parts();
-    let text = BodyText::of(body, connection_info.connection_budget);
+    let text = BodyText::of(body, connection_info.state.requests.clone());
     let (path, connection) = (head.uri.path(), &connection_info.state);
     respond(
         interceptor,

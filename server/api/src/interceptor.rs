@@ -12,9 +12,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::TryFutureExt;
 use http::{HeaderMap, Request, Response};
-use hyper::body::Incoming;
 use metastore_grpc::{
-    self as grpc, Body, Code, ConnectionBudget, Encoding, RequestStream, ResponseSink,
+    self as grpc, Body, Code, Encoding, MeteredBody, RequestStream, ResponseSink,
 };
 use metastore_node::Status;
 use tokio::sync::watch;
@@ -73,14 +72,12 @@ impl Interceptor {
         self.stopping.cancel();
     }
 
-    /// Accepts or rejects a gRPC request. `client` is the common name of the verified client certificate,
-    /// and `connection_budget` the budget for incomplete requests of its connection.
+    /// Accepts or rejects a gRPC request. `client` is the common name of the verified client certificate.
     pub(crate) fn accept(
         &self,
-        request: Request<Incoming>,
+        request: Request<MeteredBody>,
         client: Option<&Arc<str>>,
         connection: &Arc<ConnectionState>,
-        connection_budget: ConnectionBudget,
     ) -> Result<(AcceptedCall, RequestStream), RpcError> {
         let method = Method::find(request.uri().path())?;
         let call = self.intercept(method, request.headers(), client, connection)?;
@@ -93,7 +90,6 @@ impl Interceptor {
             request.into_body(),
             self.message_limit,
             call.call_metadata.encoding,
-            connection_budget,
         );
         Ok((call, request_stream))
     }
@@ -247,6 +243,12 @@ impl Interceptor {
         let response = pin!(self.services.call(method, credentials, message));
         let response = trace::with_span(span.as_ref(), response).await?;
         counters.sent(response.len());
+        if matches!(
+            method,
+            Method::Put | Method::Range | Method::Txn | Method::DeleteRange
+        ) {
+            credentials.connection.requests.mark_served();
+        }
         Ok(response)
     }
 

@@ -75,8 +75,6 @@ pub struct ConnectionOptions {
     pub keepalive_interval: Option<Duration>,
     /// Timeout of a keep-alive ping (`--grpc-keepalive-timeout`).
     pub keepalive_timeout: Duration,
-    /// Timeout for the first bytes of a client, and for the TLS handshake.
-    pub handshake_timeout: Duration,
     /// Maximum time for finishing requests on shutdown.
     pub drain: Duration,
     /// The same, if large responses or snapshots are being sent.
@@ -90,7 +88,6 @@ impl Default for ConnectionOptions {
             max_concurrent_streams: u32::MAX,
             keepalive_interval: Some(Duration::from_secs(2 * 3600)),
             keepalive_timeout: Duration::from_secs(20),
-            handshake_timeout: Duration::from_secs(120),
             drain: Duration::from_millis(500),
             transfer_drain: Duration::from_secs(7),
         }

@@ -135,6 +135,7 @@ impl Services {
                 proposer,
                 metrics: metrics.clone(),
                 password_hasher: auth::PasswordHasher::new(options.bcrypt_cost),
+                highest_cost: Arc::default(),
             },
             usage: usage::UsageService {
                 node: node.clone(),
@@ -157,13 +158,20 @@ impl Services {
         &'a self,
         method: Method,
         credentials: &'a Credentials,
-        handler: impl FnOnce() -> F + Send + 'a,
+        message: Bytes,
+        handler: impl FnOnce(Bytes) -> F + Send + 'a,
     ) -> BoxFuture<'a, LargeReply> {
         Box::pin(async move {
             self.authorizer
                 .authorize(method.permission(), credentials)
                 .await?;
-            handler().await.map(Into::into)
+            // A decoded request can be a copy, which only its message keeps in the budget for requests. The exceptions can wait
+            // for long, and drop both before that.
+            let _counted = match method {
+                Method::Authenticate | Method::Lock | Method::Campaign => None,
+                _ => Some(message.clone()),
+            };
+            handler(message).await.map(Into::into)
         })
     }
 }
@@ -210,7 +218,7 @@ macro_rules! dispatch {
                 let boxed = match method {
                     $($(Method::$variant => unary_arm!(
                         $kind $($inline)? $permission,
-                        self.boxed(method, credentials, move || self.$service.$handler(credentials, message)),
+                        self.boxed(method, credentials, message, move |message| self.$service.$handler(credentials, message)),
                         self.$service.$handler(credentials, message)
                     ),)*)*
                 };

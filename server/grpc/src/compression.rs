@@ -89,7 +89,7 @@ fn compress(message: &EncodedMessage) -> io::Result<EncodedMessage> {
     Ok(EncodedMessage::from_framed(framed.into()))
 }
 
-fn decompress(message: &[u8], limit: usize) -> Result<Bytes, Status> {
+pub(crate) fn decompress(message: &[u8], limit: usize) -> Result<Bytes, Status> {
     let mut content = Vec::new();
     gzip::decompress(message, limit, &mut content).map_err(|error| {
         let code = match error {
@@ -98,6 +98,7 @@ fn decompress(message: &[u8], limit: usize) -> Result<Bytes, Status> {
         };
         Status::with_text(code, error.to_string())
     })?;
+    content.shrink_to_fit();
     Ok(content.into())
 }
 

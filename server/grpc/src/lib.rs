@@ -1,4 +1,4 @@
-//! The server side of gRPC over HTTP/2: messages, streams and status.
+//! The server side of gRPC over HTTP/2: messages, streams and status, and the budget for the memory of requests.
 //!
 //! It is built directly on hyper, because a unary request takes only a few microseconds. A request is decoded from the
 //! buffer in which it was received, and a response is sent as the bytes that the lower crates have encoded, without
@@ -11,9 +11,11 @@ mod code;
 mod compression;
 mod counters;
 mod deadline;
+mod framing;
 mod message;
-mod receive_budget;
+mod message_reader;
 mod reply;
+mod request_budget;
 mod request_stream;
 mod response_sink;
 mod status;
@@ -24,10 +26,17 @@ pub use code::Code;
 pub use compression::Encoding;
 pub use counters::MethodCounters;
 pub use deadline::parse_timeout;
+pub use framing::{for_each_message, too_large};
 pub use message::{EncodedMessage, MessageChunks, message_buffer};
-pub use receive_budget::{ConnectionBudget, PartialRequest};
-pub use reply::{status_response, streamed, unary, unary_in_parts, unsupported_media_type};
-pub use request_stream::{RequestStream, decode, decode_streamed, for_each_message, too_large};
+pub use message_reader::MessageReader;
+pub use reply::{
+    refusal_response, status_response, streamed, unary, unary_in_parts, unsupported_media_type,
+};
+pub use request_budget::{
+    Charge, ConnectionBudget, MAX_SMALL_BYTES, MeteredBody, MeteredStream, RequestBudget,
+    Reservation, Windows,
+};
+pub use request_stream::{RequestStream, decode, decode_streamed};
 pub use response_sink::{ResponseSink, StreamBody};
 pub use status::Status;
 pub use wake_flag::WakeFlag;

@@ -62,6 +62,14 @@ pub fn status_response(status: &Status) -> Response<Body> {
     response
 }
 
+/// Creates the response to a request of any protocol that the budget has refused. gRPC clients take HTTP status 429 for
+/// `Unavailable`, unless they read the status beside it.
+pub fn refusal_response(status: &Status) -> Response<Body> {
+    let mut response = status_response(status);
+    *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
+    response
+}
+
 /// Creates the response to a request that is not gRPC: HTTP status 415, as in grpc-go.
 pub fn unsupported_media_type(content_type: &str) -> Response<Body> {
     let text = format!("invalid gRPC request content-type {content_type:?}");

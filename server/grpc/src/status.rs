@@ -8,6 +8,7 @@ use crate::code::Code;
 
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
+const MAX_TEXT_BYTES: usize = 4 << 10;
 
 /// A code and a message for the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +20,7 @@ pub struct Status {
 impl Status {
     /// The client has cancelled the call or has disconnected.
     pub const CANCELED: Self = Self::new(Code::Canceled, "context canceled");
-    /// There is no budget for another incomplete message. Clients know this text from etcd, and the next one.
+    /// The budget for requests is used up. Clients know this text from etcd, and the next one.
     pub const OVER_BUDGET: Self = Self::new(Code::Unknown, "etcdserver: too many requests");
     /// A message has not arrived completely in time.
     pub const RECEIVE_TIMEOUT: Self = Self::new(Code::Unavailable, "etcdserver: request timed out");
@@ -29,7 +30,12 @@ impl Status {
         Self { code, text }
     }
 
-    pub fn with_text(code: Code, text: String) -> Self {
+    /// Creates a status with details. A long text is cut, because it can repeat a part of a request, and waits for a client
+    /// that may never read it.
+    pub fn with_text(code: Code, mut text: String) -> Self {
+        if text.len() > MAX_TEXT_BYTES {
+            text = format!("{}...", &text[..text.floor_char_boundary(MAX_TEXT_BYTES)]);
+        }
         let text = Cow::Owned(text);
         Self { code, text }
     }
@@ -81,6 +87,12 @@ fn message_value(text: &str) -> HeaderValue {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn cuts_long_texts_between_characters() {
+        let status = Status::with_text(Code::Internal, "€".repeat(1 << 20));
+        assert_eq!(status.text(), "€".repeat(MAX_TEXT_BYTES / 3) + "...");
+    }
 
     #[test]
     fn percent_encodes_error_messages() {

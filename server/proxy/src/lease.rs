@@ -20,6 +20,7 @@ use crate::leader::LeaderState;
 use crate::member_channel::MemberChannel;
 use crate::namespace::Namespace;
 use crate::renewals::Renewals;
+use crate::request_check::take_requests;
 
 /// Maximum number of leases that one stream renews at the same time.
 const MAX_CONCURRENT_RENEWALS: usize = 64;
@@ -61,7 +62,8 @@ impl Lease for LeaseProxy {
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let (metadata, _, requests) = request.into_parts();
+        let (metadata, extensions, _) = request.into_parts();
+        let requests = take_requests::<LeaseKeepAliveRequest>(&extensions);
         let caller = Caller::new(&metadata);
         let renewals = self.renewals.clone();
         let responses = requests

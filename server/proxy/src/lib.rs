@@ -20,7 +20,6 @@ mod proxy;
 mod registry;
 mod renewals;
 mod request_check;
-mod request_memory;
 mod watch;
 
 pub use member_channel::MemberAccess;

@@ -38,8 +38,7 @@ use crate::namespace::Namespace;
 use crate::pages::{self, Pages};
 use crate::registry::{Registration, Registry};
 use crate::renewals::Renewals;
-use crate::request_check::check_request;
-use crate::request_memory::MemoryLimit;
+use crate::request_check::{Handling, check_request};
 use crate::watch::{WatchProxy, Watches};
 
 /// Timeout for removing the proxy from the list of proxies when it stops.
@@ -150,7 +149,7 @@ impl Proxy {
         })
     }
 
-    /// Returns the routes of the port for clients.
+    /// Returns the routes of the port for clients. Each request needs the budget of its connection as an extension.
     pub fn router(&self) -> Router {
         self.router.clone()
     }
@@ -199,9 +198,8 @@ fn client_routes(
 
 /// Returns the routes of the services whose requests are decoded, after they are checked.
 fn checked_services(services: Routes) -> Router {
-    let limit = Arc::<MemoryLimit>::default();
     let router = services.into_axum_router();
-    router.layer(from_fn_with_state(limit, check_request))
+    router.layer(from_fn_with_state(Handling::Decode, check_request))
 }
 
 /// Returns the routes of the services whose requests go to the members unchanged.
@@ -211,6 +209,7 @@ fn forwarded_services() -> Router<MemberChannel> {
         .fold(Router::new(), |router, service| {
             router.route(&format!("/{service}/{{method}}"), any(forward))
         })
+        .route_layer(from_fn_with_state(Handling::Forward, check_request))
 }
 
 fn spawn(task: impl Future<Output = ()> + Send + 'static) -> AbortOnDropHandle<()> {

@@ -1,31 +1,31 @@
 //! Checks the messages of requests before they are decoded.
 //!
 //! Guarantees: a nested message cannot overflow the stack of a thread, and a transaction with far too many operations cannot
-//! exhaust the memory. Too large a message is rejected before it is received, and one that does not arrive in time is dropped.
+//! exhaust the memory. Messages are received within the budget for requests, and only complete ones are passed on.
 //! Decompresses messages, so that these limits count for their content.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 
+use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
-use axum::body::{Body, BodyDataStream};
+use axum::Extension;
+use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures::StreamExt;
-use futures::stream::try_unfold;
-use http::HeaderValue;
-use metastore_proto::PREFIX_BYTES;
-use metastore_proto::description::{Message, Method};
-use metastore_proto::gzip;
+use futures::stream::{self, BoxStream};
+use http::Extensions;
+use metastore_grpc::{
+    self as grpc, ConnectionBudget, Encoding, MAX_SMALL_BYTES, MessageReader, message_buffer,
+};
+use metastore_proto::description::{Described, Message, Method};
 use metastore_proto::nesting::{check_described, count_described};
-use tokio::time::{Instant, timeout_at};
-use tonic::Status;
-
-use crate::request_memory::{MemoryLimit, RequestMemory};
+use parking_lot::Mutex;
+use tonic::{Code, Status};
 
 /// The limit of grpc-go, which etcd's proxy does not change.
 const MAX_MESSAGE_BYTES: usize = 4 << 20;
@@ -33,164 +33,116 @@ const MAX_MESSAGE_BYTES: usize = 4 << 20;
 /// limit, `--max-txn-ops`, which the proxy does not know. An encoded operation can have two bytes, and needs a hundred times
 /// as much when it is decoded.
 const MAX_NESTED_MESSAGES: usize = 100_000;
-/// Maximum time between the start and the end of a message while memory is scarce.
-const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
+const GRPC_ENCODING: &str = "grpc-encoding";
 
-struct MessageReader {
-    chunks: BodyDataStream,
-    received: BytesMut,
-    description: &'static Message,
-    is_gzip: bool,
-    memory: Arc<RequestMemory>,
+/// What the routes behind the check do with a message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Handling {
+    /// tonic copies it, and the copies exist until the response.
+    Decode,
+    /// It is freed when it has been sent to a member. The response can take any time, as for a lock.
+    Forward,
 }
 
-/// Passes a request on, with a body that ends with an error instead of an invalid message.
+/// The messages of a client's stream, in the extensions of its request. They bypass tonic, which would keep a buffer of the
+/// size of the largest one as long as the stream.
+#[derive(Clone)]
+struct ClientMessages(Arc<Mutex<Option<MessageReader<Body>>>>);
+
+/// Passes a request on, or responds with the error of its message.
 pub(crate) async fn check_request(
-    State(limit): State<Arc<MemoryLimit>>,
-    mut request: Request,
+    State(handling): State<Handling>,
+    Extension(connection): Extension<ConnectionBudget>,
+    request: Request,
     next: Next,
 ) -> Response {
     let path = request.uri().path();
     let called = path.strip_prefix('/').and_then(|path| path.split_once('/'));
-    let called = called.and_then(|(service, name)| Method::find(service, name));
-    let Some(description) = called.map(|method| method.request) else {
+    let Some(method) = called.and_then(|(service, name)| Method::find(service, name)) else {
         return next.run(request).await;
     };
-    // The next layer receives the content.
-    let encoding = request.headers_mut().remove("grpc-encoding");
-    let is_gzip = match encoding.as_ref().map(HeaderValue::as_bytes) {
-        None | Some(b"" | b"identity") => false,
-        Some(b"gzip") => true,
-        Some(other) => {
-            let name = String::from_utf8_lossy(other);
-            let text = format!("grpc: Decompressor is not installed for grpc-encoding {name:?}");
-            return Status::unimplemented(text)
-                .into_http::<tonic::body::Body>()
-                .map(Body::new);
-        }
-    };
-    let memory = Arc::new(RequestMemory::new(limit));
-    let body_memory = memory.clone();
-    let request = request.map(|body| checked(body, description, is_gzip, body_memory));
-    let response = next.run(request).await;
-    // The body of a request with one message has been dropped before, but the message was in use until now.
-    drop(memory);
+    let result = run_checked(method, handling, connection.clone(), request, next).await;
+    let response =
+        result.unwrap_or_else(|status| status.into_http::<tonic::body::Body>().map(Body::new));
+    // The status of a success follows its message.
+    if method.service == "etcdserverpb.KV" && !response.headers().contains_key("grpc-status") {
+        connection.mark_served();
+    }
     response
 }
 
-/// Returns the body with its checked messages.
-fn checked(
-    body: Body,
-    description: &'static Message,
-    is_gzip: bool,
-    memory: Arc<RequestMemory>,
-) -> Body {
-    let reader = MessageReader {
-        chunks: body.into_data_stream(),
-        received: BytesMut::new(),
-        description,
-        is_gzip,
-        memory,
-    };
-    Body::from_stream(try_unfold(reader, |mut reader| async move {
-        let message = reader.next().await;
-        message.map(|message| message.map(|message| (message, reader)))
-    }))
+async fn run_checked(
+    method: &Method,
+    handling: Handling,
+    connection: ConnectionBudget,
+    request: Request,
+    next: Next,
+) -> Result<Response, Status> {
+    let (mut head, body) = request.into_parts();
+    let encoding = head.headers.get(GRPC_ENCODING).map(Encoding::parse);
+    let encoding = encoding.transpose().map_err(convert)?.unwrap_or_default();
+    if handling == Handling::Decode {
+        head.headers.remove(GRPC_ENCODING);
+    }
+    let mut reader = MessageReader::new(body, MAX_MESSAGE_BYTES, encoding, connection);
+    if matches!(method.name, "Watch" | "LeaseKeepAlive") {
+        let messages = ClientMessages(Arc::new(Mutex::new(Some(reader))));
+        head.extensions.insert(messages);
+        return Ok(next.run(Request::from_parts(head, Body::empty())).await);
+    }
+
+    let message = reader.single_message().await.map_err(convert)?;
+    check_message(&message, method.request)?;
+    let _counted = (handling == Handling::Decode).then(|| message.clone());
+    Ok(next.run(Request::from_parts(head, framed(message))).await)
 }
 
-impl MessageReader {
-    /// Returns the next message; none at the end of the request.
-    async fn next(&mut self) -> Result<Option<Bytes>, Status> {
-        let mut deadline = None;
-        loop {
-            let message = take_message(&mut self.received, self.description, self.is_gzip)?;
-            if let Some(message) = message {
-                self.memory.reserve(message.len())?;
-                return Ok(Some(message));
-            }
-            let chunk = if self.received.is_empty() {
-                // The client of a stream can pause between two messages.
-                self.chunks.next().await
-            } else {
-                let time = *deadline.get_or_insert_with(|| Instant::now() + RECEIVE_TIMEOUT);
-                match timeout_at(time, self.chunks.next()).await {
-                    Ok(chunk) => chunk,
-                    Err(_) if self.memory.is_scarce() => {
-                        return Err(Status::unavailable("etcdserver: request timed out"));
-                    }
-                    Err(_) => {
-                        deadline = None;
-                        continue;
-                    }
-                }
-            };
-            match chunk {
-                Some(Ok(chunk)) => {
-                    self.received.extend_from_slice(&chunk);
-                    self.memory.reserve(self.received.len())?;
-                }
-                Some(Err(_)) => return Err(Status::cancelled("context canceled")),
-                None if self.received.is_empty() => return Ok(None),
-                None => return Err(Status::internal("unexpected EOF")),
-            }
-        }
-    }
+/// Returns the requests of a client's stream. Their `bytes` fields keep a message counted.
+pub(crate) fn take_requests<T: prost::Message + Described + Default + 'static>(
+    extensions: &Extensions,
+) -> BoxStream<'static, Result<T, Status>> {
+    let messages = extensions.get::<ClientMessages>();
+    let Some(mut reader) = messages.and_then(|messages| messages.0.lock().take()) else {
+        return stream::empty().boxed();
+    };
+    let messages = stream::poll_fn(move |context| reader.poll_next(context).map(Result::transpose));
+    let decode = |message: Result<Bytes, grpc::Status>| {
+        let message = message.map_err(convert)?;
+        check_message(&message, T::DESCRIPTION)?;
+        T::decode(message).map_err(|error| Status::internal(error.to_string()))
+    };
+    messages.map(decode).boxed()
 }
 
-/// Returns the next complete message with its prefix, not compressed.
-fn take_message(
-    received: &mut BytesMut,
-    description: &'static Message,
-    is_gzip: bool,
-) -> Result<Option<Bytes>, Status> {
-    let Some([flag, length @ ..]) = received.first_chunk::<PREFIX_BYTES>().copied() else {
-        return Ok(None);
-    };
-    let length = u32::from_be_bytes(length) as usize;
-    if length > MAX_MESSAGE_BYTES {
-        let text =
-            format!("grpc: received message larger than max ({length} vs. {MAX_MESSAGE_BYTES})");
-        return Err(Status::resource_exhausted(text));
-    }
-    if received.len() < PREFIX_BYTES + length {
-        return Ok(None);
-    }
-    let message = received.split_to(PREFIX_BYTES + length).freeze();
-    let message = match flag {
-        0 => message,
-        1 if is_gzip => decompress(&message[PREFIX_BYTES..])?,
-        1 => {
-            let text = "grpc: compressed flag set with identity or empty encoding";
-            return Err(Status::internal(text));
-        }
-        _ => {
-            let text = format!("grpc: received unexpected payload format {flag}");
-            return Err(Status::internal(text));
-        }
-    };
-    let content = &message[PREFIX_BYTES..];
-    check_described(content, description)
+fn check_message(message: &[u8], description: &'static Message) -> Result<(), Status> {
+    check_described(message, description)
         .map_err(|error| Status::internal(format!("grpc: error unmarshalling request: {error}")))?;
     // Each message has two bytes at least.
-    if content.len() / 2 > MAX_NESTED_MESSAGES
-        && count_described(content, description) > MAX_NESTED_MESSAGES
+    if message.len() / 2 > MAX_NESTED_MESSAGES
+        && count_described(message, description) > MAX_NESTED_MESSAGES
     {
         let text = "etcdserver: too many operations in txn request";
         return Err(Status::invalid_argument(text));
     }
-    Ok(Some(message))
+    Ok(())
 }
 
-/// Returns the content of a compressed message, with a prefix.
-fn decompress(message: &[u8]) -> Result<Bytes, Status> {
-    let mut content = vec![0; PREFIX_BYTES];
-    gzip::decompress(message, MAX_MESSAGE_BYTES, &mut content).map_err(|error| match error {
-        gzip::Error::TooLarge(_) => Status::resource_exhausted(error.to_string()),
-        _ => Status::internal(error.to_string()),
-    })?;
-    let length = u32::try_from(content.len() - PREFIX_BYTES).expect("limited above");
-    content[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
-    Ok(content.into())
+/// Returns a body with one message. A large one is not copied, so that it stays counted.
+fn framed(message: Bytes) -> Body {
+    if message.len() <= MAX_SMALL_BYTES {
+        let mut bytes = message_buffer(message.len(), message.len());
+        bytes.extend_from_slice(&message);
+        return Body::from(bytes);
+    }
+    let chunks = [message_buffer(message.len(), 0).into(), message];
+    Body::from_stream(stream::iter(chunks.map(Ok::<Bytes, Infallible>)))
+}
+
+fn convert(status: grpc::Status) -> Status {
+    if status == grpc::Status::OVER_BUDGET {
+        return Status::resource_exhausted(status.text());
+    }
+    Status::new(Code::from_i32(status.code() as i32), status.text())
 }
 
 #[cfg(test)]
@@ -199,7 +151,8 @@ mod tests {
 
     use flate2::Compression;
     use flate2::write::GzEncoder;
-    use metastore_proto::description::Described;
+    use metastore_grpc::{RequestBudget, Windows};
+    use metastore_proto::PREFIX_BYTES;
     use metastore_proto::etcdserverpb::TxnRequest;
     use metastore_proto::requests::{IntoOp, txn};
     use prost::Message as _;
@@ -227,17 +180,22 @@ mod tests {
         message
     }
 
-    fn checked_txn(body: Body) -> Body {
-        let memory = Arc::new(RequestMemory::new(Arc::default()));
-        checked(body, TxnRequest::DESCRIPTION, true, memory)
-    }
-
+    /// Returns the number of transactions in a stream, or the first error.
     async fn pass(chunks: Vec<Vec<u8>>) -> Result<usize, String> {
-        let chunks = futures::stream::iter(chunks.into_iter().map(Ok::<_, Status>));
-        let mut body = checked_txn(Body::from_stream(chunks)).into_data_stream();
+        let windows = Windows {
+            stream_bytes: 1 << 20,
+            connection_bytes: 32 << 20,
+        };
+        let connection = RequestBudget::new(96 << 20, windows).connection();
+        let body = Body::from_stream(stream::iter(chunks.into_iter().map(Ok::<_, Status>)));
+        let reader = MessageReader::new(body, MAX_MESSAGE_BYTES, Encoding::Gzip, connection);
+        let mut extensions = Extensions::new();
+        extensions.insert(ClientMessages(Arc::new(Mutex::new(Some(reader)))));
+
+        let mut requests = take_requests::<TxnRequest>(&extensions);
         let mut count = 0;
-        while let Some(message) = body.next().await {
-            message.map_err(|error| error.to_string())?;
+        while let Some(request) = requests.next().await {
+            request.map_err(|error| error.to_string())?;
             count += 1;
         }
         Ok(count)
@@ -276,20 +234,5 @@ mod tests {
             let error = pass(vec![bytes]).await.expect_err("invalid");
             assert!(error.contains(reason), "{error}");
         }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn an_incomplete_message_times_out_only_while_memory_is_scarce() {
-        let start = futures::stream::iter([Ok::<_, Status>(vec![0_u8, 0])]);
-        let stalled = Body::from_stream(start.chain(futures::stream::pending()));
-        let limit = Arc::<MemoryLimit>::default();
-        let [own, other] = [limit.clone(), limit].map(RequestMemory::new);
-        let mut body =
-            checked(stalled, TxnRequest::DESCRIPTION, true, own.into()).into_data_stream();
-        let alone = tokio::time::timeout(10 * RECEIVE_TIMEOUT, body.next());
-        alone.await.expect_err("no other request needs memory");
-        other.reserve(32 << 20).expect("free capacity");
-        let error = body.next().await.expect("an error").expect_err("a timeout");
-        assert!(error.to_string().contains("request timed out"), "{error}");
     }
 }

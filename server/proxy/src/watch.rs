@@ -28,6 +28,7 @@ use crate::leader::LeaderState;
 use crate::member_channel::MemberChannel;
 use crate::metrics::Metrics;
 use crate::namespace::Namespace;
+use crate::request_check::take_requests;
 use client_stream::ClientStream;
 use member_stream::MemberStreams;
 use queue::{ResponseQueue, Responses};
@@ -159,7 +160,8 @@ impl Watch for WatchProxy {
         let responses = self.leader.guard(request.metadata(), responses)?;
         let caller = Caller::new(request.metadata());
         let stream = ClientStream::new(self.watches.clone(), caller, queue);
-        tokio::spawn(stream.run(request.into_inner(), self.stopping.clone()));
+        let requests = take_requests(request.extensions());
+        tokio::spawn(stream.run(requests, self.stopping.clone()));
         Ok(Response::new(responses))
     }
 }

@@ -73,11 +73,13 @@ fn serve(start: &Start) -> anyhow::Result<()> {
         let proxy = Proxy::start(options(start).await?)?;
         let stop = CancellationToken::new();
         let limit = proxy_clients(limit);
+        let budget = port::start_budget();
         let port = |listener: BoundListener, router| Port {
             tls: tls.clone(),
             listener,
             router,
             limit: limit.clone(),
+            budget: budget.clone(),
             options: start.connection_options(),
         };
         let mut ports = tokio::task::JoinSet::new();

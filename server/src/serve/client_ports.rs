@@ -233,6 +233,7 @@ fn client_api_options(
         slow_read: config.raft.slow_apply,
         features: features(config),
         watch_progress_interval: config.watch_progress_interval,
+        request_memory_bytes: config.memory.limit.request_bytes(),
         response_memory_bytes: config.memory.response_bytes(),
         max_response_memory_bytes: config.memory.max_response_bytes(),
         response_stall_timeout: RESPONSE_STALL_TIMEOUT,

@@ -1,26 +1,19 @@
 //! Resizes the caches, queues and budgets of a member when its memory limit changes.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use metastore_api::ClientApi;
 use metastore_node::Node;
 
-use crate::memory_limit::{MemoryBudget, MemoryLimit};
-
-/// The kernel does not report that a process was moved to another group, or that the machine's memory has changed.
-const POLL_INTERVAL: Duration = Duration::from_secs(3);
+use crate::memory_limit::MemoryBudget;
 
 /// Runs until it is dropped. The member was started with `budget`.
 pub(super) async fn follow_limit(mut budget: MemoryBudget, node: Node, client_api: Arc<ClientApi>) {
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        budget.limit = match MemoryLimit::detect() {
-            Ok(limit) if limit != budget.limit => limit,
-            _ => continue,
-        };
+        budget.limit = budget.limit.wait_changed().await;
         let sizes = budget.store_sizes();
         node.resize_memory(sizes, budget.write_queue_bytes()).await;
+        client_api.resize_request_budget(budget.limit.request_bytes());
         client_api.resize_response_budget(budget.response_bytes(), budget.max_response_bytes());
         tracing::info!(
             limit_bytes = budget.limit.bytes(),

@@ -30,8 +30,8 @@ const FRAME_COST_BYTES: u32 = 256;
 
 #[derive(Clone, Copy, Debug)]
 pub struct FlowControl {
-    stream_window: u32,
-    connection_window: u32,
+    pub stream_window: u32,
+    pub connection_window: u32,
     max_frame_bytes: u32,
 }
 

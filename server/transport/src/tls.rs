@@ -34,5 +34,5 @@ pub use error::{Error, handshake_text, with_handshake_text};
 pub use hostname::verify_same_hosts;
 pub use names::common_name;
 pub use options::{TlsOptions, Version};
-pub(crate) use server::HANDSHAKE_TIMEOUT;
+pub use server::HANDSHAKE_TIMEOUT;
 pub use server::{EndpointKind, ServerTls};

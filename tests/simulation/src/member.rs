@@ -337,6 +337,7 @@ fn api_options(registry: Registry) -> metastore_api::Options {
         slow_read: Duration::from_millis(100),
         features: Vec::new(),
         watch_progress_interval: PROGRESS_INTERVAL,
+        request_memory_bytes: 768 << 20,
         response_memory_bytes: 256 << 20,
         max_response_memory_bytes: 4 << 30,
         response_stall_timeout: Duration::from_secs(30),

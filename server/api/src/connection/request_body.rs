@@ -12,7 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Request;
 use http::header::EXPECT;
-use hyper::body::{Body, Frame, Incoming};
+use hyper::body::{Body, Frame, SizeHint};
+use metastore_grpc::MeteredBody;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
@@ -24,14 +25,14 @@ const DISCARD_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// A body whose rest is discarded when it is dropped.
 pub(crate) struct RequestBody {
     /// `None` after its end.
-    body: Option<Incoming>,
+    body: Option<MeteredBody>,
     /// False while the client waits for `100 Continue`, which the first read sends.
     is_sending: bool,
 }
 
 impl RequestBody {
     /// Returns the request with such a body.
-    pub(crate) fn wrap(request: Request<Incoming>) -> Request<Self> {
+    pub(crate) fn wrap(request: Request<MeteredBody>) -> Request<Self> {
         let is_sending = !request.headers().contains_key(EXPECT);
         request.map(|body| Self {
             body: Some(body),
@@ -60,7 +61,12 @@ impl Body for RequestBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.as_ref().is_none_or(Incoming::is_end_stream)
+        self.body.as_ref().is_none_or(MeteredBody::is_end_stream)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let hint = self.body.as_ref().map(MeteredBody::size_hint);
+        hint.unwrap_or_else(|| SizeHint::with_exact(0))
     }
 }
 
@@ -77,7 +83,7 @@ impl Drop for RequestBody {
 }
 
 /// Reads a body until it ends, fails or pauses.
-async fn discard(mut body: Incoming) {
+async fn discard(mut body: MeteredBody) {
     loop {
         let frame = poll_fn(|context| Pin::new(&mut body).poll_frame(context));
         if !matches!(timeout(DISCARD_IDLE_TIMEOUT, frame).await, Ok(Some(Ok(_)))) {

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use http::HeaderValue;
+use metastore_grpc::ConnectionBudget;
 use metastore_node::ProposalFlow;
 use metastore_watch::CacheSlot;
 use parking_lot::Mutex;
@@ -15,6 +16,7 @@ pub(crate) struct ConnectionState {
     /// The address of the client, if it uses TCP.
     pub(crate) remote: Option<SocketAddr>,
     pub(crate) proposals: ProposalFlow,
+    pub(crate) requests: ConnectionBudget,
     pub(crate) responses: ResponseShare,
     pub(crate) cache: CacheSlot,
     clients: Arc<Clients>,
@@ -30,6 +32,7 @@ impl ConnectionState {
         common_name: Option<Arc<str>>,
         remote: Option<SocketAddr>,
         clients: Arc<Clients>,
+        requests: ConnectionBudget,
         budget: Arc<ResponseBudget>,
     ) -> Self {
         let name = ClientName {
@@ -40,12 +43,18 @@ impl ConnectionState {
         Self {
             remote,
             proposals: ProposalFlow::default(),
+            requests,
             responses: ResponseShare::new(budget),
             cache: CacheSlot::default(),
             client: Mutex::new((None, clients.counters(name.clone()))),
             clients,
             name,
         }
+    }
+
+    /// Resolves when the connection must be closed for its memory.
+    pub(crate) async fn wait_evicted(&self) {
+        self.requests.wait_evicted(self.remote).await;
     }
 
     /// Counts a request. `user` is called only for a token that differs from the last one.

@@ -1,38 +1,42 @@
 //! Converts the JSON of a request to encoded messages.
 //!
-//! Guarantees: the size of each message and its text is limited, and so is the total size of all incomplete texts.
+//! Guarantees: the size of each message and its text is limited, and both count towards the budget for requests.
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use hyper::body::Body as _;
-use metastore_grpc::{self as grpc, Code, ConnectionBudget, PartialRequest};
+use metastore_grpc::{self as grpc, Charge, Code, ConnectionBudget, MAX_SMALL_BYTES, Reservation};
 use metastore_proto::description::Message;
 
 use super::json::{self, JsonSplitter};
 use crate::connection::RequestBody;
 use crate::error::{self, RpcError};
 
-/// Texts up to this size count towards the budget only while the client does not finish them.
-pub(super) const UNMETERED_BYTES: usize = 64 * 1024;
-
 type BodyStream = BoxStream<'static, Result<Bytes, RpcError>>;
 
 /// The text of a request, received in parts.
 pub(super) struct BodyText {
     pub(super) pieces: BodyStream,
-    /// Incomplete messages count towards it.
+    /// The length of all parts, if it is known.
+    pub(super) length: Option<usize>,
     pub(super) connection_budget: ConnectionBudget,
 }
 
 /// The messages of a request.
 pub(super) struct RequestMessages {
-    text: BodyText,
+    pieces: BodyStream,
+    /// The rest of the last part. A part from a WebSocket can be large.
+    piece: Bytes,
     values: JsonSplitter,
-    partial_request: Option<PartialRequest>,
+    /// The memory of the next value, if it is large.
+    reservation: Option<Reservation>,
+    reservation_bytes: usize,
+    /// The memory of a small value while it is incomplete.
+    charge: Charge,
     descriptor: &'static Message,
     limit: usize,
 }
@@ -40,6 +44,7 @@ pub(super) struct RequestMessages {
 impl BodyText {
     /// Reads the text from an HTTP request.
     pub(super) fn of(body: RequestBody, connection_budget: ConnectionBudget) -> Self {
+        let length = body.size_hint().exact();
         let pieces = stream::unfold(body, |mut body| async {
             loop {
                 let frame = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await?;
@@ -53,6 +58,7 @@ impl BodyText {
         });
         Self {
             pieces: pieces.boxed(),
+            length: length.and_then(|length| usize::try_from(length).ok()),
             connection_budget,
         }
     }
@@ -61,10 +67,14 @@ impl BodyText {
 impl RequestMessages {
     /// Reads messages of the type `descriptor`, each with at most `limit` encoded bytes.
     pub(super) fn new(text: BodyText, descriptor: &'static Message, limit: usize) -> Self {
+        let longest = max_text_bytes(limit) + MAX_SMALL_BYTES;
         Self {
-            text,
+            pieces: text.pieces,
+            piece: Bytes::new(),
             values: JsonSplitter::default(),
-            partial_request: None,
+            reservation: None,
+            reservation_bytes: text.length.unwrap_or(longest).min(longest),
+            charge: Charge::new(text.connection_budget),
             descriptor,
             limit,
         }
@@ -89,121 +99,118 @@ impl RequestMessages {
     async fn next(&mut self) -> Result<Option<Bytes>, RpcError> {
         loop {
             if let Some(value) = self.values.next().map_err(invalid)? {
-                self.partial_request = None;
                 return self.encode(&value).map(Some);
             }
-            match poll_fn(|context| self.poll_text(context)).await {
-                Some(piece) => self.add(&piece?)?,
-                None => {
+            if self.values.pending_bytes() > MAX_SMALL_BYTES {
+                poll_fn(|context| self.poll_reserve(context)).await?;
+            }
+            if self.piece.is_empty() {
+                let Some(piece) = poll_fn(|context| self.poll_piece(context)).await? else {
                     let last = self.values.last().map_err(invalid)?;
                     return last.map(|value| self.encode(&value)).transpose();
-                }
+                };
+                self.piece = piece;
+            }
+
+            let count = self.piece.len().min(MAX_SMALL_BYTES);
+            self.values.add(&self.piece.split_to(count));
+            let max_bytes = max_text_bytes(self.limit);
+            if self.values.pending_bytes() > max_bytes {
+                return Err(grpc::too_large(self.values.pending_bytes(), max_bytes).into());
             }
         }
     }
 
-    fn poll_text(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Bytes, RpcError>>> {
-        if let Poll::Ready(piece) = self.text.pieces.poll_next_unpin(context) {
-            return Poll::Ready(piece);
-        }
-        if self.values.pending_bytes() > 0
-            && let Err(rpc_error) = self.reserve_budget()
-        {
-            return Poll::Ready(Some(Err(rpc_error)));
-        }
-        match &mut self.partial_request {
-            Some(partial_request) => {
-                let overdue = partial_request.poll_timeout(context);
-                overdue.map(|status| Some(Err(status.into())))
-            }
-            None => Poll::Pending,
-        }
+    /// Waits for the memory of a large value. Only the length of the whole text limits its size.
+    fn poll_reserve(&mut self, context: &mut Context<'_>) -> Poll<Result<(), RpcError>> {
+        self.charge.clear();
+        let reservation = self.reservation.get_or_insert_with(|| {
+            Reservation::new(self.charge.connection(), self.reservation_bytes)
+        });
+        ready!(reservation.poll_admitted(context))?;
+        self.values.reserve(self.reservation_bytes);
+        Poll::Ready(Ok(()))
     }
 
-    fn add(&mut self, piece: &[u8]) -> Result<(), RpcError> {
-        self.values.add(piece);
-        // Base64 needs a third more than its content, and names and whitespace need space too.
-        let max_pending_bytes = 2 * self.limit;
-        if self.values.pending_bytes() > max_pending_bytes {
-            return Err(grpc::too_large(self.values.pending_bytes(), max_pending_bytes).into());
+    fn poll_piece(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, RpcError>> {
+        if let Poll::Ready(piece) = self.pieces.poll_next_unpin(context) {
+            return Poll::Ready(piece.transpose());
         }
-        if self.values.pending_bytes() > UNMETERED_BYTES || self.partial_request.is_some() {
-            self.reserve_budget()?;
+        let bytes = self.values.pending_bytes();
+        if let Some(reservation) = &mut self.reservation {
+            let reset = reservation.poll_reset(context, bytes);
+            return reset.map(|status| Err(status.into()));
         }
-        Ok(())
+        self.values.shrink();
+        self.charge.set(bytes)?;
+        Poll::Pending
     }
 
-    fn reserve_budget(&mut self) -> Result<(), RpcError> {
-        let waiting = self.values.pending_bytes();
-        match &mut self.partial_request {
-            Some(partial_request) => Ok(partial_request.grow(waiting)?),
-            None => {
-                self.partial_request = Some(PartialRequest::start(
-                    &self.text.connection_budget,
-                    2 * waiting,
-                )?);
-                Ok(())
-            }
-        }
-    }
-
-    fn encode(&self, value: &[u8]) -> Result<Bytes, RpcError> {
-        let message = json::to_wire(value, self.descriptor).map_err(invalid)?;
+    /// Converts a complete value, and passes its memory on to the message.
+    fn encode(&mut self, value: &[u8]) -> Result<Bytes, RpcError> {
+        self.charge.clear();
+        let mut message = json::to_wire(value, self.descriptor).map_err(invalid)?;
         if message.len() > self.limit {
             return Err(grpc::too_large(message.len(), self.limit).into());
         }
-        Ok(message.into())
+        let Some(reservation) = self.reservation.take() else {
+            return Ok(message.into());
+        };
+        self.values.shrink();
+        message.shrink_to_fit();
+        Ok(reservation.attach(message.into()))
     }
+}
+
+/// Returns the maximum length of the text of a message with at most `limit` encoded bytes. Base64 needs a third more than its
+/// content, and names and whitespace need space too.
+pub(super) const fn max_text_bytes(limit: usize) -> usize {
+    2 * limit
 }
 
 fn invalid(error: String) -> RpcError {
     RpcError::with_text(Code::InvalidArgument, error)
 }
 
-/// Makes incomplete messages time out. All tests share the budget, so this is never undone.
-#[cfg(test)]
-pub(super) fn make_budget_scarce() {
-    static ONCE: std::sync::Once = std::sync::Once::new();
-    ONCE.call_once(|| {
-        let request = PartialRequest::start(&ConnectionBudget::default(), 32 << 20);
-        Box::leak(Box::new(request.expect("free capacity")));
-    });
-}
-
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::sync::Arc;
 
+    use futures::FutureExt;
+    use metastore_grpc::RequestBudget;
     use metastore_proto::description::Method;
-    use tokio::time::{Instant, timeout};
 
     use super::*;
+    use crate::connection::REQUEST_WINDOWS;
+
+    const LIMIT: usize = 1 << 20;
+
+    /// Returns a budget in which connections that were not served have room for one text of unknown length.
+    fn budget() -> Arc<RequestBudget> {
+        RequestBudget::new(12 * LIMIT, REQUEST_WINDOWS)
+    }
 
     fn messages(pieces: &'static [&'static str], limit: usize) -> RequestMessages {
         let pieces = pieces
             .iter()
             .map(|piece| Ok(Bytes::from_static(piece.as_bytes())));
-        let pieces = stream::iter(pieces).boxed();
-        of(pieces, ConnectionBudget::default(), limit)
+        of(stream::iter(pieces).boxed(), &budget(), limit)
     }
 
-    fn of(
-        pieces: BodyStream,
-        connection_budget: ConnectionBudget,
-        limit: usize,
-    ) -> RequestMessages {
+    fn of(pieces: BodyStream, budget: &Arc<RequestBudget>, limit: usize) -> RequestMessages {
         let method = Method::find("etcdserverpb.Lease", "LeaseKeepAlive").expect("described");
         let text = BodyText {
             pieces,
-            connection_budget,
+            length: None,
+            connection_budget: budget.connection(),
         };
         RequestMessages::new(text, method.request, limit)
     }
 
     /// Returns the messages of a client that has stopped sending but stays connected.
-    fn stalled(text: impl Into<Bytes>, connection_budget: &ConnectionBudget) -> RequestMessages {
+    fn stalled(text: String, budget: &Arc<RequestBudget>) -> RequestMessages {
         let pieces = stream::iter([Ok(text.into())]).chain(stream::pending());
-        of(pieces.boxed(), connection_budget.clone(), 1 << 20)
+        of(pieces.boxed(), budget, LIMIT)
     }
 
     #[tokio::test]
@@ -238,38 +245,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn incomplete_messages_time_out_and_idle_streams_do_not() {
-        make_budget_scarce();
-        let connection_budget = ConnectionBudget::default();
-        let since = Instant::now();
-        let result = stalled("{\"ID\":", &connection_budget).into_first().await;
-        assert_eq!(result, Err(error::TIMEOUT));
-        assert_eq!(since.elapsed().as_secs(), 30);
+    async fn an_incomplete_text_is_reset_for_another_one_and_an_idle_stream_holds_nothing() {
+        let budget = budget();
+        let start = format!("{{{}", " ".repeat(LIMIT));
+        let whole = format!("{start}\"ID\":7}}");
+        let mut idle = stalled(whole.clone(), &budget);
+        assert_eq!(idle.next().await, Ok(Some(Bytes::from_static(&[8, 7]))));
+        assert!(idle.next().now_or_never().is_none());
 
-        let mut messages = stalled("{\"ID\":7}\n", &connection_budget);
-        assert_eq!(messages.next().await, Ok(Some(Bytes::from_static(&[8, 7]))));
-        let idle = timeout(Duration::from_secs(300), messages.next()).await;
-        idle.expect_err("no message has started");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn unfinished_bodies_count_towards_the_connection_budget() {
-        make_budget_scarce();
-        let connection_budget = ConnectionBudget::default();
-        let other_requests =
-            std::iter::from_fn(|| PartialRequest::start(&connection_budget, UNMETERED_BYTES).ok());
-        // Uses the whole budget of the connection.
-        let other_requests: Vec<_> = other_requests.collect();
-        let text = || [&b"{"[..], &[b' '; 4 * UNMETERED_BYTES]].concat();
-        let result = stalled(text(), &connection_budget).into_first().await;
-        assert_eq!(result, Err(error::TOO_MANY_REQUESTS));
-        // Another connection has its own budget, and only the timeout applies.
-        let result = stalled(text(), &ConnectionBudget::default())
-            .into_first()
-            .await;
-        assert_eq!(result, Err(error::TIMEOUT));
-        drop(other_requests);
-        let result = stalled(text(), &connection_budget).into_first().await;
-        assert_eq!(result, Err(error::TIMEOUT));
+        let (incomplete, waiting) = futures::join!(
+            stalled(start, &budget).into_first(),
+            stalled(whole, &budget).into_first()
+        );
+        assert_eq!(incomplete, Err(error::TIMEOUT));
+        assert_eq!(waiting, Ok(Bytes::from_static(&[8, 7])));
     }
 }

@@ -4,8 +4,6 @@
 //! Browsers cannot set headers for a WebSocket, so the token is in the subprotocols `Bearer, <token>` or in the cookie
 //! `token`.
 
-mod partial;
-
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -22,7 +20,7 @@ use http::header::{
 use http::{Method, Request, Response, StatusCode};
 use hyper::body::Body as _;
 use hyper_util::rt::TokioIo;
-use metastore_grpc::Body;
+use metastore_grpc::{Body, MAX_SMALL_BYTES};
 use metastore_transport::http_response::http_error;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
@@ -30,10 +28,9 @@ use tokio_tungstenite::tungstenite::protocol::frame::Frame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
 
-use super::messages::BodyText;
+use super::messages::{BodyText, max_text_bytes};
 use crate::connection::{ConnectionInfo, ConnectionState, RequestBody};
 use crate::interceptor::Interceptor;
-use partial::{MeteredStream, PartialMessage};
 
 /// Maximum time to wait for the client to close the connection after the last response.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -73,21 +70,24 @@ pub(super) fn accept(
     }
     let upgraded = hyper::upgrade::on(&mut request);
     let interceptor = interceptor.clone();
-    let (connection, connection_budget) =
-        (connection_info.state, connection_info.connection_budget);
+    let connection = connection_info.state;
     connection_info.upgrades.spawn(async move {
         let Ok(upgraded) = upgraded.await else { return };
         // Longer messages cannot be valid requests.
-        let longest = Some(2 * interceptor.message_limit);
+        let longest = Some(max_text_bytes(interceptor.message_limit));
         let config = WebSocketConfig::default()
+            .read_buffer_size(MAX_SMALL_BYTES)
             .max_message_size(longest)
             .max_frame_size(longest);
-        let partial = PartialMessage::of(connection_budget);
-        let stream = MeteredStream::new(TokioIo::new(upgraded), partial.clone());
+        let stream = TokioIo::new(upgraded);
         let socket = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
         let path = request.uri().path().to_owned();
         let headers = forwarded(request.headers());
-        run_socket(&interceptor, &path, &headers, &connection, &partial, socket).await;
+        tokio::select! {
+            biased;
+            () = connection.wait_evicted() => {}
+            () = run_socket(&interceptor, &path, &headers, &connection, socket) => {}
+        }
     });
     response
 }
@@ -133,7 +133,6 @@ async fn run_socket<S>(
     path: &str,
     headers: &HeaderMap,
     connection: &Arc<ConnectionState>,
-    partial: &PartialMessage,
     socket: S,
 ) where
     S: Stream<Item = Result<Message, Failure>>
@@ -146,7 +145,7 @@ async fn run_socket<S>(
     let (mut text, pieces) = mpsc::channel::<Bytes>(0);
     let reading = async {
         while let Some(Ok(message)) = receiver.next().await {
-            partial.message_complete();
+            connection.requests.mark_consumed();
             if message.is_close() {
                 return;
             }
@@ -161,7 +160,8 @@ async fn run_socket<S>(
     let writing = async {
         let text = BodyText {
             pieces: pieces.map(Ok).boxed(),
-            connection_budget: partial.connection_budget.clone(),
+            length: None,
+            connection_budget: connection.requests.clone(),
         };
         let mut body = super::respond(interceptor, &Method::POST, path, headers, connection, text)
             .await

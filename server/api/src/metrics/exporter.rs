@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use metastore_grpc::RequestBudget;
 use metastore_metrics::{Collect, Family, Kind, Scrape, Value, report};
 use metastore_node::Node;
 use prometheus::core::{Collector, Desc};
@@ -24,6 +25,7 @@ pub(crate) struct Exporter {
     pub(crate) node: Node,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) calls: Arc<CallMetrics>,
+    pub(crate) requests: Arc<RequestBudget>,
     pub(crate) responses: Arc<ResponseBudget>,
     pub(crate) features: Vec<Feature>,
     pub(crate) dropped_log_lines: fn() -> u64,
@@ -34,6 +36,7 @@ impl Collect for Exporter {
         self.node.collect_metrics(scrape);
         self.metrics.collect_metrics(scrape);
         self.calls.collect_metrics(scrape);
+        self.requests.collect_metrics(scrape);
         self.responses.collect_metrics(scrape);
         process::collect_metrics(scrape);
         let features = self.features.iter();

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, ok};
@@ -13,12 +14,13 @@ use hyper::body::{Body as _, Incoming};
 use hyper::service::Service;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;
-use metastore_grpc::{self as grpc, Body, ConnectionBudget};
+use metastore_grpc::{self as grpc, Body, MeteredBody, MeteredStream};
 use metastore_transport::authority_filter::AuthorityFilter;
 use metastore_transport::connection_limit::Limited;
 use metastore_transport::http2::{FlowControl, ListenerSettings, is_grpc};
+use metastore_transport::tls::HANDSHAKE_TIMEOUT;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::io::{InspectReader, InspectWriter};
@@ -35,6 +37,8 @@ use crate::http::EndpointSet;
 
 /// Maximum number of headers of an HTTP/1.1 request. Go limits only their size.
 const MAX_HEADERS: usize = 1_000;
+/// Timeout for the first byte of a client that may use plaintext, as in grpc-go.
+const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(120);
 
 type ClientSocket = ReadAhead<Limited<Socket>>;
 
@@ -67,9 +71,10 @@ impl ConnectionContext {
         // Only spans use the address.
         let is_traced = self.api.interceptor.tracing.is_enabled();
         let local = is_traced.then(|| socket.get_ref().local()).flatten();
+        let accepted_at = Instant::now();
         let first = tokio::select! {
             () = self.stop.cancelled() => return,
-            first = timeout(self.options.handshake_timeout, self.is_secure(socket.get_ref())) => first,
+            first = timeout(self.first_byte_timeout(), self.is_secure(socket.get_ref())) => first,
         };
         let Ok(Ok(secure)) = first else {
             return;
@@ -79,9 +84,23 @@ impl ConnectionContext {
             let client = ClientIdentity { secure, name: None };
             return Box::pin(self.serve_http(socket, &remote, local, client)).await;
         };
-        let accepted = Box::pin(self.accept_tls(tls.as_ref(), socket, &remote)).await;
+        let start = if tls.accepts_plaintext() {
+            Instant::now()
+        } else {
+            accepted_at
+        };
+        let deadline = start + HANDSHAKE_TIMEOUT;
+        let accepted = Box::pin(self.accept_tls(tls.as_ref(), socket, &remote, deadline)).await;
         if let Some((stream, client)) = accepted {
             Box::pin(self.serve_http(stream, &remote, local, client)).await;
+        }
+    }
+
+    /// On a port that requires TLS, the first byte is a part of the handshake.
+    fn first_byte_timeout(&self) -> Duration {
+        match &self.tls {
+            Some(tls) if !tls.accepts_plaintext() => HANDSHAKE_TIMEOUT,
+            _ => FIRST_BYTE_TIMEOUT,
         }
     }
 
@@ -92,11 +111,12 @@ impl ConnectionContext {
         tls: &dyn TlsSource,
         socket: ClientSocket,
         remote: &str,
+        deadline: Instant,
     ) -> Option<(Box<TlsStream<ClientSocket>>, ClientIdentity)> {
         let accept = TlsAcceptor::from(tls.config()).accept(socket);
         let accepted = tokio::select! {
             () = self.kill.cancelled() => return None,
-            accepted = timeout(self.options.handshake_timeout, accept) => accepted,
+            accepted = timeout_at(deadline, accept) => accepted,
         };
         let error = match accepted {
             Ok(Ok(stream)) => {
@@ -150,39 +170,27 @@ impl ConnectionContext {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let requests = RequestExecutor::default();
-        let (clients, budget) = (
-            self.api.clients.clone(),
-            self.api.exporter.responses.clone(),
-        );
         let state = Arc::new(ConnectionState::new(
             client.name.clone(),
             remote.parse().ok(),
-            clients,
-            budget,
+            self.api.clients.clone(),
+            self.api.exporter.requests.connection(),
+            self.api.exporter.responses.clone(),
         ));
+        self.add_events(&requests, state.clone());
         let (reader, writer) = (state.clone(), state.clone());
         let service = ConnectionService(Arc::new(RequestHandler {
             local,
             port: self.clone(),
             client,
-            state,
-            connection_budget: ConnectionBudget::default(),
+            state: state.clone(),
             executor: requests.clone(),
         }));
-        let (stop, kill) = (self.stop.clone(), self.kill.clone());
-        requests.add(async move {
-            stop.cancelled().await;
-            ConnectionEvent::Stop
-        });
-        requests.add(async move {
-            kill.cancelled().await;
-            ConnectionEvent::Kill
-        });
         let header_timer = HeaderTimer::default();
         let keepalive_timer = KeepaliveTimer::new();
         let mut builder = builder(&self.options, requests.clone(), header_timer.clone());
         builder.http2().timer(keepalive_timer.clone());
-        let stream = AuthorityFilter::new(stream);
+        let stream = MeteredStream::new(AuthorityFilter::new(stream), state.requests.clone());
         let stream = InspectReader::new(stream, move |bytes: &[u8]| {
             header_timer.received();
             keepalive_timer.received();
@@ -205,6 +213,20 @@ impl ConnectionContext {
         if let Some(Err(error)) = result {
             tracing::debug!(remote_addr = remote, error, "client connection ended");
         }
+    }
+
+    /// Adds the events that end a connection to its executor.
+    fn add_events(&self, requests: &RequestExecutor, state: Arc<ConnectionState>) {
+        let stop = self.stop.clone();
+        requests.add(async move {
+            stop.cancelled().await;
+            ConnectionEvent::Stop
+        });
+        let kill = self.kill.clone();
+        requests.add(async move {
+            kill.run_until_cancelled(state.wait_evicted()).await;
+            ConnectionEvent::Kill
+        });
     }
 }
 
@@ -234,12 +256,15 @@ struct RequestHandler {
     port: Arc<ConnectionContext>,
     client: ClientIdentity,
     state: Arc<ConnectionState>,
-    connection_budget: ConnectionBudget,
     executor: RequestExecutor,
 }
 
 impl RequestHandler {
     fn handle(self: Arc<Self>, request: Request<Incoming>) -> ResponseFuture {
+        let request = match self.state.requests.meter_request(request) {
+            Ok(request) => request,
+            Err(status) => return Box::pin(ok(grpc::refusal_response(&status))),
+        };
         match self.port.traffic {
             ListenerRole::Both | ListenerRole::Grpc if is_grpc(&request) => {
                 self.handle_grpc(request)
@@ -259,9 +284,9 @@ impl RequestHandler {
     }
 
     /// Reads the headers at once, so that the future does not contain them, and the next request reuses their memory.
-    fn handle_grpc(self: Arc<Self>, request: Request<Incoming>) -> ResponseFuture {
+    fn handle_grpc(self: Arc<Self>, request: Request<MeteredBody>) -> ResponseFuture {
         let (interceptor, name) = (&self.port.api.interceptor, self.client.name.as_ref());
-        match interceptor.accept(request, name, &self.state, self.connection_budget.clone()) {
+        match interceptor.accept(request, name, &self.state) {
             Ok((mut call, mut request_stream)) if call.is_unary() => Box::pin(async move {
                 let interceptor = &self.port.api.interceptor;
                 let response = interceptor
@@ -282,7 +307,7 @@ impl RequestHandler {
     #[inline(never)]
     fn handle_http(
         self: Arc<Self>,
-        request: Request<Incoming>,
+        request: Request<MeteredBody>,
         served: EndpointSet,
     ) -> ResponseFuture {
         Box::pin(async move {
@@ -290,7 +315,6 @@ impl RequestHandler {
                 secure: self.client.secure,
                 client: self.client.name.as_ref(),
                 state: self.state.clone(),
-                connection_budget: self.connection_budget.clone(),
                 upgrades: &self.port.upgrades,
             };
             let (endpoints, request) = (&self.port.api.endpoints, RequestBody::wrap(request));

@@ -31,12 +31,14 @@ use crate::caller::{Authorizer, Credentials};
 use crate::error::{self, RpcError, unexpected_response_error};
 use crate::metrics::Metrics;
 use crate::token::{SimpleTokenSecret, TokenClaims, TokenProvider};
-use password::cost_of;
+use password::Password;
 
-pub(super) use password::PasswordHasher;
+pub(super) use password::{HighestCost, PasswordHasher};
 
 /// Maximum number of times that a password check is repeated, because users or roles have changed meanwhile.
 const MAX_AUTH_RETRIES: usize = 16;
+/// Maximum length of the name of an unknown user in the log.
+const MAX_UNKNOWN_NAME_BYTES: usize = 256;
 
 pub(super) struct AuthService {
     pub(super) node: Node,
@@ -44,6 +46,7 @@ pub(super) struct AuthService {
     pub(super) proposer: Proposer,
     pub(super) metrics: Arc<Metrics>,
     pub(super) password_hasher: PasswordHasher,
+    pub(super) highest_cost: Arc<HighestCost>,
 }
 
 impl AuthService {
@@ -108,9 +111,9 @@ impl AuthService {
         request: fn(T) -> Request,
         message: Bytes,
     ) -> Reply {
-        let size = message.len();
-        let request = request(decode(message)?);
-        self.commit(credentials, request, size).await
+        // A role keeps the keys of a permission, and with them their buffer.
+        let request = request(decode(Bytes::copy_from_slice(&message))?);
+        self.commit(credentials, request, message.len()).await
     }
 
     /// Commits a change of users or roles. The response has only a header.
@@ -275,26 +278,31 @@ impl AuthService {
     /// Issues a token for a password. An unknown user gets the same error as a wrong password, after
     /// the same time.
     pub(super) async fn authenticate(&self, credentials: &Credentials, message: Bytes) -> Reply {
-        let AuthenticateRequest { name, password } = decode(message)?;
+        let AuthenticateRequest { mut name, password } = decode(message.clone())?;
+        let password = Password::new(password);
         if !self.node.is_last_copy() {
             self.node.read_barrier().await?;
         }
+        // The message has counted for its name. While the password waits, only that of an existing user stays long.
+        drop(message);
         for _ in 0..MAX_AUTH_RETRIES {
             let auth = self.node.view().auth();
             if !auth.is_enabled() {
                 return Err(error::AUTH_NOT_ENABLED);
             }
-            let hash = auth.user(&name).and_then(hash_of);
+            let user = auth.user(&name);
+            if user.is_none() {
+                name = name[..name.floor_char_boundary(MAX_UNKNOWN_NAME_BYTES)].to_owned();
+            }
+            let highest_cost = self.highest_cost.clone();
             let users = auth.clone();
-            let highest_cost = move || {
-                let hashes = users.users().map(|(_, user)| &user.password);
-                hashes.filter_map(|hash| cost_of(hash)).max()
-            };
-            let matches = self
-                .password_hasher
-                .verify(password.clone(), hash, highest_cost);
+            let matches =
+                self.password_hasher
+                    .verify(password.clone(), user.and_then(hash_of), move || {
+                        highest_cost.of(&users)
+                    });
             if !matches.await? {
-                if auth.user(&name).is_some() {
+                if user.is_some() {
                     tracing::info!(user_name = name, "invalid password");
                 }
                 tracing::warn!(

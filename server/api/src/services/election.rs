@@ -41,21 +41,24 @@ impl ElectionService {
         let queue_client = QueueClient::new(&self.queues, credentials);
         let lease = queue_client.lease_or_grant(request.lease).await?;
         let queue = prefix(&request.name);
-        let enqueued = queue_client
+        let mut enqueued = queue_client
             .enqueue(queue, lease, request.value.clone())
             .await?;
         let leader = LeaderKey {
-            name: request.name,
+            name: Bytes::copy_from_slice(&request.name),
             key: enqueued.queue_key.key.clone(),
             rev: enqueued.queue_key.revision,
             lease,
         };
         if enqueued
             .value
+            .take()
             .is_some_and(|current| current != request.value)
         {
-            put_leader_value(&queue_client, &leader, request.value).await?;
+            put_leader_value(&queue_client, &leader, request.value.clone()).await?;
         }
+        // The wait has no limit, and must not use the budget for requests.
+        drop(request);
         if !enqueued.is_first
             && queue_client
                 .wait_for_turn(&enqueued.queue_key)
@@ -120,6 +123,7 @@ impl ElectionService {
         let request: LeaderRequest = decode(message)?;
         let queue_client = QueueClient::new(&self.queues, credentials);
         let queue = prefix(&request.name);
+        let mut request = Some(request);
         let range = (&queue[..], &prefix_end(&queue)[..]);
         let mut observer = ElectionObserver {
             authorizer: WatchAuthorizer::begin(&self.authorizer, credentials).await?,
@@ -129,6 +133,8 @@ impl ElectionService {
         let send_leaders = async {
             loop {
                 let response = queue_client.queue_head(&queue).await?;
+                // The client has the permission. From now on its name is like the key of a watch, and is not counted.
+                drop(request.take());
                 let leader = match response.kvs.into_iter().next() {
                     Some(leader) => Some((response.header, leader)),
                     None => self.first_put(&queue, revision(response.header)).await?,

@@ -47,6 +47,7 @@ impl HealthService {
         } else {
             ServingStatus::ServiceUnknown
         };
+        drop(request);
         sink.send(EncodedMessage::encode(&response(state))).await;
         std::future::pending().await
     }

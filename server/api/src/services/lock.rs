@@ -24,6 +24,8 @@ impl LockService {
         let enqueued = queue_client
             .enqueue(prefix(&request.name), lease, Bytes::new())
             .await?;
+        // The wait has no limit, and must not use the budget for requests.
+        drop(request);
         let header = if enqueued.is_first {
             enqueued.header
         } else {

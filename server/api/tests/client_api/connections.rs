@@ -9,24 +9,32 @@ use std::time::Duration;
 use crate::fixture::{TestServer, api_options};
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
-use metastore_api::{ClientApi, ConnectionOptions, Listener, serve_stream};
+use metastore_api::{
+    ClientApi, ClientListener, ConnectionOptions, Listener, ListenerRole, TlsSource, serve_stream,
+};
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use metastore_proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, WatchRequest};
 use metastore_proto::requests::{self, put};
+use metastore_transport::connection_limit::ConnectionLimit;
 use metastore_transport::remote::{ClusterAccess, ClusterClient};
+use rustls::ServerConfig;
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::pki_types::CertificateDer;
+use rustls::server::ResolvesServerCertUsingSni;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, UnixListener};
+use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
-async fn get(server: &TestServer, path: &str) -> String {
+pub(crate) async fn get(server: &TestServer, path: &str) -> String {
     let stream = TcpStream::connect(server.address()).await;
     let mut stream = stream.expect("connects");
     let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
@@ -132,7 +140,7 @@ async fn stopping_ends_streams_and_frees_the_port() {
         .await
         .expect("in time")
         .expect("no panic");
-    tokio::net::TcpListener::bind(server.address())
+    TcpListener::bind(server.address())
         .await
         .expect("the port is free");
     drop(idle);
@@ -159,6 +167,54 @@ async fn completes_running_requests_before_it_stops() {
         i64::try_from(succeeded).expect("few"),
         "every write is acknowledged"
     );
+}
+
+/// TLS without a certificate, for a port on which no client begins a handshake.
+struct UnusedTls;
+
+impl TlsSource for UnusedTls {
+    fn config(&self) -> Arc<ServerConfig> {
+        let builder = ServerConfig::builder_with_provider(Arc::new(default_provider()));
+        let builder = builder.with_safe_default_protocol_versions();
+        let builder = builder.expect("versions").with_no_client_auth();
+        Arc::new(builder.with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new())))
+    }
+
+    fn common_name(&self, _: &CertificateDer<'_>) -> Option<String> {
+        None
+    }
+}
+
+/// Returns the time after which a port with TLS closes a connection on which nothing is sent.
+async fn measure_silent_connection(api: Arc<ClientApi>, traffic: ListenerRole) -> Duration {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
+    let address = listener.local_addr().expect("bound");
+    let mut client = TcpStream::connect(address).await.expect("connects");
+    let port = ClientListener {
+        listener: Listener::Tcp(listener),
+        tls: Some(Arc::new(UnusedTls)),
+        traffic,
+        limit: ConnectionLimit::new("client", 10),
+    };
+    let since = tokio::time::Instant::now();
+    tokio::spawn(port.serve(api, ConnectionOptions::default(), CancellationToken::new()));
+    assert_eq!(client.read(&mut [0]).await.expect("closed"), 0);
+    since.elapsed()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tls_handshake_that_never_begins_times_out_as_in_etcd() {
+    let server = TestServer::start().await;
+    for traffic in [ListenerRole::Both, ListenerRole::Metrics] {
+        let measure = measure_silent_connection(server.api.clone(), traffic);
+        // Only the port runs on a paused clock, not the member.
+        let waited = tokio::task::spawn_blocking(|| {
+            let mut builder = tokio::runtime::Builder::new_current_thread();
+            let runtime = builder.enable_all().start_paused(true).build();
+            runtime.expect("a runtime").block_on(measure)
+        });
+        assert_eq!(waited.await.expect("no panic").as_secs(), 10);
+    }
 }
 
 /// The body of a request that is never completed.

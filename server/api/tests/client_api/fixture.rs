@@ -128,6 +128,7 @@ pub(crate) fn api_options() -> Options {
         slow_read: Duration::from_millis(100),
         features: Vec::new(),
         watch_progress_interval: Duration::from_secs(600),
+        request_memory_bytes: 768 << 20,
         response_memory_bytes: 256 << 20,
         max_response_memory_bytes: 4 << 30,
         response_stall_timeout: Duration::from_secs(30),

@@ -6,6 +6,7 @@ mod fixture;
 mod metrics;
 mod permissions;
 mod quotas;
+mod requests;
 mod responses;
 mod services;
 mod snapshots;

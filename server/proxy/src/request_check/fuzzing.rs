@@ -1,14 +1,15 @@
 //! The decoder of the requests to the proxy, for mutated input.
 
-use bytes::BytesMut;
+use bytes::Bytes;
 use metastore_fuzzing::Decoder;
+use metastore_grpc::{Encoding, for_each_message};
 use metastore_proto::description::Described;
 use metastore_proto::etcdserverpb::{Compare, TxnRequest};
 use metastore_proto::requests::{IntoOp, delete_range, put, txn};
 use prost::Message;
 use tonic::Status;
 
-use super::{PREFIX_BYTES, take_message};
+use super::{MAX_MESSAGE_BYTES, check_message, convert};
 use crate::namespace::{Namespace, ranges_of_txn};
 
 pub use crate::registry::fuzzing::REGISTRY;
@@ -23,13 +24,23 @@ pub const REQUESTS: Decoder = Decoder {
 };
 
 fn read_txns(input: &[u8]) -> Result<(), Status> {
-    let mut received = BytesMut::from(input);
-    while let Some(message) = take_message(&mut received, TxnRequest::DESCRIPTION, false)? {
-        let txn = TxnRequest::decode(message.slice(PREFIX_BYTES..));
-        let mut txn = txn.map_err(|error| Status::internal(error.to_string()))?;
-        Namespace::new("prefix/").add_to_txn(&mut txn)?;
-        ranges_of_txn(&txn, &mut Vec::new());
-    }
+    let mut result = Ok(());
+    let options = (MAX_MESSAGE_BYTES, Encoding::Identity);
+    let framing = for_each_message(&[input], options, &mut |message| {
+        if result.is_ok() {
+            result = read_txn(message);
+        }
+        Ok(())
+    });
+    result.and(framing.map_err(convert))
+}
+
+fn read_txn(message: Bytes) -> Result<(), Status> {
+    check_message(&message, TxnRequest::DESCRIPTION)?;
+    let txn = TxnRequest::decode(message);
+    let mut txn = txn.map_err(|error| Status::internal(error.to_string()))?;
+    Namespace::new("prefix/").add_to_txn(&mut txn)?;
+    ranges_of_txn(&txn, &mut Vec::new());
     Ok(())
 }
 

@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use futures::TryStreamExt;
+use futures::stream::BoxStream;
 use metastore_proto::KeyRange;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use metastore_proto::etcdserverpb::{
@@ -10,7 +12,7 @@ use metastore_proto::etcdserverpb::{
 };
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::Watches;
 use super::client_watch::ClientWatch;
@@ -21,6 +23,16 @@ use crate::member_channel::is_permanent;
 
 /// The id in the response to a watch that was not created (`InvalidWatchID`).
 const NO_ID: i64 = -1;
+
+type Requests = BoxStream<'static, Result<WatchRequest, Status>>;
+
+/// Why a watch is not created.
+enum Rejection {
+    /// The reason for the client, whose stream continues.
+    Watch(String),
+    /// The error that ends the stream.
+    Stream(Status),
+}
 
 /// A stream with all its watches, which end with it.
 pub(super) struct ClientStream {
@@ -55,11 +67,7 @@ impl ClientStream {
     }
 
     /// Executes the requests of the client until it disconnects.
-    pub(super) async fn run(
-        mut self,
-        mut requests: Streaming<WatchRequest>,
-        stopping: CancellationToken,
-    ) {
+    pub(super) async fn run(mut self, mut requests: Requests, stopping: CancellationToken) {
         let responses = self.responses.clone();
         tokio::select! {
             () = responses.closed() => {}
@@ -71,9 +79,9 @@ impl ClientStream {
         }
     }
 
-    async fn execute_all(&mut self, requests: &mut Streaming<WatchRequest>) -> Closed {
+    async fn execute_all(&mut self, requests: &mut Requests) -> Closed {
         loop {
-            let request = match requests.message().await {
+            let request = match requests.try_next().await {
                 Ok(Some(request)) => request,
                 Ok(None) => break,
                 Err(status) => return self.responses.fail(status).await,
@@ -100,30 +108,18 @@ impl ClientStream {
             // The first possible key, as for a member.
             request.key = Bytes::from_static(b"\0");
         }
+        let (id, header) = match self.check(&request).await {
+            Ok(checked) => checked,
+            Err(rejection) => {
+                // The response can wait for a client that does not read.
+                drop(request);
+                return self.reject(rejection).await;
+            }
+        };
         // A part of a received message would keep all of it in memory while the watch exists.
         request.key = Bytes::copy_from_slice(&request.key);
         request.range_end = Bytes::copy_from_slice(&request.range_end);
         let range = KeyRange::new(&request.key, &request.range_end);
-        if request.start_revision < 0 {
-            let reason = "etcdserver: mvcc: required revision has been compacted";
-            return self.reject(reason.to_owned()).await;
-        }
-        if !range.is_valid() {
-            return self.reject(String::new()).await;
-        }
-        let Some(id) = self.choose_id(request.watch_id) else {
-            let reason = "mvcc: duplicate watch ID provided on the WatchStream";
-            return self.reject(reason.to_owned()).await;
-        };
-        let header = match self.watches.check_permission(&range, &self.caller).await {
-            Ok(header) => header,
-            Err(status) if !is_permanent(status.code()) => {
-                // After this code, etcd's client creates its watches again on a new stream.
-                let status = Status::unavailable(status.message());
-                return Err(self.responses.fail(status).await);
-            }
-            Err(status) => return self.reject(go_text(&status)).await,
-        };
         let response = WatchResponse {
             header: Some(header),
             watch_id: id,
@@ -152,6 +148,31 @@ impl ClientStream {
         }
         self.created.insert(id, CreatedWatch { header, task });
         Ok(())
+    }
+
+    /// Returns the id of a watch that can be created, and the header of the member that has allowed it.
+    async fn check(
+        &mut self,
+        request: &WatchCreateRequest,
+    ) -> Result<(i64, ResponseHeader), Rejection> {
+        let range = KeyRange::new(&request.key, &request.range_end);
+        if request.start_revision < 0 {
+            let reason = "etcdserver: mvcc: required revision has been compacted";
+            return Err(Rejection::Watch(reason.to_owned()));
+        }
+        if !range.is_valid() {
+            return Err(Rejection::Watch(String::new()));
+        }
+        let Some(id) = self.choose_id(request.watch_id) else {
+            let reason = "mvcc: duplicate watch ID provided on the WatchStream";
+            return Err(Rejection::Watch(reason.to_owned()));
+        };
+        match self.watches.check_permission(&range, &self.caller).await {
+            Ok(header) => Ok((id, header)),
+            Err(status) if is_permanent(status.code()) => Err(Rejection::Watch(go_text(&status))),
+            // After this code, etcd's client creates its watches again on a new stream.
+            Err(status) => Err(Rejection::Stream(Status::unavailable(status.message()))),
+        }
     }
 
     /// Returns the requested id, or the next one if none is requested; `None` if it is in use.
@@ -188,7 +209,11 @@ impl ClientStream {
         self.responses.send(response).await
     }
 
-    async fn reject(&self, cancel_reason: String) -> Result<(), Closed> {
+    async fn reject(&self, rejection: Rejection) -> Result<(), Closed> {
+        let cancel_reason = match rejection {
+            Rejection::Watch(reason) => reason,
+            Rejection::Stream(status) => return Err(self.responses.fail(status).await),
+        };
         let response = WatchResponse {
             header: Some(ResponseHeader::default()),
             watch_id: NO_ID,

@@ -7,11 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::body::Body;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
+use metastore_grpc::{ConnectionBudget, MeteredStream, RequestBudget, Windows, refusal_response};
 use metastore_transport::accept::{Acceptor, Connection};
 use metastore_transport::authority_filter::AuthorityFilter;
 use metastore_transport::connection_limit::ConnectionLimit;
@@ -21,6 +23,8 @@ use metastore_transport::tls::{EndpointKind, ServerTls};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+use crate::memory_limit::MemoryLimit;
 
 /// Time for finishing requests when the proxy stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -40,7 +44,26 @@ pub(super) struct Port {
     pub(super) tls: Option<Arc<ServerTls>>,
     pub(super) router: Router,
     pub(super) limit: Arc<ConnectionLimit>,
+    pub(super) budget: Arc<RequestBudget>,
     pub(super) options: ConnectionOptions,
+}
+
+/// Returns the budget for the requests of all ports, which follows the memory limit from now on.
+pub(super) fn start_budget() -> Arc<RequestBudget> {
+    let mut limit = MemoryLimit::detect().unwrap_or_default();
+    let windows = Windows {
+        stream_bytes: FlowControl::CLIENT_REQUESTS.stream_window as usize,
+        connection_bytes: FlowControl::CLIENT_REQUESTS.connection_window as usize,
+    };
+    let budget = RequestBudget::new(limit.request_bytes(), windows);
+    let resized = budget.clone();
+    tokio::spawn(async move {
+        loop {
+            limit = limit.wait_changed().await;
+            resized.resize(limit.request_bytes());
+        }
+    });
+    budget
 }
 
 impl Port {
@@ -54,7 +77,9 @@ impl Port {
         let connections = TaskTracker::new();
         while let Some(connection) = stop.run_until_cancelled(acceptor.accept()).await {
             let (router, stop) = (self.router.clone(), stop.clone());
-            connections.spawn(serve_connection(connection, router, self.options, stop));
+            let budget = self.budget.connection();
+            let serving = serve_connection(connection, router, budget, self.options, stop);
+            connections.spawn(serving);
         }
         drop(self.listener);
         connections.close();
@@ -65,6 +90,7 @@ impl Port {
 async fn serve_connection(
     connection: Connection,
     router: Router,
+    budget: ConnectionBudget,
     options: ConnectionOptions,
     stop: CancellationToken,
 ) {
@@ -74,11 +100,21 @@ async fn serve_connection(
         return;
     };
     let routes = TowerToHyperService::new(router);
+    let request_budget = budget.clone();
     let service = service_fn(move |request: Request<Incoming>| {
         if options.logs_requests {
             tracing::info!(remote_addr = %remote, method = request.uri().path(), "received request");
         }
-        routes.call(request)
+        let response = request_budget.meter_request(request).map(|mut request| {
+            request.extensions_mut().insert(request_budget.clone());
+            routes.call(request)
+        });
+        async move {
+            match response {
+                Ok(response) => response.await,
+                Err(status) => Ok(refusal_response(&status).map(Body::new)),
+            }
+        }
     });
     let settings = ListenerSettings {
         flow_control: FlowControl::CLIENT_REQUESTS,
@@ -87,10 +123,14 @@ async fn serve_connection(
         keepalive_timeout: options.keepalive_timeout,
     };
     let builder = settings.server();
-    let stream = TokioIo::new(AuthorityFilter::new(stream));
+    let stream = TokioIo::new(MeteredStream::new(
+        AuthorityFilter::new(stream),
+        budget.clone(),
+    ));
     let mut connection = pin!(builder.serve_connection(stream, service));
     let served = tokio::select! {
         served = connection.as_mut() => served,
+        () = budget.wait_evicted(Some(remote)) => return,
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
             timeout(DRAIN_TIMEOUT, connection).await.unwrap_or(Ok(()))

@@ -27,7 +27,7 @@ use crate::reload::ReloadedFiles;
 use crate::url::Url;
 
 /// Timeout for a handshake, as in etcd (`tlsHandshakeTimeout`).
-pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether clients or other members connect to a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

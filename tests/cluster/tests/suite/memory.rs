@@ -200,8 +200,8 @@ async fn flood(url: &str, puts: usize) -> Result<PutCounts> {
     Ok(total)
 }
 
-/// The memory that continuous puts may use: 256 MiB that wait for the log, as much in unfinished requests, 8 MiB for
-/// each of the twenty connections, and the buffers of the log and the engine. The clients send 1.2 GiB at a time.
+/// The memory that continuous puts may use: 256 MiB of admitted requests, as much in the windows of those that wait, and the
+/// buffers of the log and the engine. The clients send 1.2 GiB at a time.
 const FLOOD: u64 = 960 * MIB;
 
 async fn flood_without_a_quorum(puts: usize) -> Result<()> {

@@ -23,6 +23,16 @@ impl JsonSplitter {
         self.text.extend_from_slice(text);
     }
 
+    /// Allocates room for `bytes` after the last complete value.
+    pub(in crate::gateway) fn reserve(&mut self, bytes: usize) {
+        self.text.reserve(bytes.saturating_sub(self.text.len()));
+    }
+
+    /// Frees the buffer of the earlier values. Copies the bytes after them.
+    pub(in crate::gateway) fn shrink(&mut self) {
+        self.text = BytesMut::from(&self.text[..]);
+    }
+
     /// Returns the number of bytes after the last complete value.
     pub(in crate::gateway) fn pending_bytes(&self) -> usize {
         self.text.len()

@@ -4,9 +4,11 @@
 //! threads and a bounded queue. Checking the password of an unknown user takes as long as a wrong password, whatever
 //! the cost of each hash.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use metastore_state_machine::Auth;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::error::{self, RpcError};
@@ -19,6 +21,31 @@ const MAX_PASSWORD_BYTES: usize = 72;
 
 /// The costs that bcrypt supports.
 const VALID_COSTS: std::ops::RangeInclusive<u32> = 4..=31;
+
+/// The part of a client's password that bcrypt reads.
+#[derive(Clone)]
+pub(crate) struct Password(Vec<u8>);
+
+impl Password {
+    pub(crate) fn new(text: String) -> Self {
+        Self(text.as_bytes()[..text.len().min(MAX_PASSWORD_BYTES)].to_vec())
+    }
+}
+
+/// The highest cost among the hashes of all users. It is searched once after each change of users or roles.
+#[derive(Default)]
+pub(crate) struct HighestCost(Mutex<(Weak<Auth>, Option<u32>)>);
+
+impl HighestCost {
+    pub(crate) fn of(&self, auth: &Arc<Auth>) -> Option<u32> {
+        let mut known = self.0.lock();
+        if !std::ptr::eq(known.0.as_ptr(), Arc::as_ptr(auth)) {
+            let costs = auth.users().filter_map(|(_, user)| cost_of(&user.password));
+            *known = (Arc::downgrade(auth), costs.max());
+        }
+        known.1
+    }
+}
 
 pub(crate) struct PasswordHasher {
     cost: u32,
@@ -52,7 +79,7 @@ impl PasswordHasher {
     /// cost that `highest` returns, even without a hash. Otherwise the duration would reveal which users exist.
     pub(crate) async fn verify(
         &self,
-        password: String,
+        Password(password): Password,
         hash: Option<Bytes>,
         highest: impl FnOnce() -> Option<u32> + Send + 'static,
     ) -> Result<bool, RpcError> {
@@ -110,7 +137,7 @@ pub(crate) fn check_length(password: &str) -> Result<(), RpcError> {
 }
 
 /// Returns the cost of a stored hash, or None if it is invalid.
-pub(crate) fn cost_of(hash: &[u8]) -> Option<u32> {
+fn cost_of(hash: &[u8]) -> Option<u32> {
     let hash: bcrypt::HashParts = std::str::from_utf8(hash).ok()?.parse().ok()?;
     let cost = hash.get_cost();
     VALID_COSTS.contains(&cost).then_some(cost)
@@ -131,7 +158,7 @@ mod tests {
         let matches = async |password: &str, hash: &Bytes| {
             let hash = Some(hash.clone());
             hasher
-                .verify(password.to_owned(), hash, || None)
+                .verify(Password::new(password.to_owned()), hash, || None)
                 .await
                 .expect("a response")
         };
@@ -155,6 +182,29 @@ mod tests {
             hasher.hash("x".repeat(73)).await,
             Err(error::PASSWORD_TOO_LONG)
         );
+    }
+
+    #[tokio::test]
+    async fn a_login_keeps_only_what_bcrypt_reads() {
+        let hasher = PasswordHasher::new(4);
+        let hash = hasher.hash("x".repeat(72)).await.ok();
+        for (length, matches) in [(71, false), (72, true), (1 << 20, true)] {
+            let password = Password::new("x".repeat(length));
+            assert!(password.0.capacity() <= MAX_PASSWORD_BYTES);
+            let result = hasher.verify(password, hash.clone(), || None).await;
+            assert_eq!(result, Ok(matches), "{length} bytes");
+        }
+    }
+
+    #[test]
+    fn the_highest_cost_is_searched_once_for_each_state() {
+        let highest = HighestCost::default();
+        let auth = Arc::<Auth>::default();
+        assert_eq!(highest.of(&auth), None);
+        highest.0.lock().1 = Some(9);
+        assert_eq!(highest.of(&auth), Some(9));
+        drop(auth);
+        assert_eq!(highest.of(&Arc::default()), None);
     }
 
     #[tokio::test]
@@ -217,7 +267,8 @@ mod tests {
         for _ in 0..10 {
             for (best, hash) in best.iter_mut().zip(&hashes) {
                 let since = Instant::now();
-                let matches = hasher.verify("wrong".to_owned(), hash.clone(), || Some(9));
+                let matches =
+                    hasher.verify(Password::new("wrong".to_owned()), hash.clone(), || Some(9));
                 assert_eq!(matches.await, Ok(false));
                 *best = best.min(since.elapsed().as_secs_f64());
             }

@@ -1,0 +1,199 @@
+//! Limits the memory of the requests on all client connections of a process.
+//!
+//! Guarantees: the bytes of a request count from their arrival until they are freed, unless it is small and complete. A
+//! message of any size is admitted in its turn. Connections on which no request was served can use only half of the memory
+//! for messages and buffers. `docs/decisions/0091-request-budget.md` gives the reasons.
+//!
+//! | part | what counts | when it is used up |
+//! |---|---|---|
+//! | admitted | large messages, with their whole length | further ones wait, and stalled ones are reset |
+//! | waiting | the windows that HTTP/2 has granted to messages that wait | some of these messages are refused |
+//! | buffered | unread data, long headers, small incomplete messages | connections are not read, and stalled ones are closed |
+
+mod charge;
+mod ledger;
+mod meter;
+mod metered_body;
+mod metered_stream;
+mod reservation;
+
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use metastore_metrics::{Collect, Scrape, report};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+pub use charge::Charge;
+use ledger::Ledger;
+use meter::Meter;
+pub use metered_body::MeteredBody;
+pub use metered_stream::MeteredStream;
+pub use reservation::Reservation;
+
+/// Maximum size of a message that needs no [`Reservation`]: the payload of one frame of HTTP/2.
+pub const MAX_SMALL_BYTES: usize = 16 << 10;
+
+/// The data that a client may send over HTTP/2 before it is read.
+#[derive(Clone, Copy, Debug)]
+pub struct Windows {
+    pub stream_bytes: usize,
+    pub connection_bytes: usize,
+}
+
+/// The budget of a process.
+pub struct RequestBudget {
+    ledger: Mutex<Ledger>,
+    windows: Windows,
+    next_connection: AtomicU64,
+}
+
+impl RequestBudget {
+    pub fn new(bytes: usize, windows: Windows) -> Arc<Self> {
+        // The rest of a connection's window is for its admitted messages, which could otherwise never be completed.
+        let max_connection_waiting = windows.connection_bytes / 4 * 3;
+        Arc::new(Self {
+            ledger: Mutex::new(Ledger::new(bytes, max_connection_waiting, Instant::now())),
+            windows,
+            next_connection: AtomicU64::new(0),
+        })
+    }
+
+    /// Changes the size. Requests in progress keep their memory.
+    pub fn resize(&self, bytes: usize) {
+        self.ledger.lock().resize(bytes, Instant::now());
+    }
+
+    /// Returns the handle of a new connection.
+    pub fn connection(self: &Arc<Self>) -> ConnectionBudget {
+        ConnectionBudget(Arc::new(Connection {
+            budget: self.clone(),
+            client: Arc::new(Client::new(self.next_connection.fetch_add(1, Relaxed))),
+            meter: Mutex::new(Meter::new(self.windows.stream_bytes)),
+        }))
+    }
+}
+
+impl Collect for RequestBudget {
+    fn collect_metrics(&self, scrape: &mut Scrape) {
+        let ledger = self.ledger.lock();
+        let counters = ledger.counters();
+        let actions = [
+            (["delayed"], counters.delayed),
+            (["reset"], counters.reset),
+            (["refused"], counters.refused),
+            (["closed"], counters.closed),
+        ];
+        report! { scrape,
+            Gauge "metastore_request_budget_bytes" = ledger.capacity(), "Bytes of memory for requests that are received, wait or are executed.";
+            Gauge "metastore_request_reserved_bytes" = ledger.used(), "Bytes of that budget that are used.";
+            Counter "metastore_request_budget_actions_total" ["action"] = actions, "Requests that were delayed, reset or refused, and connections that were closed, because that budget was used up.";
+        }
+    }
+}
+
+/// What the ledger and a connection tell each other.
+struct Client {
+    id: u64,
+    is_served: AtomicBool,
+    must_close: AtomicBool,
+    closing: Notify,
+}
+
+impl Client {
+    fn new(id: u64) -> Self {
+        Self {
+            id,
+            is_served: AtomicBool::new(false),
+            must_close: AtomicBool::new(false),
+            closing: Notify::new(),
+        }
+    }
+
+    fn close(&self) {
+        self.must_close.store(true, Relaxed);
+        self.closing.notify_waiters();
+    }
+
+    fn must_close(&self) -> bool {
+        self.must_close.load(Relaxed)
+    }
+}
+
+/// The access of one connection to the budget. Clones belong to the same connection.
+#[derive(Clone)]
+pub struct ConnectionBudget(Arc<Connection>);
+
+struct Connection {
+    budget: Arc<RequestBudget>,
+    client: Arc<Client>,
+    /// Is locked before the ledger, if both are.
+    meter: Mutex<Meter>,
+}
+
+impl ConnectionBudget {
+    /// Records that the client has read or written keys, which a client without permissions cannot do.
+    #[inline]
+    pub fn mark_served(&self) {
+        self.0.client.is_served.store(true, Relaxed);
+    }
+
+    /// Resolves when the connection must be closed, because it makes no progress and others need its memory. Logs that with
+    /// the address of the client.
+    pub async fn wait_evicted(&self, remote: Option<SocketAddr>) {
+        let client = &self.0.client;
+        let closing = pin!(client.closing.notified());
+        if !client.must_close() {
+            closing.await;
+        }
+        tracing::warn!(
+            remote_addr = remote.map(tracing::field::display),
+            "the requests of a client hold memory without progress; closed its connection"
+        );
+    }
+
+    /// Records that the connection has delivered a whole message of another protocol than HTTP.
+    pub fn mark_consumed(&self) {
+        self.update(Meter::consume_all);
+    }
+
+    /// Changes the meter, and tells the ledger if the difference matters.
+    #[inline]
+    fn update<T>(&self, change: impl FnOnce(&mut Meter) -> T) -> T {
+        let mut meter = self.0.meter.lock();
+        let result = change(&mut meter);
+        self.0.report_change(&mut meter);
+        result
+    }
+
+    fn ledger(&self) -> &Mutex<Ledger> {
+        &self.0.budget.ledger
+    }
+}
+
+impl Connection {
+    #[inline]
+    fn report_change(&self, meter: &mut Meter) {
+        if let Some(buffered) = meter.take_report() {
+            self.report(buffered);
+        }
+    }
+
+    #[cold]
+    fn report(&self, buffered: ledger::Buffered) {
+        let mut ledger = self.budget.ledger.lock();
+        ledger.set_buffered(&self.client, buffered, Instant::now());
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if self.meter.get_mut().is_reported() {
+            self.report(ledger::Buffered::default());
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Counts memory that a request holds outside of a large message.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{HeaderValue, Request};
+
+use super::{ConnectionBudget, MAX_SMALL_BYTES};
+use crate::status::Status;
+
+/// The memory of a header besides its name and its value.
+const HEADER_COST_BYTES: usize = 128;
+/// The number of headers above which that memory alone matters.
+pub(super) const MAX_FEW_HEADERS: usize = 32;
+
+/// Bytes that have already arrived, so that a delay cannot limit them. They are released when this is dropped.
+pub struct Charge {
+    connection: ConnectionBudget,
+    bytes: usize,
+}
+
+impl Charge {
+    #[inline]
+    pub fn new(connection: ConnectionBudget) -> Self {
+        Self {
+            connection,
+            bytes: 0,
+        }
+    }
+
+    #[inline]
+    pub fn connection(&self) -> &ConnectionBudget {
+        &self.connection
+    }
+
+    /// Changes the size.
+    ///
+    /// # Errors
+    /// It has grown, and the budget is used up. The request must fail.
+    #[inline]
+    pub fn set(&mut self, bytes: usize) -> Result<(), Status> {
+        if bytes == self.bytes {
+            return Ok(());
+        }
+        let has_grown = bytes > self.bytes;
+        let is_high = self.replace(bytes);
+        let client = &self.connection.0.client;
+        if has_grown && is_high && self.connection.ledger().lock().refuses_charge(client) {
+            return Err(Status::OVER_BUDGET);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    pub fn clear(&mut self) {
+        if self.bytes > 0 {
+            self.replace(0);
+        }
+    }
+
+    fn replace(&mut self, bytes: usize) -> bool {
+        let old_bytes = std::mem::replace(&mut self.bytes, bytes);
+        self.connection
+            .update(|meter| meter.replace_charge(old_bytes, bytes))
+    }
+}
+
+impl Drop for Charge {
+    #[inline]
+    fn drop(&mut self) {
+        self.clear();
+    }
+}
+
+/// A value that keeps all headers of its request counted, because they can share a buffer.
+struct ChargedValue {
+    value: HeaderValue,
+    _charge: Arc<Charge>,
+}
+
+impl AsRef<[u8]> for ChargedValue {
+    fn as_ref(&self) -> &[u8] {
+        self.value.as_bytes()
+    }
+}
+
+/// Counts the headers of a request if they are long, as long as the request or one of their values exists.
+#[cold]
+pub(super) fn charge_headers<B>(
+    connection: &ConnectionBudget,
+    request: &mut Request<B>,
+) -> Result<(), Status> {
+    let uri = request.uri();
+    let path_bytes = uri.path_and_query().map_or(0, |path| path.as_str().len());
+    let host_bytes = uri.authority().map_or(0, |host| host.as_str().len());
+    let headers = request.headers().iter();
+    let sizes = headers.map(|(name, value)| name.as_str().len() + value.len() + HEADER_COST_BYTES);
+    let bytes = path_bytes + host_bytes + sizes.sum::<usize>();
+    if bytes <= MAX_SMALL_BYTES {
+        return Ok(());
+    }
+
+    let mut charge = Charge::new(connection.clone());
+    charge.set(bytes)?;
+    let charge = Arc::new(charge);
+    for value in request.headers_mut().values_mut() {
+        let charged = Bytes::from_owner(ChargedValue {
+            value: value.clone(),
+            _charge: charge.clone(),
+        });
+        if let Ok(charged) = HeaderValue::from_maybe_shared(charged) {
+            *value = charged;
+        }
+    }
+    request.extensions_mut().insert(charge);
+    Ok(())
+}

@@ -1,0 +1,224 @@
+//! Takes memory away when delays are not enough: resets incomplete messages, refuses waiting ones, and closes connections.
+//!
+//! Guarantees: nothing is taken from a client, however slow it is, while no request needs that memory.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{Account, Claim, ClaimId, ClaimState, ClientId, Ledger, Standing};
+
+/// Interval at which stalled clients are searched while messages wait or connections are paused.
+pub(in crate::request_budget) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Time without progress after which a connection is stalled.
+pub(super) const SERVED_STALL_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const UNSERVED_STALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum time for sending a message while other connections wait.
+pub(super) const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum wait while complete messages use the budget and none of them ends, as without a quorum.
+pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
+/// Maximum time for executing a message while other connections wait. A write can wait 30 s for a quota and 7 s for the log.
+pub(super) const EXECUTION_TIMEOUT: Duration = Duration::from_secs(40);
+
+impl Standing {
+    fn stall_timeout(self) -> Duration {
+        match self {
+            Self::Served => SERVED_STALL_TIMEOUT,
+            Self::Unserved => UNSERVED_STALL_TIMEOUT,
+        }
+    }
+}
+
+/// The connections that wait for admission.
+struct Demand {
+    all: Vec<ClientId>,
+    /// Those whose next message does not fit into the free memory. The others wait because of their share.
+    without_room: Vec<ClientId>,
+    /// The size of all their messages.
+    bytes: usize,
+}
+
+impl Demand {
+    /// Returns whether another connection would profit from the memory of this one.
+    fn needs_memory_of(&self, account: &Account) -> bool {
+        let waiting = match account.standing {
+            Standing::Served => &self.without_room,
+            Standing::Unserved => &self.all,
+        };
+        waiting.iter().any(|client| *client != account.client.id)
+    }
+}
+
+impl Ledger {
+    /// Makes room for the messages that wait. Their requests call this at each [`CHECK_INTERVAL`].
+    pub(in crate::request_budget) fn check_messages(&mut self, now: Instant) {
+        if now < self.next_message_check || self.queued.is_empty() {
+            return;
+        }
+        self.next_message_check = now + CHECK_INTERVAL;
+        // A connection may have been served since it began to wait.
+        for client in self.queued.clone() {
+            self.update(client, |_| ());
+        }
+        self.admit_waiting(now);
+
+        let demand = self.demand();
+        if self.reset_stalled(&demand, now) == 0 {
+            self.refuse_overdue(now);
+            self.close_largest_holder(&demand, now);
+        }
+    }
+
+    fn demand(&self) -> Demand {
+        let free = self.free_bytes();
+        let lacks_room = |client: &ClientId| {
+            let next = self.accounts[client].queue[0];
+            self.claims[&next].bytes > free
+        };
+        let waiting = self.claims_in(ClaimState::Waiting);
+        Demand {
+            all: self.queued.iter().copied().collect(),
+            without_room: self.queued.iter().copied().filter(lacks_room).collect(),
+            bytes: waiting.map(|(_, claim)| claim.bytes).sum(),
+        }
+    }
+
+    fn claims_in(&self, state: ClaimState) -> impl Iterator<Item = (ClaimId, &Claim)> {
+        let claims = self.claims.iter().map(|(id, claim)| (*id, claim));
+        claims.filter(move |(_, claim)| claim.state == state)
+    }
+
+    /// Resets the stalled messages that have been incomplete the longest, until the demand is met. Returns their size.
+    fn reset_stalled(&mut self, demand: &Demand, now: Instant) -> usize {
+        let mut stalled: Vec<_> = self
+            .claims_in(ClaimState::Receiving)
+            .filter(|(_, claim)| self.is_stalled(claim, demand, now))
+            .map(|(id, claim)| (claim.since, id))
+            .collect();
+        stalled.sort_unstable();
+
+        let mut freed = 0;
+        for (_, id) in stalled {
+            if freed >= demand.bytes {
+                break;
+            }
+            if let Some(claim) = self.claims.get_mut(&id) {
+                freed += claim.bytes;
+                claim.enter(ClaimState::Reset, now);
+                self.counters.reset += 1;
+            }
+        }
+        freed
+    }
+
+    fn is_stalled(&self, claim: &Claim, demand: &Demand, now: Instant) -> bool {
+        let account = &self.accounts[&claim.client];
+        let idle = now - claim.since.max(account.received_at);
+        if demand.needs_memory_of(account) {
+            idle >= account.standing.stall_timeout() || now - claim.since >= RECEIVE_TIMEOUT
+        } else {
+            !account.queue.is_empty() && idle >= RECEIVE_TIMEOUT
+        }
+    }
+
+    /// Refuses waiting messages until their windows fit: the newest ones of the connections with the most, unserved first.
+    /// `newest` is the connection that has just added one.
+    pub(super) fn refuse_excess(&mut self, newest: ClientId, now: Instant) {
+        while let Some(account) = self.accounts.get(&newest)
+            && account.usage.waiting > self.max_connection_waiting
+            && let Some(id) = account.queue.back()
+        {
+            self.refuse(*id, now);
+        }
+        while self.waiting() > self.part_bytes {
+            let accounts = self.queued.iter().map(|client| &self.accounts[client]);
+            let largest = accounts.max_by_key(|account| {
+                let age = Reverse(account.queue[0]);
+                (account.standing, account.queue.len(), age)
+            });
+            let Some(id) = largest.and_then(|account| account.queue.back()) else {
+                return;
+            };
+            self.refuse(*id, now);
+        }
+    }
+
+    fn refuse_overdue(&mut self, now: Instant) {
+        let is_receiving = self.claims_in(ClaimState::Receiving).next().is_some();
+        if is_receiving || now - self.admitted_at < WAIT_TIMEOUT {
+            return;
+        }
+        let overdue: Vec<_> = self
+            .claims_in(ClaimState::Waiting)
+            .filter(|(_, claim)| now - claim.since >= WAIT_TIMEOUT)
+            .map(|(id, _)| id)
+            .collect();
+        for id in overdue {
+            self.refuse(id, now);
+        }
+    }
+
+    fn refuse(&mut self, id: ClaimId, now: Instant) {
+        let Some(claim) = self.claims.get_mut(&id) else {
+            return;
+        };
+        claim.enter(ClaimState::Refused, now);
+        self.counters.refused += 1;
+        let Claim { client, window, .. } = *claim;
+        self.update(client, |account| {
+            account.usage.waiting -= window;
+            account.queue.retain(|queued| *queued != id);
+        });
+    }
+
+    /// Closes the connection with the most admitted bytes among those whose requests do not end, for example because the
+    /// client reads no responses.
+    fn close_largest_holder(&mut self, demand: &Demand, now: Instant) {
+        let holders = self.claims.values().filter_map(|claim| {
+            let timeout = match claim.state {
+                ClaimState::Complete => EXECUTION_TIMEOUT,
+                ClaimState::Reset => self.accounts[&claim.client].standing.stall_timeout(),
+                ClaimState::Waiting | ClaimState::Receiving | ClaimState::Refused => return None,
+            };
+            (now - claim.since >= timeout).then(|| &self.accounts[&claim.client])
+        });
+        let largest = holders
+            .filter(|account| !account.client.must_close() && demand.needs_memory_of(account))
+            .max_by_key(|account| (account.standing, account.usage.admitted));
+        if let Some(account) = largest {
+            account.client.close();
+            self.counters.closed += 1;
+        }
+    }
+
+    /// Closes the stalled connections with the most buffered bytes, until the others can be read again.
+    pub(super) fn check_buffers(&mut self, now: Instant) {
+        if now < self.next_buffer_check {
+            return;
+        }
+        self.next_buffer_check = now + CHECK_INTERVAL;
+        for standing in [Standing::Unserved, Standing::Served] {
+            let mut open: Vec<_> = self
+                .accounts
+                .values()
+                .filter(|account| account.standing == standing && !account.client.must_close())
+                .collect();
+            open.sort_by_key(|account| Reverse(account.usage.buffered.total));
+
+            let sizes = open.iter().map(|account| account.usage.buffered.total);
+            let mut remaining: usize = sizes.sum();
+            for account in open {
+                let bytes = account.usage.buffered.total;
+                if remaining <= self.part_bytes / 2 || bytes == 0 {
+                    break;
+                }
+                if now - account.drained_at >= standing.stall_timeout() {
+                    account.client.close();
+                    self.counters.closed += 1;
+                    remaining -= bytes;
+                }
+            }
+        }
+    }
+}

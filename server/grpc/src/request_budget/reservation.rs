@@ -1,0 +1,139 @@
+//! The memory of one large message, from its first bytes until it is freed.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use tokio::time::{Instant, Sleep, sleep};
+
+use super::ConnectionBudget;
+use super::ledger::{CHECK_INTERVAL, ClaimId, ClaimState};
+use crate::status::Status;
+
+/// Memory for a message, which is released when this is dropped. The caller reads no more of the message until
+/// [`Reservation::poll_admitted`] is ready.
+pub struct Reservation {
+    connection: ConnectionBudget,
+    claim: ClaimId,
+    /// `None` after the admission.
+    wait: Option<Wait>,
+    /// The bytes of the message that the ledger knows of.
+    received_bytes: usize,
+}
+
+struct Wait {
+    window: usize,
+    check: Pin<Box<Sleep>>,
+}
+
+/// The buffer of a complete message. It is freed before its reservation.
+struct ReservedMessage {
+    message: Bytes,
+    _reservation: Reservation,
+}
+
+impl AsRef<[u8]> for ReservedMessage {
+    fn as_ref(&self) -> &[u8] {
+        &self.message
+    }
+}
+
+impl Reservation {
+    /// Requests `bytes` for a message that has begun to arrive.
+    pub fn new(connection: &ConnectionBudget, bytes: usize) -> Self {
+        let window = connection.0.meter.lock().window(bytes);
+        let mut ledger = connection.ledger().lock();
+        let claim = ledger.claim(&connection.0.client, bytes, window, Instant::now());
+        let is_admitted = ledger.state(claim) == ClaimState::Receiving;
+        drop(ledger);
+
+        let mut wait = None;
+        if !is_admitted {
+            connection.update(|meter| meter.begin_waiting(window));
+            let check = Box::pin(sleep(CHECK_INTERVAL));
+            wait = Some(Wait { window, check });
+        }
+        Self {
+            connection: connection.clone(),
+            claim,
+            wait,
+            received_bytes: 0,
+        }
+    }
+
+    /// Waits until the message may be read.
+    ///
+    /// # Errors
+    /// Too many messages wait.
+    pub fn poll_admitted(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        let Some(wait) = &mut self.wait else {
+            return Poll::Ready(Ok(()));
+        };
+        let mut is_check_due = false;
+        while wait.check.as_mut().poll(context).is_ready() {
+            wait.check.as_mut().reset(Instant::now() + CHECK_INTERVAL);
+            is_check_due = true;
+        }
+
+        let mut ledger = self.connection.ledger().lock();
+        if is_check_due {
+            ledger.check_messages(Instant::now());
+        }
+        match ledger.state(self.claim) {
+            ClaimState::Waiting => {
+                ledger.subscribe(self.claim, context.waker());
+                Poll::Pending
+            }
+            ClaimState::Refused => Poll::Ready(Err(Status::OVER_BUDGET)),
+            ClaimState::Receiving | ClaimState::Complete | ClaimState::Reset => {
+                drop(ledger);
+                self.end_waiting();
+                Poll::Ready(Ok(()))
+            }
+        }
+    }
+
+    /// Returns an error if the message has stalled while others need its memory. The caller has `received_bytes` of it, and
+    /// waits for more.
+    pub fn poll_reset(&mut self, context: &mut Context<'_>, received_bytes: usize) -> Poll<Status> {
+        let mut ledger = self.connection.ledger().lock();
+        if ledger.state(self.claim) == ClaimState::Reset {
+            return Poll::Ready(Status::RECEIVE_TIMEOUT);
+        }
+        let new_bytes = received_bytes.saturating_sub(self.received_bytes);
+        self.received_bytes = received_bytes;
+        ledger.receive(self.claim, new_bytes, Instant::now());
+        ledger.subscribe(self.claim, context.waker());
+        Poll::Pending
+    }
+
+    /// Returns the complete message, which keeps the reservation as long as any part of it exists.
+    pub fn attach(self, message: Bytes) -> Bytes {
+        let now = Instant::now();
+        let new_bytes = message.len().saturating_sub(self.received_bytes);
+        let mut ledger = self.connection.ledger().lock();
+        ledger.receive(self.claim, new_bytes, now);
+        ledger.complete(self.claim, message.len(), now);
+        drop(ledger);
+        Bytes::from_owner(ReservedMessage {
+            message,
+            _reservation: self,
+        })
+    }
+
+    fn end_waiting(&mut self) {
+        if let Some(wait) = self.wait.take() {
+            self.connection
+                .update(|meter| meter.end_waiting(wait.window));
+        }
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.end_waiting();
+        let mut ledger = self.connection.ledger().lock();
+        ledger.release(self.claim, Instant::now());
+    }
+}
