@@ -7,4 +7,5 @@ mod memory_limit;
 mod power_loss;
 mod resources;
 mod restore;
+mod unserved_requests;
 mod wrong_mtu;
