@@ -6,6 +6,7 @@
 
 mod completeness;
 mod configuration;
+mod incomplete_requests;
 mod probes;
 mod setups;
 mod table;

@@ -29,9 +29,10 @@ impl Variant {
     pub(super) fn has(self, guard: Guard) -> bool {
         match guard {
             Guard::MinVersion => self == Self::First,
-            Guard::MaxVersion | Guard::CipherSuites | Guard::HandshakeTimeout => {
-                self == Self::Second
-            }
+            Guard::MaxVersion
+            | Guard::CipherSuites
+            | Guard::HandshakeTimeout
+            | Guard::RequestBudget => self == Self::Second,
             _ => true,
         }
     }

@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use tonic::Request;
 
 use super::configuration::{ALLOWED_SUITE, Configuration};
+use super::incomplete_requests::{self, Reaction};
 use super::table::{Cell, Column, Guard};
 
 pub(super) const ROOT: &str = "root";
@@ -103,6 +104,7 @@ impl Probe<'_> {
             Guard::CipherSuites => self.rejects_suite(OTHER_SUITE).await?,
             Guard::HandshakeTimeout => self.closes_silent_connection().await?,
             Guard::HeaderSize => self.rejects_large_header().await?,
+            Guard::RequestBudget => return self.check_request_budget().await,
             Guard::Host => return self.check_host().await,
             Guard::Origin => {
                 let head = format!("GET /version HTTP/1.1\r\n{HOST}\r\nOrigin: http://other.test");
@@ -220,6 +222,20 @@ impl Probe<'_> {
             Some(url) => connect(url).await?,
             None => connect_tls(&self.listener.secure_url, ca, Some(allowed)).await?,
         }))
+    }
+
+    async fn check_request_budget(&self) -> Result<Cell> {
+        let method = match self.listener.column {
+            Column::Peer => "/peerpb.Peer/Hello",
+            Column::Repair => "/peerpb.Repair/Offer",
+            _ => "/etcdserverpb.KV/Put",
+        };
+        let channel = self.connect().await?.channel;
+        Ok(match incomplete_requests::send(channel, method).await? {
+            Reaction::Refused => self.cell(true),
+            Reaction::Waits => self.cell(false),
+            Reaction::NoSuchMethod => Cell::Absent,
+        })
     }
 
     async fn check_read(&self) -> Result<Cell> {

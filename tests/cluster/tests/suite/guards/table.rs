@@ -23,6 +23,7 @@ pub(super) enum Guard {
     CipherSuites,
     HandshakeTimeout,
     HeaderSize,
+    RequestBudget,
     Host,
     Origin,
     Gateway,
@@ -33,7 +34,7 @@ pub(super) enum Guard {
 }
 
 impl Guard {
-    pub(super) const ALL: [Self; 16] = [
+    pub(super) const ALL: [Self; 17] = [
         Self::TrustedCa,
         Self::Revocation,
         Self::AllowedNames,
@@ -43,6 +44,7 @@ impl Guard {
         Self::CipherSuites,
         Self::HandshakeTimeout,
         Self::HeaderSize,
+        Self::RequestBudget,
         Self::Host,
         Self::Origin,
         Self::Gateway,
@@ -63,6 +65,7 @@ impl Guard {
             Self::CipherSuites => "rejects other cipher suites",
             Self::HandshakeTimeout => "closes a connection that begins no handshake",
             Self::HeaderSize => "rejects oversized headers",
+            Self::RequestBudget => "limits the memory of incomplete requests",
             Self::Host => "rejects HTTP without TLS for other hosts",
             Self::Origin => "lets no other origin read a response",
             Self::Gateway => "serves no JSON gateway if it is disabled",
