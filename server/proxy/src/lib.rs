@@ -25,5 +25,10 @@ mod watch;
 pub use member_channel::MemberAccess;
 pub use proxy::{Options, Proxy};
 pub use registry::Registration;
+
+/// The decoders of this crate, for mutated input.
 #[cfg(any(test, feature = "fuzzing"))]
-pub use request_check::fuzzing;
+pub mod fuzzing {
+    pub use crate::registry::fuzzing::REGISTRY;
+    pub use crate::request_check::fuzzing::REQUESTS;
+}

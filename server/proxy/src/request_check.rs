@@ -5,7 +5,7 @@
 //! Decompresses messages, so that these limits count for their content.
 
 #[cfg(any(test, feature = "fuzzing"))]
-pub mod fuzzing;
+pub(crate) mod fuzzing;
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -12,8 +12,6 @@ use tonic::Status;
 use super::{MAX_MESSAGE_BYTES, check_message, convert};
 use crate::namespace::{Namespace, ranges_of_txn};
 
-pub use crate::registry::fuzzing::REGISTRY;
-
 /// Checks the transactions in the body of a request, and moves their keys to a namespace.
 pub const REQUESTS: Decoder = Decoder {
     name: "proxy-requests",
