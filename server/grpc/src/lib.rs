@@ -34,7 +34,7 @@ pub use reply::{
 };
 pub use request_budget::{
     Charge, ConnectionBudget, MAX_SMALL_BYTES, MeteredBody, MeteredStream, RequestBudget,
-    Reservation, Windows,
+    Reservation, WhileWaiting, Windows,
 };
 pub use request_stream::{RequestStream, decode, decode_streamed};
 pub use response_sink::{ResponseSink, StreamBody};

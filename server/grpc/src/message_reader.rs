@@ -1,7 +1,7 @@
 //! Reads the messages in the body of a gRPC request, within the budget for requests.
 //!
-//! Guarantees: no more than the first chunk of a large message is read before it is admitted, and it counts until it is freed.
-//! So does the content of a compressed one.
+//! Guarantees: a large message counts until it is freed, and so does the content of a compressed one. While it waits for its
+//! admission, its request counts with all that the client can send meanwhile.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -9,11 +9,12 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use hyper::body::Body;
+use metastore_proto::PREFIX_BYTES;
 
 use crate::code::Code;
 use crate::compression::{Encoding, decompress};
 use crate::framing::{Prefix, ReceivedBytes};
-use crate::request_budget::{Charge, ConnectionBudget, MAX_SMALL_BYTES, Reservation};
+use crate::request_budget::{Charge, ConnectionBudget, MAX_SMALL_BYTES, Reservation, WhileWaiting};
 use crate::status::Status;
 
 pub(crate) const NO_MESSAGE: Status = Status::new(
@@ -26,6 +27,10 @@ const MANY_MESSAGES: Status = Status::new(
 );
 const UNEXPECTED_EOF: Status = Status::new(Code::Internal, "unexpected EOF");
 
+/// The only message of a request is read while it waits if it has at most this size. Then it counts with its length. An unread
+/// one counts with the whole window of its stream, because the client can send more data after it.
+const MAX_READ_AHEAD_BYTES: usize = 256 << 10;
+
 /// Reads messages with at most `limit` bytes.
 pub struct MessageReader<B> {
     /// `None` after its end.
@@ -37,6 +42,8 @@ pub struct MessageReader<B> {
     charge: Charge,
     limit: usize,
     encoding: Encoding,
+    /// Whether the request must have exactly one message.
+    is_single: bool,
 }
 
 impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
@@ -49,11 +56,13 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
             charge: Charge::new(connection),
             limit,
             encoding,
+            is_single: false,
         }
     }
 
     /// Returns the single message of a request. It is incomplete until the body has ended.
     pub async fn single_message(&mut self) -> Result<Bytes, Status> {
+        self.is_single = true;
         let message = poll_fn(|context| self.poll_content(context)).await;
         let message = message.inspect_err(|_| self.abort())?.ok_or(NO_MESSAGE)?;
         let has_ended = poll_fn(|context| self.poll_end(context, message.len())).await;
@@ -148,11 +157,44 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
         if self.is_compressed(prefix) {
             bytes += self.limit;
         }
+        let reads_ahead = self.is_single && prefix.length <= MAX_READ_AHEAD_BYTES;
+        let while_waiting = if reads_ahead {
+            // The minimum stands for the other memory of a request whose compressed message is tiny.
+            let max_bytes = prefix.length.max(MAX_SMALL_BYTES);
+            WhileWaiting::Read { max_bytes }
+        } else {
+            let max_bytes = usize::MAX;
+            WhileWaiting::Unread { max_bytes }
+        };
+
         self.charge.clear();
-        let reservation = self
+        let reserve = || {
+            Box::new(Reservation::new(
+                self.charge.connection(),
+                bytes,
+                while_waiting,
+            ))
+        };
+        let admission = self
             .reservation
-            .get_or_insert_with(|| Box::new(Reservation::new(self.charge.connection(), bytes)));
-        reservation.poll_admitted(context)
+            .get_or_insert_with(reserve)
+            .poll_admitted(context);
+        if admission.is_pending() && reads_ahead {
+            return self.poll_read_ahead(context, prefix).map(Err);
+        }
+        admission
+    }
+
+    /// Reads the only message of a request while it waits. Is ready only if the request fails.
+    fn poll_read_ahead(&mut self, context: &mut Context<'_>, prefix: Prefix) -> Poll<Status> {
+        while self.received.bytes().len() <= PREFIX_BYTES + prefix.length {
+            match ready!(self.poll_chunk(context, 0)) {
+                Ok(true) => {}
+                Ok(false) => return Poll::Pending,
+                Err(status) => return Poll::Ready(status),
+            }
+        }
+        Poll::Ready(MANY_MESSAGES)
     }
 
     /// Takes a complete message, and returns its content.
@@ -297,6 +339,52 @@ mod tests {
         let (open, third) = futures::join!(open, next(&mut third));
         assert_eq!(open, Err(Status::RECEIVE_TIMEOUT));
         assert_eq!(third.unwrap().len(), LARGE);
+    }
+
+    /// Returns the messages that leave no room for others.
+    async fn fill(budget: &Arc<RequestBudget>) -> [Bytes; 2] {
+        let [mut first, mut second] = [(); 2].map(|()| reader(budget.connection(), &framed(LARGE)));
+        [next(&mut first).await, next(&mut second).await].map(Result::unwrap)
+    }
+
+    /// Returns how many requests with these bytes can wait.
+    async fn count_waiting(bytes: &[u8], is_single: bool) -> usize {
+        let budget = budget();
+        let _admitted = fill(&budget).await;
+        let connection = budget.connection();
+        let mut readers = Vec::new();
+        loop {
+            let mut reader = reader(connection.clone(), bytes);
+            reader.is_single = is_single;
+            if let Some(result) = next(&mut reader).now_or_never() {
+                assert_eq!(result, Err(Status::OVER_BUDGET));
+                return readers.len();
+            }
+            readers.push(reader);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_waiting_message_counts_with_what_its_client_can_send() {
+        let plain = framed(LARGE / 32);
+        let compressed = Encoding::Gzip.encode(EncodedMessage::from_framed(plain.clone().into()));
+        let compressed = compressed.await.into_chunks().collect::<Vec<_>>().concat();
+
+        // The waiting messages have 4 MiB, and the window of a stream has 256 KiB.
+        assert_eq!(count_waiting(&plain, false).await, 16);
+        assert_eq!(count_waiting(&plain, true).await, 128);
+        assert_eq!(count_waiting(&compressed, true).await, 256);
+        assert_eq!(count_waiting(&framed(LARGE), true).await, 16);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn data_after_a_single_message_fails_its_request_while_it_waits() {
+        let budget = budget();
+        let _admitted = fill(&budget).await;
+        let bytes = [framed(LARGE / 32), vec![0]].concat();
+        let mut reader = reader(budget.connection(), &bytes);
+        let result = reader.single_message().now_or_never();
+        assert_eq!(result, Some(Err(MANY_MESSAGES)));
     }
 
     #[tokio::test(start_paused = true)]

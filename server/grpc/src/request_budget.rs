@@ -33,7 +33,7 @@ use ledger::Ledger;
 use meter::Meter;
 pub use metered_body::MeteredBody;
 pub use metered_stream::MeteredStream;
-pub use reservation::Reservation;
+pub use reservation::{Reservation, WhileWaiting};
 
 /// Maximum size of a message that needs no [`Reservation`]: the payload of one frame of HTTP/2.
 pub const MAX_SMALL_BYTES: usize = 16 << 10;

@@ -9,7 +9,9 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use hyper::body::Body as _;
-use metastore_grpc::{self as grpc, Charge, Code, ConnectionBudget, MAX_SMALL_BYTES, Reservation};
+use metastore_grpc::{
+    self as grpc, Charge, Code, ConnectionBudget, MAX_SMALL_BYTES, Reservation, WhileWaiting,
+};
 use metastore_proto::description::Message;
 
 use super::json::{self, JsonSplitter};
@@ -125,7 +127,10 @@ impl RequestMessages {
     fn poll_reserve(&mut self, context: &mut Context<'_>) -> Poll<Result<(), RpcError>> {
         self.charge.clear();
         let reservation = self.reservation.get_or_insert_with(|| {
-            Reservation::new(self.charge.connection(), self.reservation_bytes)
+            // hyper rejects a body that is longer than its header says.
+            let max_bytes = self.reservation_bytes;
+            let while_waiting = WhileWaiting::Unread { max_bytes };
+            Reservation::new(self.charge.connection(), max_bytes, while_waiting)
         });
         ready!(reservation.poll_admitted(context))?;
         self.values.reserve(self.reservation_bytes);

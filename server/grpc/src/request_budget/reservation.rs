@@ -11,8 +11,16 @@ use super::ConnectionBudget;
 use super::ledger::{CHECK_INTERVAL, ClaimId, ClaimState};
 use crate::status::Status;
 
-/// Memory for a message, which is released when this is dropped. The caller reads no more of the message until
-/// [`Reservation::poll_admitted`] is ready.
+/// What a request holds while its message waits for admission.
+#[derive(Clone, Copy, Debug)]
+pub enum WhileWaiting {
+    /// The caller does not read the body, so the client can fill its window, unless the whole body is shorter than this.
+    Unread { max_bytes: usize },
+    /// The caller continues to read, and fails the request if more than this arrives.
+    Read { max_bytes: usize },
+}
+
+/// Memory for a message, which is released when this is dropped.
 pub struct Reservation {
     connection: ConnectionBudget,
     claim: ClaimId,
@@ -23,7 +31,8 @@ pub struct Reservation {
 }
 
 struct Wait {
-    window: usize,
+    /// The window in which data can arrive, if the caller does not read it.
+    unread_window: Option<usize>,
     check: Pin<Box<Sleep>>,
 }
 
@@ -41,8 +50,13 @@ impl AsRef<[u8]> for ReservedMessage {
 
 impl Reservation {
     /// Requests `bytes` for a message that has begun to arrive.
-    pub fn new(connection: &ConnectionBudget, bytes: usize) -> Self {
-        let window = connection.0.meter.lock().window(bytes);
+    pub fn new(connection: &ConnectionBudget, bytes: usize, while_waiting: WhileWaiting) -> Self {
+        let (window, is_read) = match while_waiting {
+            WhileWaiting::Unread { max_bytes } => {
+                (connection.0.meter.lock().window(max_bytes), false)
+            }
+            WhileWaiting::Read { max_bytes } => (max_bytes, true),
+        };
         let mut ledger = connection.ledger().lock();
         let claim = ledger.claim(&connection.0.client, bytes, window, Instant::now());
         let is_admitted = ledger.state(claim) == ClaimState::Receiving;
@@ -50,9 +64,13 @@ impl Reservation {
 
         let mut wait = None;
         if !is_admitted {
-            connection.update(|meter| meter.begin_waiting(window));
-            let check = Box::pin(sleep(CHECK_INTERVAL));
-            wait = Some(Wait { window, check });
+            if !is_read {
+                connection.update(|meter| meter.begin_waiting(window));
+            }
+            wait = Some(Wait {
+                unread_window: (!is_read).then_some(window),
+                check: Box::pin(sleep(CHECK_INTERVAL)),
+            });
         }
         Self {
             connection: connection.clone(),
@@ -62,7 +80,7 @@ impl Reservation {
         }
     }
 
-    /// Waits until the message may be read.
+    /// Waits until the message has its memory.
     ///
     /// # Errors
     /// Too many messages wait.
@@ -123,9 +141,8 @@ impl Reservation {
     }
 
     fn end_waiting(&mut self) {
-        if let Some(wait) = self.wait.take() {
-            self.connection
-                .update(|meter| meter.end_waiting(wait.window));
+        if let Some(window) = self.wait.take().and_then(|wait| wait.unread_window) {
+            self.connection.update(|meter| meter.end_waiting(window));
         }
     }
 }
