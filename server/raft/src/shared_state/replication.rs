@@ -77,8 +77,12 @@ impl ReplicationState {
         }
     }
 
-    /// Returns false for a follower that would have to give up the leadership again.
+    /// Returns false for a follower to which a transfer would fail, or that would have to give up
+    /// the leadership again.
     pub(crate) fn can_follower_replicate(&self, id: u64) -> bool {
+        if self.blocked_followers.lock().contains(&id) {
+            return false;
+        }
         let faults = self.follower_faults.lock();
         faults.get(&id).is_none_or(|fault| !fault.cannot_replicate)
     }
@@ -106,5 +110,24 @@ impl ReplicationState {
             paths.extend(leader.map(|id| [local_id, id]));
         }
         paths
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neither_a_blocked_follower_nor_one_that_has_handed_over_gets_the_leadership() {
+        let state = ReplicationState::default();
+        state.blocked_followers.lock().insert(2);
+        let response = AppendResponse {
+            cannot_replicate: true,
+            ..AppendResponse::default()
+        };
+        state.record_faults(3, &response);
+
+        let can_replicate = [2, 3, 4].map(|id| state.can_follower_replicate(id));
+        assert_eq!(can_replicate, [false, false, true]);
     }
 }
