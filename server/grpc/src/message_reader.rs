@@ -342,9 +342,14 @@ mod tests {
     }
 
     /// Returns the messages that leave no room for others.
-    async fn fill(budget: &Arc<RequestBudget>) -> [Bytes; 2] {
-        let [mut first, mut second] = [(); 2].map(|()| reader(budget.connection(), &framed(LARGE)));
-        [next(&mut first).await, next(&mut second).await].map(Result::unwrap)
+    async fn fill(budget: &Arc<RequestBudget>) -> Vec<Bytes> {
+        let mut messages = Vec::new();
+        for _ in 0..4 {
+            let connection = budget.connection();
+            connection.mark_served();
+            messages.push(next(&mut reader(connection, &framed(LARGE))).await.unwrap());
+        }
+        messages
     }
 
     /// Returns how many requests with these bytes can wait.
@@ -357,7 +362,7 @@ mod tests {
             let mut reader = reader(connection.clone(), bytes);
             reader.is_single = is_single;
             if let Some(result) = next(&mut reader).now_or_never() {
-                assert_eq!(result, Err(Status::OVER_BUDGET));
+                assert_eq!(result.err(), Some(Status::OVER_BUDGET));
                 return readers.len();
             }
             readers.push(reader);

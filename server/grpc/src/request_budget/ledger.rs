@@ -16,6 +16,9 @@ pub(super) use eviction::CHECK_INTERVAL;
 
 /// A connection makes progress each time that its admitted messages have grown by this size.
 const PROGRESS_BYTES: usize = 64 << 10;
+/// Unserved connections get an eighth of a part beyond their half for messages up to this size. Otherwise a few slow uploads
+/// would hold up each new client.
+const MAX_SHORT_BYTES: usize = 256 << 10;
 
 pub(super) type ClaimId = u64;
 type ClientId = u64;
@@ -124,6 +127,10 @@ pub(super) struct Ledger {
     served: Usage,
     unserved: Usage,
     admitted_at: Instant,
+    /// The last check of the messages, or the time since which some wait if that is later.
+    observed_at: Instant,
+    /// The end of the last time in which this process did not run.
+    resumed_at: Instant,
     next_message_check: Instant,
     next_buffer_check: Instant,
     counters: Counters,
@@ -141,6 +148,8 @@ impl Ledger {
             served: Usage::default(),
             unserved: Usage::default(),
             admitted_at: now,
+            observed_at: now,
+            resumed_at: now,
             next_message_check: now,
             next_buffer_check: now,
             counters: Counters::default(),
@@ -183,6 +192,9 @@ impl Ledger {
             waker: None,
         };
         self.claims.insert(id, claim);
+        if self.queued.is_empty() {
+            self.observed_at = now;
+        }
         self.open_account(client, now);
         self.update(client.id, |account| {
             account.usage.waiting += window;
@@ -337,8 +349,12 @@ impl Ledger {
     /// Returns whether the next message of a connection leaves enough for the others.
     fn is_within_share(&self, account: &Account) -> bool {
         let bytes = self.claims[&account.queue[0]].bytes;
+        let mut max_unserved = self.half_part();
+        if bytes <= MAX_SHORT_BYTES {
+            max_unserved += self.part_bytes / 8;
+        }
         if account.standing == Standing::Unserved
-            && self.unserved.admitted + bytes.min(self.half_part() / 2) > self.half_part()
+            && self.unserved.admitted + bytes.min(self.half_part() / 2) > max_unserved
         {
             return false;
         }

@@ -11,6 +11,8 @@ use super::{Account, Claim, ClaimId, ClaimState, ClientId, Ledger, Standing};
 
 /// Interval at which stalled clients are searched while messages wait or connections are paused.
 pub(in crate::request_budget) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// A longer time between two checks means that this process did not run. Its clients could not make progress meanwhile.
+const MAX_CHECK_GAP: Duration = Duration::from_secs(1);
 /// Time without progress after which a connection is stalled.
 pub(super) const SERVED_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) const UNSERVED_STALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -57,6 +59,10 @@ impl Ledger {
             return;
         }
         self.next_message_check = now + CHECK_INTERVAL;
+        if now - std::mem::replace(&mut self.observed_at, now) > MAX_CHECK_GAP {
+            self.resumed_at = now;
+        }
+
         // A connection may have been served since it began to wait.
         for client in self.queued.clone() {
             self.update(client, |_| ());
@@ -114,7 +120,7 @@ impl Ledger {
 
     fn is_stalled(&self, claim: &Claim, demand: &Demand, now: Instant) -> bool {
         let account = &self.accounts[&claim.client];
-        let idle = now - claim.since.max(account.received_at);
+        let idle = now - claim.since.max(account.received_at).max(self.resumed_at);
         if demand.needs_memory_of(account) {
             idle >= account.standing.stall_timeout() || now - claim.since >= RECEIVE_TIMEOUT
         } else {

@@ -56,8 +56,11 @@ impl Fixture {
     }
 
     fn pass(&mut self, duration: Duration) {
-        self.now += duration;
-        self.ledger.check_messages(self.now);
+        let end = self.now + duration;
+        while self.now < end {
+            self.now += CHECK_INTERVAL;
+            self.ledger.check_messages(self.now);
+        }
     }
 
     fn buffer(&mut self, client: &Arc<Client>, total: usize) {
@@ -142,6 +145,34 @@ fn the_longest_incomplete_message_is_reset_only_when_another_one_waits() {
     assert_eq!(fixture.count(&others, Receiving), 3);
     fixture.ledger.release(oldest[0], fixture.now);
     assert_eq!(fixture.count(&waiting, Receiving), 1);
+}
+
+#[test]
+fn slow_uploads_leave_room_for_short_messages_of_new_clients() {
+    let mut fixture = Fixture::new();
+    fixture.claim_each(Standing::Unserved, 10);
+    let client = fixture.client(Standing::Unserved);
+    let claim = |_| {
+        fixture
+            .ledger
+            .claim(&client, MAX_SHORT_BYTES, WINDOW, fixture.now)
+    };
+    let short: Vec<_> = (0..10).map(claim).collect();
+    assert_eq!(fixture.count(&short, Receiving), 4);
+
+    let served = fixture.claim_each(Standing::Served, 10);
+    assert_eq!(fixture.count(&served, Receiving), 4);
+}
+
+#[test]
+fn time_in_which_the_process_did_not_run_is_no_stall_of_its_clients() {
+    let mut fixture = Fixture::new();
+    let messages = fixture.claim_each(Standing::Unserved, 5);
+    fixture.now += 2 * UNSERVED_STALL_TIMEOUT;
+    fixture.pass(UNSERVED_STALL_TIMEOUT);
+    assert_eq!(fixture.count(&messages, Reset), 0);
+    fixture.pass(CHECK_INTERVAL);
+    assert_eq!(fixture.count(&messages, Reset), 1);
 }
 
 #[test]
