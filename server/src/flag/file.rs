@@ -32,11 +32,14 @@ const KEYS_WITHOUT_FLAG: [&str; 3] = [
     "client-transport-security.skip-client-san-verification",
 ];
 
-/// The parser needs up to a hundred times as much memory.
+/// The parser needs up to four hundred times as much memory.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 /// For each token, the parser visits all open `[` and `{`, and it checks their depth only at the
 /// end. Only the parser can tell which of them are open, so all of them count.
 const MAX_BRACKETS: usize = 4096;
+/// A section with a longer path is unknown, and is reported as a whole. Otherwise each of its keys
+/// would repeat that path.
+const MAX_SECTION_PATH_BYTES: usize = 128;
 /// How much larger a document may be with its aliases replaced than the file.
 const MAX_EXPANSION_FACTOR: usize = 4;
 /// A short document may be larger by this size.
@@ -243,7 +246,9 @@ fn fill(values: &mut Values) {
 fn collect_leaves(prefix: &str, map: &Map, keys: &mut Vec<String>) {
     for (key, node) in map {
         match node {
-            YamlValue::Map(map) => collect_leaves(&format!("{prefix}{key}."), map, keys),
+            YamlValue::Map(map) if prefix.len() + key.len() <= MAX_SECTION_PATH_BYTES => {
+                collect_leaves(&format!("{prefix}{key}."), map, keys);
+            }
             YamlValue::Null => {}
             _ => keys.push(format!("{prefix}{key}")),
         }
@@ -529,5 +534,15 @@ mod tests {
         }
         assert!(error("value-cache-bytes: 2x").contains("such as 512Mi"));
         assert!(error("quota-backend-bytes: 2Gi").contains("of type int64"));
+    }
+
+    #[test]
+    fn a_section_with_a_long_name_is_one_unknown_key() {
+        let name = "k".repeat(MAX_SECTION_PATH_BYTES + 1);
+        let text = format!("{name}: {{ a: 1, b: 2 }}\nshort: {{ c: 3 }}");
+        let root = root(text.as_bytes(), &mut Vec::new()).expect("valid");
+        let mut keys = Vec::new();
+        collect_leaves("", &root, &mut keys);
+        assert_eq!(keys, [name.as_str(), "short.c"]);
     }
 }
