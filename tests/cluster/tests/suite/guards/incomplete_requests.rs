@@ -9,8 +9,8 @@ use anyhow::Result;
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
 use hyper::body::{Body, Frame};
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 use tower::ServiceExt;
 
 const MESSAGE_BYTES: u32 = 1_400_000;
@@ -18,6 +18,8 @@ const MESSAGE_BYTES: u32 = 1_400_000;
 const REQUESTS: usize = 400;
 /// A port with a budget refuses a request as soon as it has read its length.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(15);
+/// A member and a proxy send this text with different codes.
+const REFUSAL: &str = "etcdserver: too many requests";
 
 pub(super) enum Reaction {
     Refused,
@@ -61,8 +63,8 @@ pub(super) async fn send(channel: Channel, method: &str) -> Result<Reaction> {
     };
     let response = first.and_then(Result::ok);
     let status = response.and_then(|response| Status::from_header_map(response.headers()));
-    Ok(match status.map(|status| status.code()) {
-        Some(Code::ResourceExhausted) => Reaction::Refused,
+    Ok(match status.as_ref().map(Status::message) {
+        Some(REFUSAL) => Reaction::Refused,
         _ => Reaction::NoSuchMethod,
     })
 }
