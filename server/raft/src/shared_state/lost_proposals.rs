@@ -3,53 +3,71 @@
 //! A proposal is lost if its connection ends or is given up. That does not happen while its bytes
 //! arrive, however slowly.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// A smaller proposal fits into one packet of any network.
 pub(crate) const MIN_LARGE_BYTES: usize = 1_000;
 /// The arrival of this size shows that large packets pass, also with jumbo frames.
 const MIN_PROOF_BYTES: usize = 16 << 10;
+/// The attempts of one write differ by a few bytes, and count as the same size.
+const SIZE_CLASS_BYTES: usize = 64;
 /// Losses that are further apart are unrelated.
 const MAX_GAP: Duration = Duration::from_secs(30);
 
+/// The losses of one term. A loss counts until a proposal of its size has arrived.
 #[derive(Default)]
-pub(crate) struct LostProposals(Option<Losses>);
-
-/// Losses between which no proposal of their size has arrived.
-struct Losses {
+pub(crate) struct LostProposals {
     term: u64,
+    by_size_class: BTreeMap<usize, Period>,
+}
+
+/// The times of the first and the last of several losses.
+struct Period {
     first: Instant,
     last: Instant,
-    largest_bytes: usize,
 }
 
 impl LostProposals {
     pub(crate) fn record_loss(&mut self, now: Instant, term: u64, bytes: usize) {
-        self.0
-            .take_if(|losses| losses.term != term || now - losses.last > MAX_GAP);
-        let losses = self.0.get_or_insert(Losses {
-            term,
+        if self.recent_period(now, term).is_none() {
+            self.term = term;
+            self.by_size_class.clear();
+        }
+
+        let losses = self.by_size_class.entry(size_class(bytes));
+        let period = losses.or_insert(Period {
             first: now,
             last: now,
-            largest_bytes: bytes,
         });
-        losses.last = now;
-        losses.largest_bytes = losses.largest_bytes.max(bytes);
+        period.last = now;
     }
 
     pub(crate) fn record_arrival(&mut self, bytes: usize) {
-        self.0
-            .take_if(|losses| bytes >= losses.largest_bytes.min(MIN_PROOF_BYTES));
+        let arrived = size_class(bytes);
+        self.by_size_class.retain(|class, _| *class > arrived);
     }
 
     /// Returns whether proposals of `term` have been lost for at least `timeout`, until recently.
     pub(crate) fn is_lasting(&self, now: Instant, term: u64, timeout: Duration) -> bool {
-        self.0.as_ref().is_some_and(|losses| {
-            losses.term == term
-                && losses.last - losses.first >= timeout
-                && now - losses.last <= MAX_GAP
-        })
+        let period = self.recent_period(now, term);
+        period.is_some_and(|period| period.last - period.first >= timeout)
     }
+
+    /// Returns the period of all losses, unless it has ended long ago or in another term.
+    fn recent_period(&self, now: Instant, term: u64) -> Option<Period> {
+        let periods = self.by_size_class.values();
+        let first = periods.clone().map(|period| period.first).min()?;
+        let last = periods.map(|period| period.last).max()?;
+        if term != self.term || now - last > MAX_GAP {
+            return None;
+        }
+        Some(Period { first, last })
+    }
+}
+
+fn size_class(bytes: usize) -> usize {
+    bytes.min(MIN_PROOF_BYTES) / SIZE_CLASS_BYTES
 }
 
 #[cfg(test)]
@@ -75,5 +93,21 @@ mod tests {
 
         lost.record_arrival(5_000);
         assert!(!lost.is_lasting(at(11), 7, timeout));
+    }
+
+    #[test]
+    fn a_write_that_arrives_ends_its_losses_although_it_was_once_lost_in_a_larger_batch() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let timeout = Duration::from_secs(5);
+        let mut lost = LostProposals::default();
+
+        lost.record_loss(at(0), 7, 5_001);
+        lost.record_loss(at(7), 7, 5_300);
+        lost.record_loss(at(14), 7, 5_002);
+        assert!(lost.is_lasting(at(15), 7, timeout));
+
+        lost.record_arrival(5_000);
+        assert!(!lost.is_lasting(at(15), 7, timeout));
     }
 }
