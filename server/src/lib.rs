@@ -9,6 +9,7 @@ pub mod discovery;
 pub mod duration;
 pub mod file_budget;
 pub mod flag;
+mod freed_memory;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 pub mod init_daemon;

@@ -5,12 +5,16 @@ use std::sync::Arc;
 use metastore_api::ClientApi;
 use metastore_node::Node;
 
+use crate::freed_memory::Purger;
 use crate::memory_limit::MemoryBudget;
 
 /// Runs until it is dropped. The member was started with `budget`.
 pub(super) async fn follow_limit(mut budget: MemoryBudget, node: Node, client_api: Arc<ClientApi>) {
+    let purger = Purger::start(budget.limit);
     loop {
         budget.limit = budget.limit.wait_changed().await;
+        purger.set_limit(budget.limit);
+
         let sizes = budget.store_sizes();
         node.resize_memory(sizes, budget.write_queue_bytes()).await;
         client_api.resize_request_budget(budget.limit.request_bytes());

@@ -24,6 +24,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::freed_memory::Purger;
 use crate::memory_limit::MemoryLimit;
 
 /// Time for finishing requests when the proxy stops.
@@ -56,11 +57,14 @@ pub(super) fn start_budget() -> Arc<RequestBudget> {
         connection_bytes: FlowControl::CLIENT_REQUESTS.connection_window as usize,
     };
     let budget = RequestBudget::new(limit.request_bytes(), windows);
+
     let resized = budget.clone();
+    let purger = Purger::start(limit);
     tokio::spawn(async move {
         loop {
             limit = limit.wait_changed().await;
             resized.resize(limit.request_bytes());
+            purger.set_limit(limit);
         }
     });
     budget
