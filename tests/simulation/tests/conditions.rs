@@ -75,6 +75,11 @@ fn half_broken_networks() {
 }
 
 #[test]
+fn a_proposal_that_arrives_after_its_connection_was_given_up_ends_the_report() {
+    simulate(7, 3, 2, "half-broken:14");
+}
+
+#[test]
 fn a_leader_that_cannot_be_replaced_stays() {
     simulate(1, 3, 1, "needed-leader:15");
 }

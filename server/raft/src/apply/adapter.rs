@@ -84,6 +84,14 @@ impl StateMachineAdapter {
             _ => None,
         };
         self.history.record(&mut self.machine, position, proposal);
+
+        // A proposal can reach the leader although its connection was given up.
+        if let (EntryPayload::Normal(proposal), Some(batch)) = (&entry.payload, batch)
+            && batch.origin == self.shared.member_id
+        {
+            self.shared.replication.record_arrival(proposal.byte_len());
+        }
+
         match (&entry.payload, batch) {
             (EntryPayload::Membership(membership), _) => {
                 apply_membership(&mut self.machine, entry.log_id, membership);

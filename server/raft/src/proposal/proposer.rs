@@ -23,7 +23,6 @@ use crate::proposal::append::{AppendOutcome, append};
 use crate::proposal::queue::{Batch, MAX_ENTRY_COST, Queue};
 use crate::replica::Replica;
 use crate::shared_state::Leadership;
-use crate::shared_state::lost_proposals::MIN_LARGE_BYTES;
 use crate::types::Proposal;
 
 /// Maximum number of entries in flight. More would make each entry smaller; fewer would leave the disk idle while a
@@ -328,13 +327,15 @@ impl Attempt {
             term,
         };
         let response = links.control.call(Kind::Propose, &request).await;
-        if request.entry.len() >= MIN_LARGE_BYTES {
-            let mut lost = self.replica.shared.replication.lost_proposals.lock();
-            match &response {
-                Ok(_) => lost.record_arrival(request.entry.len()),
-                Err(CallError::Lost) => lost.record_loss(Instant::now(), term, request.entry.len()),
-                Err(_) => {}
+
+        let shared = &self.replica.shared;
+        match &response {
+            Ok(_) => shared.replication.record_arrival(request.entry.len()),
+            // If no client waits any more, this member has probably applied the entry already.
+            Err(CallError::Lost) if shared.waiters.contains(self.sequence) => {
+                shared.replication.record_loss(term, request.entry.len());
             }
+            Err(_) => {}
         }
 
         let response = response.map(|response: ProposeResponse| {

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Instant;
 
 use metastore_metrics::Gauge;
 use metastore_proto::peerpb::AppendResponse;
 use parking_lot::Mutex;
 
 use crate::shared_state::arrivals::Arrivals;
-use crate::shared_state::lost_proposals::LostProposals;
+use crate::shared_state::lost_proposals::{LostProposals, MIN_LARGE_BYTES};
 
 /// The sender and the receiver of messages.
 pub(crate) type Path = [u64; 2];
@@ -51,6 +52,21 @@ impl Default for ReplicationState {
 }
 
 impl ReplicationState {
+    /// Records that a proposal of this member has reached its leader.
+    pub(crate) fn record_arrival(&self, bytes: usize) {
+        if bytes >= MIN_LARGE_BYTES {
+            self.lost_proposals.lock().record_arrival(bytes);
+        }
+    }
+
+    /// Records that the connection of a proposal to the leader of `term` was lost.
+    pub(crate) fn record_loss(&self, term: u64, bytes: usize) {
+        if bytes >= MIN_LARGE_BYTES {
+            let mut lost = self.lost_proposals.lock();
+            lost.record_loss(Instant::now(), term, bytes);
+        }
+    }
+
     /// Returns whether this member avoids leadership, because its entries did not get through and
     /// the others are a quorum without it.
     pub(crate) fn cannot_replicate(&self) -> bool {
