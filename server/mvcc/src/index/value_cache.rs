@@ -1,4 +1,6 @@
 //! The cached values of current keys.
+//!
+//! Guarantees that they exceed their budget by at most an eighth and one value.
 
 use std::sync::Arc;
 
@@ -27,6 +29,10 @@ impl Cache {
 
 /// Above this number, the writer frees evicted values itself.
 const MAX_EVICTED_VALUES: usize = 64 << 10;
+/// The clock hand visits one further leaf for each so many bytes of a new value.
+const BYTES_PER_VISIT: usize = 1 << 10;
+/// Limits the time for which one value holds the lock of the index.
+const MAX_VISITS: usize = 64;
 
 impl Index {
     pub(crate) fn cached_bytes(&self) -> usize {
@@ -38,11 +44,25 @@ impl Index {
         self.cache.bytes + bytes <= self.cache.budget
     }
 
-    /// Updates the size of the cache, and evicts values if it exceeds its limit.
-    pub(crate) fn count_cached(&mut self, added: usize, removed: usize) {
+    /// Returns whether a new value is cached. None is while the eviction lags far behind, because
+    /// the clock hand passes leaves that have nothing to evict.
+    pub(super) fn admits_value(&self) -> bool {
+        let budget = self.cache.budget;
+        self.is_cache_enabled() && self.cache.bytes <= budget.saturating_add(budget / 8)
+    }
+
+    pub(super) fn count_cached(&mut self, added: usize, removed: usize) {
         self.cache.bytes = self.cache.bytes + added - removed;
-        if self.cache.bytes > self.cache.budget {
+    }
+
+    /// Evicts values if the cache exceeds its budget. The effort follows the size of a new value,
+    /// whether or not that was admitted.
+    #[inline]
+    pub(super) fn evict_for(&mut self, value_bytes: usize) {
+        let mut visits = (1 + value_bytes / BYTES_PER_VISIT).min(MAX_VISITS);
+        while visits > 0 && !self.has_room(0) {
             self.advance_clock_hand();
+            visits -= 1;
         }
     }
 
@@ -61,13 +81,19 @@ impl Index {
     /// Caches a value from the engine, if it is still the current one and no reader uses its leaf.
     pub(crate) fn cache_value(&mut self, key: &[u8], revision: Revision, kv: Arc<[u8]>) {
         let bytes = kv.len();
+        let is_admitted = self.admits_value();
         let Some(entry) = self.tree.try_get_mut(key) else {
             return;
         };
-        if entry.value.is_none() && entry.current.revision() == revision && entry.is_live() {
+        if entry.value.is_some() || entry.current.revision() != revision || !entry.is_live() {
+            return;
+        }
+
+        if is_admitted {
             entry.value = Some(kv);
             self.count_cached(bytes, 0);
         }
+        self.evict_for(bytes);
     }
 
     /// Visits one leaf: keeps the values that were read since the last visit and evicts the others. Skips a leaf that a

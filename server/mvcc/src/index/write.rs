@@ -104,7 +104,7 @@ impl Index {
         revision: Revision,
         scratch: &mut Vec<u8>,
     ) -> PutResult {
-        let caches = self.is_cache_enabled();
+        let caches = self.admits_value();
         let mut replaced = None;
         let mut written: Option<(Arc<[u8]>, Version)> = None;
         self.tree.edit(key, &mut |entry| {
@@ -142,6 +142,7 @@ impl Index {
             .and_then(|replaced| replaced.value.as_ref())
             .map_or(0, |value| value.len());
         self.count_cached(if caches { kv.len() } else { 0 }, uncached);
+        self.evict_for(kv.len());
         let live = replaced
             .as_ref()
             .filter(|replaced| replaced.version.is_live());

@@ -258,6 +258,38 @@ fn a_resized_cache_evicts_at_once_and_keeps_its_size_with_another_engine() {
 }
 
 #[test]
+fn large_values_after_many_small_keys_do_not_overfill_the_cache() {
+    const BUDGET: usize = 1 << 20;
+    const VALUE_BYTES: usize = 100_000;
+    let directory = tempfile::tempdir().unwrap();
+    let options = Options {
+        value_cache_bytes: BUDGET,
+        ..Options::default()
+    };
+    let (store, mut writer) = open_store(&directory, options);
+    for number in 0..50_000 {
+        writer.begin().put(format!("a{number}"), "", 0);
+    }
+    let assert_limited = || {
+        let cached = store.metric("metastore_store_cached_bytes") as usize;
+        assert!(cached < BUDGET + BUDGET / 8 + 2 * VALUE_BYTES, "{cached}");
+    };
+
+    for number in 0..50 {
+        let value = vec![number; VALUE_BYTES];
+        writer.begin().put(format!("b{number}"), value, 0);
+        writer.set_applied(&[number]);
+        assert_limited();
+    }
+
+    store.flush().unwrap();
+    for number in 0..50 {
+        store.range(&Query::for_key(format!("b{number}"))).unwrap();
+        assert_limited();
+    }
+}
+
+#[test]
 fn values_beyond_the_cache_are_read_from_the_engine() {
     let reads_with = |value_cache_bytes| {
         let directory = tempfile::tempdir().unwrap();
