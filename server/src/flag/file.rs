@@ -40,6 +40,8 @@ const MAX_BRACKETS: usize = 4096;
 /// A section with a longer path is unknown, and is reported as a whole. Otherwise each of its keys
 /// would repeat that path.
 const MAX_SECTION_PATH_BYTES: usize = 128;
+/// The length up to which a warning lists the unknown keys.
+const MAX_KEY_LIST_BYTES: usize = 4096;
 /// How much larger a document may be with its aliases replaced than the file.
 const MAX_EXPANSION_FACTOR: usize = 4;
 /// A short document may be larger by this size.
@@ -167,7 +169,7 @@ pub(crate) fn parse(bytes: &[u8], events: &mut Vec<DeferredEvent>) -> Result<Val
             DeferredEvent::warn(
                 "ignoring keys of the configuration file that etcd does not know either",
             )
-            .with("keys", unknown_keys.join(",")),
+            .with("keys", list_keys(&unknown_keys)),
         );
     }
     Ok(values)
@@ -240,6 +242,16 @@ fn fill(values: &mut Values) {
             Value::Text("new".to_owned()),
         );
     }
+}
+
+/// Joins the keys for a log line, and cuts a long list off.
+fn list_keys(keys: &[String]) -> String {
+    let list = keys.join(",");
+    if list.len() <= MAX_KEY_LIST_BYTES {
+        return list;
+    }
+    let start = &list[..list.floor_char_boundary(MAX_KEY_LIST_BYTES)];
+    format!("{start}… ({} in all)", keys.len())
 }
 
 /// Collects the paths of all keys that are neither sections nor empty, as in etcd's sample file.
@@ -544,5 +556,12 @@ mod tests {
         let mut keys = Vec::new();
         collect_leaves("", &root, &mut keys);
         assert_eq!(keys, [name.as_str(), "short.c"]);
+    }
+
+    #[test]
+    fn a_long_list_of_unknown_keys_is_cut_off() {
+        let list = list_keys(&vec!["键".repeat(100); 1_000]);
+        assert!(list.len() < MAX_KEY_LIST_BYTES + 20);
+        assert!(list.ends_with("键… (1000 in all)"), "{list}");
     }
 }
