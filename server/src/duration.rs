@@ -1,9 +1,12 @@
 //! Durations in Go's notation: `1h0m0s`, `100ms`, `1us`, `-1.5h`.
 //!
 //! Parses what Go's `time.ParseDuration` parses and formats as `Duration.String`, with the same error messages.
+//! MetaStore's own flags also accept days, weeks and words: `7d`, `2 hours`.
 
 use std::fmt;
 use std::time::Duration;
+
+use jiff::{Span, SpanRelativeTo};
 
 /// Nanoseconds with a sign, as Go's `time.Duration`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -20,7 +23,7 @@ const UNITS: [(&str, u64); 8] = [
     ("h", 3_600_000_000_000),
 ];
 
-/// Go's error message for an invalid duration.
+/// Why a duration is invalid. The messages are Go's, except for that of `Typed`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error("time: invalid duration {0:?}")]
@@ -33,6 +36,8 @@ pub enum Error {
         /// The whole string.
         duration: String,
     },
+    #[error("expected a duration such as 90s, 20m, 1h30m, 7d or \"2 weeks\"")]
+    Typed,
 }
 
 impl GoDuration {
@@ -84,6 +89,29 @@ impl GoDuration {
             return Ok(Self((total as i64).wrapping_neg()));
         }
         i64::try_from(total).map(Self).map_err(|_| invalid())
+    }
+
+    /// Parses Go's notation, or a duration as people type it. A day has 24 hours. Months and years
+    /// are rejected, because their length varies.
+    ///
+    /// # Errors
+    /// With the valid forms.
+    pub fn parse_typed(text: &str) -> Result<Self, Error> {
+        let text = text.trim();
+        if let Ok(duration) = Self::parse(text) {
+            return Ok(duration);
+        }
+        // jiff would read the time of day `13:45:06` as a duration, and `1,000s` as one second.
+        if text.contains([':', ',']) {
+            return Err(Error::Typed);
+        }
+
+        let span: Span = text.parse().map_err(|_| Error::Typed)?;
+        let duration = span.to_duration(SpanRelativeTo::days_are_24_hours());
+        let nanoseconds = duration.map_err(|_| Error::Typed)?.as_nanos();
+        i64::try_from(nanoseconds)
+            .map(Self)
+            .map_err(|_| Error::Typed)
     }
 
     /// Parses one number with its unit at the start of `rest`. Returns its nanoseconds and the remaining string.
@@ -243,6 +271,27 @@ mod tests {
                 Err(error.to_owned()),
                 "{text}"
             );
+        }
+    }
+
+    #[test]
+    fn typed_durations_have_days_and_words() {
+        for (text, same) in [
+            ("7d", "168h"),
+            ("1d12h", "36h"),
+            ("2 weeks", "336h"),
+            ("1 hour 30 minutes", "90m"),
+            ("1.5h", "90m"),
+            ("0", "0s"),
+        ] {
+            assert_eq!(
+                GoDuration::parse_typed(text),
+                GoDuration::parse(same),
+                "{text}"
+            );
+        }
+        for text in ["", "7", "1M", "1mo", "1y", "1,000s", "13:45:06", "200000d"] {
+            assert_eq!(GoDuration::parse_typed(text), Err(Error::Typed), "{text}");
         }
     }
 

@@ -15,6 +15,7 @@ pub mod init_daemon;
 pub mod jwt;
 pub mod logging;
 pub mod memory_limit;
+pub mod moment;
 pub mod process;
 pub mod profiles;
 pub mod serve;

@@ -2,29 +2,27 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use clap::Args;
 use metastore_backup::Hold;
 use metastore_change_archive::{
     ArchiveReader, ReachedTime, RecoveryTarget, Replayed, RestoreStage, Restored, Target,
-    format_time, parse_time, restore, unix_millis,
+    format_time, restore, unix_millis,
 };
 use metastore_engine::Engine;
 use metastore_snapshot::{Integrity, RevisionBump, SnapshotFile};
 
 use super::print::size;
 use super::progress::ProgressPrinter;
-use super::snapshot_file;
-use crate::duration::GoDuration;
+use super::{snapshot_file, values};
 
 #[derive(Args)]
 pub(super) struct TargetArgs {
     /// Restore the changes up to this revision.
     #[arg(long, value_name = "REVISION", conflicts_with = "until_time")]
     until_revision: Option<i64>,
-    /// Restore the state at this time, such as 2026-11-23T20:40:52Z or 2026-11-23T21:40:52.5+01:00, or this long ago, such as 20m.
-    #[arg(long, value_name = "TIME", value_parser = |text: &str| time(text, SystemTime::now()))]
+    /// Restore the state at this time, such as 13:45, "2027-01-04 13:45" or 2027-01-04T12:45:06Z, or this long ago, such as 20m or 2d. A time without a zone is local.
+    #[arg(long, value_name = "TIME", value_parser = values::time)]
     until_time: Option<i64>,
     /// The history to restore if the files have several, such as from before and after a machine returned from an image. `snapshot status` and the error of a restore print their numbers.
     #[arg(long, value_name = "NUMBER")]
@@ -153,30 +151,4 @@ pub(super) fn describe_reached(
         },
     };
     format!("{text}reached revision {revision}, the state {time}")
-}
-
-/// Parses a time, or a duration before `now`. Returns Unix time in milliseconds.
-fn time(text: &str, now: SystemTime) -> Result<i64, &'static str> {
-    let text = text.trim();
-    let ago = || now.checked_sub(GoDuration::parse(text).ok()?.positive()?);
-    parse_time(text).or_else(|| ago().map(unix_millis)).ok_or(
-        "expected a time with its zone, such as 2026-11-23T20:40:52Z or 2026-11-23T21:40:52+01:00, or a duration before now, such as 20m",
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::{Duration, UNIX_EPOCH};
-
-    use super::*;
-
-    #[test]
-    fn a_duration_is_a_time_before_now() {
-        let now = UNIX_EPOCH + Duration::from_secs(3600);
-        assert_eq!(time("20m", now), Ok(2_400_000));
-        assert_eq!(time("1970-01-01T00:40:00Z", now), Ok(2_400_000));
-        for text in ["20", "-20m", "00:40"] {
-            assert!(time(text, now).is_err(), "{text}");
-        }
-    }
 }

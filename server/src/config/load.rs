@@ -352,7 +352,7 @@ mod tests {
             (_, Kind::Bool) if flag.default == "true" => "false",
             (_, Kind::Bool) => "true",
             (_, Kind::Signed(_) | Kind::Unsigned(_) | Kind::Unsigned32 | Kind::Bytes) => "7",
-            (_, Kind::Duration) => "7m",
+            (_, Kind::Duration | Kind::TypedDuration) => "7m",
             (_, Kind::Urls(_)) => "http://127.0.0.1:7",
             (_, Kind::OneOf(values)) => values[1],
             _ => "other",

@@ -114,7 +114,7 @@ pub const FLAGS: &[Flag] = {
         flag(MetaStore, "raft-log-retention-bytes", Kind::Bytes, "1073741824", Config, Effective, "Bytes of the log that are retained for members that are behind; fewer if disk space is short."),
         flag(MetaStore, "auto-repair", Kind::Bool, "false", Config, Effective, "Replace this member by a new one if its files are damaged, rolled back or gone, and as the leader do so for the others. Set it on all members."),
         flag(MetaStore, "backup-dir", Kind::Text, "", Config, Effective, "Directory in which this member keeps snapshots and all changes between them. It may be a folder in the data directory."),
-        flag(MetaStore, "backup-retention", Kind::Duration, "72h0m0s", Config, Effective, "How far back the backups of --backup-dir reach; 0 means as far as their size allows."),
+        flag(MetaStore, "backup-retention", Kind::TypedDuration, "72h0m0s", Config, Effective, "How far back the backups of --backup-dir reach, such as 36h or 7d; 0 means as far as their size allows."),
         flag(MetaStore, "backup-max-bytes", Kind::Bytes, "0", Config, Effective, "Size of the backups of --backup-dir; 0 means four times the quota, and at least 8 GiB."),
         flag(MetaStore, "backup-reserve-bytes", Kind::Bytes, "0", Config, Effective, "Disk space that the backups of --backup-dir leave free; 0 means 16 % of the disk, and at least 512 MiB."),
         flag(MetaStore, "force-new-cluster-bump-amount", UINT64, "1000000000", Config, Effective, "Number that --force-new-cluster adds to the revision if it removes voters; 0 keeps the revision and the history. If it is not set, it applies only to a store of Kubernetes."),

@@ -29,6 +29,8 @@ pub enum Kind {
     Limits,
     /// Go's `time.Duration`.
     Duration,
+    /// A duration as people type it, such as `7d`.
+    TypedDuration,
     /// URLs, sorted and without duplicates. The given string is accepted too, and means no URL.
     Urls(&'static str),
     /// Comma-separated strings, in their order.
@@ -92,6 +94,8 @@ pub enum Error {
     #[error("expected a list such as [\"/a/=100\", \"/b/=200\"]")]
     Limits,
     #[error(transparent)]
+    Duration(#[from] crate::duration::Error),
+    #[error(transparent)]
     Url(#[from] url::Error),
     /// The value is not one of the allowed values.
     #[error("invalid value")]
@@ -151,6 +155,7 @@ impl Kind {
                 Value::Limits(lists)
             }
             Self::Duration => Value::Duration(GoDuration::parse(text).map_err(|_| Error::Parse)?),
+            Self::TypedDuration => Value::Duration(GoDuration::parse_typed(text)?),
             Self::Urls(instead) => Value::Urls(read_urls(text, instead, current)?),
             Self::List => Value::List(text.split(',').map(str::to_owned).collect()),
             Self::Set => Value::Set(text.split(',').map(str::to_owned).collect()),
@@ -187,7 +192,7 @@ impl Kind {
             Self::Signed(_) => Value::Signed(0),
             Self::Unsigned(_) | Self::Unsigned32 | Self::Bytes => Value::Unsigned(0),
             Self::Limits => Value::Limits(Vec::new()),
-            Self::Duration => Value::Duration(GoDuration::default()),
+            Self::Duration | Self::TypedDuration => Value::Duration(GoDuration::default()),
             Self::Urls(_) => Value::Urls(UrlSet::default()),
             Self::List | Self::SomeOf(_) => Value::List(Vec::new()),
             Self::Set => Value::Set(BTreeSet::new()),

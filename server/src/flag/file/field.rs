@@ -2,7 +2,7 @@
 
 use super::super::value::{self, Kind, Value};
 use super::super::yaml_value::YamlValue;
-use super::super::{FileKey, Flag, Section, limits};
+use super::super::{FileKey, Flag, limits};
 use super::Error;
 use super::yaml_path::{self, YamlPath};
 use crate::duration::GoDuration;
@@ -48,9 +48,10 @@ impl Field<'_> {
                 Value::Limits(lists.collect::<Result<_, _>>()?)
             }
             Kind::Unsigned32 => Value::Unsigned(u64::from(self.integer::<u32>()?)),
-            Kind::Duration => match self.node {
-                // etcd's own keys take only nanoseconds.
-                YamlValue::Text(text) if flag.section == Section::MetaStore => {
+            // etcd's own keys take only nanoseconds.
+            Kind::Duration => Value::Duration(GoDuration(self.integer()?)),
+            Kind::TypedDuration => match self.node {
+                YamlValue::Text(text) => {
                     let duration = flag.kind.read(text, current);
                     duration.map_err(|error| self.invalid_value(text, error))?
                 }

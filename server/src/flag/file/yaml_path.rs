@@ -107,7 +107,7 @@ pub(super) fn go_type(flag: &Flag) -> &'static str {
         Kind::Text | Kind::OneOf(_) | Kind::Urls(_) | Kind::Gates | Kind::Ignored => "string",
         Kind::Signed(go_type) | Kind::Unsigned(go_type) => go_type,
         Kind::Unsigned32 => "uint32",
-        Kind::Duration => "time.Duration",
+        Kind::Duration | Kind::TypedDuration => "time.Duration",
         Kind::Set if flag.file == FileKey::ConfigJson => "string",
         Kind::Bytes => "uint64",
         Kind::List | Kind::Set | Kind::Limits => "[]string",
