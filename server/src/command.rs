@@ -18,11 +18,14 @@ mod hash_kv;
 mod import;
 mod membership;
 mod migrate;
+mod past_state;
 mod print;
+mod private_copy;
 mod progress;
 mod recovery;
 mod snapshot;
 mod snapshot_file;
+mod snapshot_serve;
 mod stopped_member;
 mod top;
 mod values;
@@ -48,9 +51,9 @@ pub struct Command {
 pub const COMMANDS: &[Command] = &[
     Command {
         name: "snapshot",
-        about: "Print information about a snapshot file, restore it, or save a stopped member as one.",
+        about: "Print information about a snapshot file, restore or serve it, or save a stopped member as one.",
         run: snapshot::run,
-        definition: snapshot::Arguments::command,
+        definition: snapshot::Arguments::<snapshot::OwnCommand>::command,
     },
     Command {
         name: "hashkv",

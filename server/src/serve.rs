@@ -11,6 +11,7 @@ mod lost_data;
 mod memory;
 mod node_options;
 mod peer_port;
+mod read_only;
 mod repair;
 mod switch;
 mod wrong_directory;
@@ -41,6 +42,7 @@ use crate::signal::{self, Signal, Signals};
 use client_ports::{BoundPorts, client_urls, serve_clients, tokens};
 use error::Error;
 use node_options::node_options;
+pub(crate) use read_only::serve_read_only;
 pub(crate) use switch::{check_owner, try_forwarding};
 
 /// The message of a removed member (etcd: `applyEntries` in `server/etcdserver/server.go`).

@@ -24,6 +24,7 @@ use crate::connection::ConnectionState;
 use crate::damage::check_damage;
 use crate::error::{self, RpcError};
 use crate::metrics::{CallMetrics, RequestMetricsGuard};
+use crate::read_only;
 use crate::rpc::{Kind, Method, OnLearner};
 use crate::services::{LargeReply, Services};
 use crate::slow_log::{SlowLog, SlowRequestGuard};
@@ -167,6 +168,7 @@ impl Interceptor {
         if status.is_learner && method.on_learner() == OnLearner::Rejected {
             return Err(error::NOT_SUPPORTED_FOR_LEARNER);
         }
+        read_only::check_method(&self.authorizer.node, method)?;
         let metadata = Metadata::read(metadata)?;
         self.metrics
             .count_version(method.kind(), metadata.client_version);

@@ -23,6 +23,7 @@ mod gateway;
 mod http;
 mod interceptor;
 mod metrics;
+mod read_only;
 mod response_budget;
 mod rpc;
 mod serve;

@@ -15,6 +15,7 @@ mod histories;
 mod hold;
 mod layout;
 mod pruner;
+mod reserve;
 mod retention;
 mod snapshot;
 mod source;
@@ -24,5 +25,6 @@ mod writer;
 
 pub use context::Options;
 pub use hold::Hold;
+pub use reserve::default_reserve_bytes;
 pub use retention::Limits;
 pub use task::Backups;

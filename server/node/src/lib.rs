@@ -44,8 +44,8 @@ pub use metastore_state_machine::membership::identity::InitialMember;
 pub use metrics::NodeMetrics;
 pub use node::Node;
 pub use options::{
-    AutoCompaction, ConsistencyChecks, GroupLabels, Limits, MemberRules, Options, PrefixQuota,
-    QuotaRecovery, QuotaRules,
+    Access, AutoCompaction, ConsistencyChecks, GroupLabels, Limits, MemberRules, Options,
+    PrefixQuota, QuotaRecovery, QuotaRules,
 };
 pub use quota::{Permit, Quota};
 pub use request_kind::RequestKind;

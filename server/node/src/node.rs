@@ -31,7 +31,7 @@ use crate::lessor::Lessor;
 use crate::membership::Membership;
 use crate::memory::MemoryDemand;
 use crate::metrics::NodeMetrics;
-use crate::options::Limits;
+use crate::options::{Access, Limits};
 use crate::quota::{Permit, Quota};
 use crate::simple_tokens::SimpleTokens;
 use crate::status::{ReportedIndexes, Status};
@@ -55,6 +55,7 @@ pub(crate) struct NodeInner {
     pub(crate) token_file: TokenFile,
     pub(crate) label_policy: usage::LabelPolicy,
     pub(crate) limits: Limits,
+    pub(crate) access: Access,
     /// The sizes with which the store was opened.
     pub(crate) initial_sizes: MemorySizes,
     /// Number of threads that serve clients.
@@ -286,6 +287,10 @@ impl Node {
 
     pub fn limits(&self) -> &Limits {
         &self.inner.limits
+    }
+
+    pub fn is_read_only(&self) -> bool {
+        self.inner.access == Access::ReadOnly
     }
 
     pub fn versions(&self) -> &Versions {

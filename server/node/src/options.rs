@@ -98,7 +98,16 @@ pub struct ConsistencyChecks {
     pub on_start: bool,
 }
 
+/// Whether the keys of a member can change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Access {
+    ReadWrite,
+    /// No lease expires, nothing is compacted, and the client API rejects writes.
+    ReadOnly,
+}
+
 pub struct Options {
+    pub access: Access,
     pub member_id: u64,
     pub cluster_id: u64,
     pub name: String,

@@ -143,6 +143,7 @@ impl Node {
                 token_file,
                 label_policy: LabelPolicy::new(&options),
                 limits: options.limits,
+                access: options.access,
                 initial_sizes: options.memory_sizes(),
                 workers: tokio::runtime::Handle::current().metrics().num_workers() as u64,
                 versions: options.versions.clone(),
@@ -259,8 +260,12 @@ fn spawn_background_tasks(node: &Node, options: &Options, events: ApplyEvents) {
         events,
         options.raft.election,
     ));
-    tokio::spawn(background::run_lease_expiry(node.clone()));
     tokio::spawn(background::run_version_monitor(node.clone()));
+    if node.is_read_only() {
+        return;
+    }
+
+    tokio::spawn(background::run_lease_expiry(node.clone()));
     if let Some(interval) = options.lease_checkpoint_interval {
         tokio::spawn(background::run_lease_checkpointer(node.clone(), interval));
     }

@@ -19,20 +19,28 @@ use super::membership::MemberArgs;
 use super::print::{self, EXIT_BAD_ARGS, GlobalArgs};
 use super::progress::ProgressPrinter;
 use super::recovery::{Recovery, TargetArgs, describe_reached};
-use super::{backups, snapshot_file, stopped_member, values, write_line};
+use super::{backups, snapshot_file, snapshot_serve, stopped_member, values, write_line};
 use crate::flag::number::parse_bool;
 
 /// Print information about snapshot files, restore them, and save the data of a stopped member.
 #[derive(Parser)]
-pub(super) struct Arguments {
+pub(super) struct Arguments<C: Subcommand = SnapshotCommand> {
     #[command(subcommand)]
-    act: SnapshotCommand,
+    act: C,
     #[command(flatten)]
     global: GlobalArgs,
 }
 
+// The commands of `metastore snapshot`. Under the name `etcdutl` there are only the shared ones.
 #[derive(Subcommand)]
-enum SnapshotCommand {
+pub(super) enum OwnCommand {
+    #[command(flatten)]
+    Shared(SnapshotCommand),
+    Serve(snapshot_serve::Arguments),
+}
+
+#[derive(Subcommand)]
+pub(super) enum SnapshotCommand {
     /// Print hash, revision, keys and size of a snapshot file, or verify backups and print the times that can be restored.
     Status {
         /// The file, or the --backup-dir of a member.
@@ -47,7 +55,7 @@ enum SnapshotCommand {
 }
 
 #[derive(Args)]
-struct Save {
+pub(super) struct Save {
     /// The file.
     filename: PathBuf,
     /// The data directory.
@@ -73,7 +81,7 @@ struct Save {
 }
 
 #[derive(Args)]
-struct Restore {
+pub(super) struct Restore {
     /// The file, or the --backup-dir of a member.
     filename: PathBuf,
     #[command(flatten)]
@@ -108,9 +116,13 @@ struct Restore {
 }
 
 pub(super) fn run(arguments: &[String]) -> ExitCode {
-    match print::parse::<Arguments>("snapshot", arguments, EXIT_BAD_ARGS) {
-        Ok(arguments) => execute(&arguments),
-        Err(code) => code,
+    let Arguments { act, global } = match print::parse("snapshot", arguments, EXIT_BAD_ARGS) {
+        Ok(arguments) => arguments,
+        Err(code) => return code,
+    };
+    match act {
+        OwnCommand::Shared(act) => execute(&Arguments { act, global }),
+        OwnCommand::Serve(arguments) => snapshot_serve::execute(&arguments, global.write_out),
     }
 }
 

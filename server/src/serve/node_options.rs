@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_data_dir::DataDirectory;
-use metastore_node::{Limits, Options, PeerStream, Versions};
+use metastore_node::{Access, Limits, Options, PeerStream, Versions};
 use metastore_transport::dial::{Dialer, Timeouts};
 use metastore_transport::tls::PeerClientTls;
 use metastore_transport::url::{self, Url};
@@ -28,6 +28,7 @@ pub(super) async fn node_options(
         ..metastore_engine::Options::default()
     };
     Ok(Options {
+        access: Access::ReadWrite,
         member_id: identity.member_id,
         cluster_id: identity.cluster_id,
         name: config.name.clone(),

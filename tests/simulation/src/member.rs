@@ -15,8 +15,8 @@ use metastore_api::{AccessControl, ClientApi, ConnectionOptions, TokenProvider, 
 use metastore_data_dir::{DataDirectory, Identity, IdentityError, Location};
 use metastore_engine::Kind;
 use metastore_node::{
-    Connect, ConsistencyChecks, DataState, Failure, InitialMember, Limits, MemberRules, Node,
-    Options, PeerStream, StartError, Versions,
+    Access, Connect, ConsistencyChecks, DataState, Failure, InitialMember, Limits, MemberRules,
+    Node, Options, PeerStream, StartError, Versions,
 };
 use metastore_repair::{Cause, Flags, Outcome, Repairer};
 use parking_lot::Mutex;
@@ -366,6 +366,7 @@ fn options(
         peer_urls: vec![peer_url(at)],
     };
     Options {
+        access: Access::ReadWrite,
         member_id: config.id,
         cluster_id: CLUSTER_ID,
         name: format!("member{address}"),

@@ -22,6 +22,7 @@ use super::{Reply, current_header};
 use crate::caller::{Authorizer, Credentials};
 use crate::error::{self, unexpected_response_error};
 use crate::metrics::Metrics;
+use crate::read_only;
 
 pub(super) struct MaintenanceService {
     pub(super) node: Node,
@@ -78,7 +79,10 @@ impl MaintenanceService {
         let request: AlarmRequest = decode(message)?;
         match AlarmAction::try_from(request.action) {
             Ok(AlarmAction::Get) => self.authorizer.require_authenticated(credentials).await?,
-            _ => self.authorizer.require_root(credentials).await?,
+            _ => {
+                read_only::check_write(&self.node)?;
+                self.authorizer.require_root(credentials).await?;
+            }
         }
         let applied = self
             .proposer

@@ -10,7 +10,8 @@ use metastore_api::{
 };
 use metastore_engine::Kind;
 use metastore_node::{
-    ConsistencyChecks, InitialMember, Limits, MemberRules, Node, QuotaRules, Versions, plain_tcp,
+    Access, ConsistencyChecks, InitialMember, Limits, MemberRules, Node, QuotaRules, Versions,
+    plain_tcp,
 };
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_transport::connection_limit::ConnectionLimit;
@@ -146,6 +147,7 @@ pub(crate) fn api_options() -> Options {
 
 fn node_options(directory: &std::path::Path) -> metastore_node::Options {
     metastore_node::Options {
+        access: Access::ReadWrite,
         member_id: MEMBER,
         cluster_id: CLUSTER,
         name: "default".to_owned(),

@@ -17,6 +17,7 @@ use crate::check;
 use crate::error::{
     DISK_FULL, NO_SPACE, RpcError, TOO_MANY_REQUESTS, internal_error, unexpected_response_error,
 };
+use crate::read_only;
 use crate::response_budget::Reservation;
 use crate::rpc::Method;
 use crate::services::LargeReply;
@@ -40,6 +41,7 @@ impl KvService {
             // Boxed, because the futures of writes would contain it, too.
             return Box::pin(self.timed_read_txn(credentials, &txn, &message)).await;
         }
+        read_only::check_write(&self.node)?;
         let queries = returned_keys(&txn);
         let request = Request::Txn(txn);
         let mut reservation = if queries.is_empty() {

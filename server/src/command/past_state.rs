@@ -1,0 +1,96 @@
+//! The arguments that name a state of the past, for the commands that only read it.
+
+use std::path::PathBuf;
+
+use anyhow::ensure;
+use clap::Args;
+use metastore_backup::Hold;
+use metastore_backup::catalog::is_backup_directory;
+use metastore_change_archive::{ArchiveReader, Target};
+use metastore_engine::Kind;
+use metastore_files::shell_word;
+use metastore_snapshot::{Integrity, SnapshotFile};
+
+use super::backups;
+use super::private_copy::{CopyArgs, PrivateCopy};
+use super::progress::ProgressPrinter;
+use super::recovery::{Recovery, TargetArgs};
+
+/// The engine of a copy. Its memory must not grow with the data.
+pub(super) const ENGINE: Kind = if cfg!(feature = "rocksdb") {
+    Kind::RocksDb
+} else {
+    Kind::Memory
+};
+
+#[derive(Args)]
+pub(super) struct PastArgs {
+    /// A directory of backups, or a snapshot file.
+    #[arg(value_name = "BACKUPS")]
+    pub(super) path: PathBuf,
+    /// The changes after a snapshot file: the directory of `metastore archive-changes`, or its files concatenated in the order of their names.
+    #[arg(long, value_name = "PATH")]
+    changes: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) target: TargetArgs,
+    #[command(flatten)]
+    pub(super) copy: CopyArgs,
+}
+
+impl PastArgs {
+    /// Returns whether the arguments name a directory of backups, and fails if they do not fit it.
+    pub(super) fn is_directory(&self) -> anyhow::Result<bool> {
+        let is_directory = is_backup_directory(&self.path);
+        ensure!(
+            is_directory || !self.path.is_dir(),
+            "{} is a directory without backups: name a snapshot file, or the --backup-dir of a member",
+            self.path.display()
+        );
+        ensure!(
+            !is_directory || self.changes.is_none(),
+            "--changes needs the name of a snapshot file, not of its directory"
+        );
+        Ok(is_directory)
+    }
+
+    /// Selects the files. The state keeps its revisions.
+    pub(super) fn select(&self, progress: &ProgressPrinter) -> anyhow::Result<Recovery> {
+        let target = self.target.target();
+        if self.is_directory()? {
+            return backups::select(&self.path, target, Some(0), 0, progress);
+        }
+
+        ensure!(
+            self.changes.is_some() || target == Target::default(),
+            "{} is not a directory of backups, so --history, --until-time and --until-revision need --changes",
+            self.path.display()
+        );
+        let archive = self.path.with_extension("changes");
+        if self.changes.is_none() && archive.is_dir() {
+            progress.print(&format!(
+                "warning: the changes after this snapshot are not read: for them, add --changes {}",
+                shell_word(&archive)
+            ));
+        }
+        Ok(Recovery {
+            snapshot: self.path.clone(),
+            integrity: Integrity::Required,
+            changes: self.changes.clone(),
+            target,
+            bump: None,
+            _hold: Hold::acquire(&self.path).ok(),
+        })
+    }
+}
+
+/// Opens the files, and fails unless there is space for their copy.
+pub(super) fn open_files(
+    recovery: &Recovery,
+    copy: &PrivateCopy,
+    progress: &ProgressPrinter,
+) -> anyhow::Result<(SnapshotFile, Option<ArchiveReader>)> {
+    let (snapshot, archive) = recovery.open(progress)?;
+    let archive_bytes = archive.as_ref().map_or(0, |archive| archive.bytes);
+    copy.check_space_for(snapshot.bytes() + archive_bytes)?;
+    Ok((snapshot, archive))
+}
