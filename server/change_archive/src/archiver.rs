@@ -14,6 +14,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::ensure;
 use metastore_proto::etcdserverpb::{HashKvResponse, WatchResponse};
 use metastore_proto::mvccpb::Event;
+use metastore_transport::remote::explain;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use crate::files::{ArchiveDirectory, ArchiveEnd, FileWriter};
@@ -117,7 +118,7 @@ pub async fn archive_changes<S: ChangeSource>(
         let flushed = archiver.flush(observe);
         match followed {
             Err(error) if !error.is::<HistoryLost>() => {
-                if !observe(ArchiveProgress::Retrying(format!("{error:#}"))) {
+                if !observe(ArchiveProgress::Retrying(explain(&error))) {
                     return flushed;
                 }
                 sleep(RETRY_INTERVAL).await;

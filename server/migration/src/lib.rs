@@ -20,6 +20,7 @@ use metastore_mvcc::{CompactionState, Store, put_compaction_state};
 use metastore_proto::etcdserverpb::{HashKvResponse, SnapshotResponse};
 use metastore_snapshot::{Imported, Integrity, SnapshotFile, import, read_auth};
 use metastore_state_machine::exported_state::{AuthState, clear_leases, put_lease};
+use metastore_transport::remote::explain;
 use tokio::runtime::Runtime;
 use tonic::{Code, Status};
 
@@ -326,7 +327,7 @@ fn retry_next_member(
     error: &anyhow::Error,
     observe: &mut StageCallback<'_>,
 ) -> anyhow::Result<()> {
-    let control = observe(Stage::SourceUnreachable(format!("{error:#}")));
+    let control = observe(Stage::SourceUnreachable(explain(error)));
     ensure!(control != MigrationControl::Abort, "interrupted");
     std::thread::sleep(RETRY_INTERVAL);
     source.use_next_endpoint();

@@ -1,6 +1,7 @@
 //! `metastore check`: checks whether a cluster serves requests, or whether a member of etcd can switch. The members' image
 //! contains no other client.
 
+mod outcome;
 mod switch;
 
 use std::io;
@@ -13,11 +14,12 @@ use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use metastore_proto::requests::{get, put};
-use metastore_transport::remote::ClusterClient;
+use metastore_transport::remote::{ClusterClient, explain};
 
 use super::cluster::ClusterArgs;
 use super::print::{self, exit_code};
 use super::write_line;
+use outcome::{Format, Outcome};
 
 /// Prefix of the key. The lease id follows, so that several checks can run at the same time.
 const PREFIX: &str = "metastore-probe/";
@@ -26,9 +28,12 @@ const KEY_TTL_SECONDS: i64 = 60;
 
 /// Check that a cluster serves requests, or that a member of etcd can switch to MetaStore.
 ///
-/// With --from, put a key, read it and delete it. Each URL must respond. The key has the prefix `metastore-probe/`. If authentication is enabled, --user can be any user with
+/// With --endpoints, put a key, read it and delete it. Each URL must respond. The key has the prefix `metastore-probe/`. If authentication is enabled, --user can be any user with
 /// permission to read and write such keys.
 #[derive(Parser)]
+#[command(
+    after_help = "Example:\n  metastore check --endpoints 127.0.0.1:2379\n  metastore check --data-dir /var/lib/etcd"
+)]
 pub(super) struct Arguments {
     #[command(flatten)]
     cluster: ClusterArgs,
@@ -39,6 +44,9 @@ pub(super) struct Arguments {
     /// The flags of that etcd. By default, those of the process that runs on the directory.
     #[arg(last = true, requires = "data_dir")]
     flags: Vec<String>,
+    /// The output's format.
+    #[arg(short, long, value_name = "FORMAT", default_value = "simple")]
+    write_out: Format,
 }
 
 pub(super) fn run(arguments: &[String]) -> ExitCode {
@@ -47,24 +55,45 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
 
 fn check(arguments: &Arguments) -> anyhow::Result<()> {
     if let Some(data_dir) = &arguments.data_dir {
-        return switch::check(data_dir, &arguments.flags);
+        return switch::check(data_dir, &arguments.flags, arguments.write_out);
     }
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let _runtime_context = runtime.enter();
-    let access = arguments.cluster.access()?;
-    let urls = access.endpoints.clone();
-    let mut remote = ClusterClient::new(access)?;
-    for url in urls {
-        let revision = runtime
-            .block_on(put_and_get(&remote))
-            .with_context(|| url.clone())?;
-        let message = format!("{url} has stored and returned a key, at revision {revision}\n");
-        write_line(io::stdout(), &message);
+    let mut remote = ClusterClient::new(arguments.cluster.access()?)?;
+
+    let mut outcomes = Vec::new();
+    let mut first_error = None;
+    for _ in 0..remote.members() {
+        let result = runtime.block_on(put_and_get(&remote));
+        let url = remote.url();
+        match result {
+            Ok(revision) => {
+                let message =
+                    format!("{url} has stored and returned a key, at revision {revision}");
+                if arguments.write_out == Format::Simple {
+                    write_line(io::stdout(), &format!("{message}\n"));
+                }
+                outcomes.push(Outcome {
+                    revision: Some(revision),
+                    ..Outcome::new(&url, Ok(message))
+                });
+            }
+            Err(error) if arguments.write_out == Format::Simple => return Err(error.context(url)),
+            Err(error) => {
+                let error = error.context(url.clone());
+                outcomes.push(Outcome::new(&url, Err(explain(&error))));
+                first_error.get_or_insert(error);
+            }
+        }
         remote.use_next_endpoint();
     }
-    Ok(())
+
+    if arguments.write_out == Format::Json {
+        outcome::print_json(&outcomes);
+    }
+    first_error.map_or(Ok(()), Err)
 }
 
 /// Returns the revision at which the key was read.

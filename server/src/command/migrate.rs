@@ -22,6 +22,9 @@ use super::progress::ProgressPrinter;
 /// SIGTERM: the command downloads the remaining changes, compares the hashes of both and creates the data directory. A second
 /// signal cancels the migration. Instead of sending a signal, a program can write to the file of --until.
 #[derive(Parser)]
+#[command(
+    after_help = "Example:\n  metastore migrate --from https://10.0.0.1:2379 --cacert ca.crt --data-dir new.etcd"
+)]
 pub(super) struct Arguments {
     #[command(flatten)]
     source: ClusterArgs,

@@ -10,6 +10,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, Parser, ValueEnum};
 pub(super) use metastore_mvcc::human_size as size;
 use metastore_snapshot::{HashKv, Status};
+use metastore_transport::remote::explain;
 use serde::Serialize;
 
 use super::{values, write_line};
@@ -191,7 +192,7 @@ pub(super) fn exit_code(result: anyhow::Result<()>) -> ExitCode {
 }
 
 pub(super) fn fail(code: u8, error: &anyhow::Error) -> ExitCode {
-    crate::logging::close_with_error(&format!("Error: {error:#}\n"));
+    crate::logging::close_with_error(&format!("Error: {}\n", explain(error)));
     ExitCode::from(code)
 }
 

@@ -13,12 +13,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
-use clap::{Arg, Parser, ValueEnum, value_parser};
+use clap::{Parser, ValueEnum, value_parser};
 use metastore_mvcc::Grouping;
 use metastore_proto::metastorepb::UsageRequest;
 use metastore_snapshot::Integrity;
 
-use super::cluster::ClusterArgs;
+use super::cluster::{ClusterArgs, DEFAULT_ENDPOINT};
 use super::print::{self, exit_code};
 use super::progress::ProgressPrinter;
 use super::snapshot_file;
@@ -26,7 +26,6 @@ use crate::duration::GoDuration;
 use members::Members;
 use report::Report;
 
-const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 const LIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// Time between the two samples from which a single answer has its rates.
 const ONCE_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,11 +35,13 @@ const PIPE_COLUMNS: usize = 160;
 /// Show what fills the store, and which clients load it.
 ///
 /// In a terminal the view is updated until q or Ctrl-C. Sizes and keys are those of the first endpoint that responds. Watchers and
-/// clients are summed over all endpoints, so name every member. Only root can see them.
+/// clients are summed over all endpoints, so name every member; the default is 127.0.0.1:2379. Only root can see them.
 ///
 /// Tables shorten long keys; JSON has complete keys and exact numbers. Both escape backslashes and what is not printable.
 #[derive(Parser)]
-#[command(mut_arg("from", endpoints_flag))]
+#[command(
+    after_help = "Example:\n  metastore top --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379"
+)]
 pub(super) struct Arguments {
     #[command(flatten)]
     cluster: ClusterArgs,
@@ -69,14 +70,6 @@ pub(super) struct Arguments {
 enum Format {
     Table,
     Json,
-}
-
-/// Gives `--from` the name that the flag has in etcdctl.
-fn endpoints_flag(from: Arg) -> Arg {
-    from.long("endpoints")
-        .alias("from")
-        .value_name("URLS")
-        .help(format!("Client URLs of the members, separated by commas. By default ETCDCTL_ENDPOINTS, or {DEFAULT_ENDPOINT}"))
 }
 
 fn parse_interval(text: &str) -> anyhow::Result<Duration> {

@@ -104,6 +104,7 @@ fn access(values: &Values) -> ClusterAccess {
             values.text("discovery-user"),
             values.text("discovery-password"),
         ),
+        token: None,
         timeouts: ClientTimeouts {
             connect: limit("discovery-dial-timeout").unwrap_or(UNLIMITED),
             request: limit("discovery-request-timeout").unwrap_or_default(),

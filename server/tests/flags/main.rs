@@ -2,6 +2,7 @@
 //! `src/flag/flag_tests.rs` names the test of each flag.
 
 mod auth;
+mod client_commands;
 mod cluster;
 mod disk;
 mod password_port;

@@ -3,7 +3,10 @@
 //!
 //! Guarantees that an unreachable member is detected.
 
-use std::io;
+mod connect;
+mod explain;
+
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -19,9 +22,13 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Request, Streaming};
 
-use crate::dial::{Dialer, Timeouts};
+use crate::dial::Timeouts;
 use crate::http2;
+use crate::stream::Stream;
 use crate::tls::{PeerClientTls, TlsOptions};
+use connect::Connector;
+pub use connect::{Cause, ConnectError, has_scheme};
+pub use explain::{connect_error, explain, is_auth_error};
 
 /// More than a server of etcd sends in one message.
 pub const MAX_MESSAGE_BYTES: usize = 64 << 20;
@@ -31,11 +38,14 @@ const AUTH_NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClusterAccess {
-    /// Client URLs of its members.
+    /// Client URLs of its members. An address without a scheme uses plain text if the member speaks it, and
+    /// otherwise TLS.
     pub endpoints: Vec<String>,
     pub tls: TlsOptions,
     /// Name and password, if authentication is enabled.
     pub user: Option<(String, String)>,
+    /// A token that replaces the login.
+    pub token: Option<String>,
     pub timeouts: ClientTimeouts,
 }
 
@@ -63,7 +73,8 @@ impl Default for ClientTimeouts {
 /// A client of one member, which can switch to the next one.
 pub struct ClusterClient {
     access: ClusterAccess,
-    dialer: Dialer,
+    /// One for each endpoint.
+    connectors: Vec<Arc<Connector>>,
     at: usize,
     channel: Channel,
 }
@@ -82,24 +93,42 @@ impl ClusterClient {
                 .iter()
                 .any(|scheme| url.starts_with(scheme))
         };
-        let secure = access.endpoints.iter().any(is_secure);
-        let tls = if secure {
-            Some(PeerClientTls::open(&access.tls)?)
+        let may_use_tls = |url: &String| is_secure(url) || !has_scheme(url);
+        let tls = if access.endpoints.iter().any(is_secure) {
+            Ok(PeerClientTls::open(&access.tls)?)
+        } else if access.endpoints.iter().any(may_use_tls) {
+            PeerClientTls::open(&access.tls).map_err(|error| error.to_string())
         } else {
-            None
+            Err("TLS is not set up".to_owned())
         };
+
         let timeouts = Timeouts {
             connect: access.timeouts.connect,
             write: access.timeouts.keepalive_interval.unwrap_or_default() + access.timeouts.ping,
         };
-        let dialer = Dialer::new(tls, None, timeouts);
-        let first = access.endpoints.first().context("no endpoint")?;
+        let connector =
+            |url: &String| Arc::new(Connector::new(url, tls.clone(), &access.tls, timeouts));
+        let connectors = Vec::from_iter(access.endpoints.iter().map(connector));
+        let first = connectors.first().context("no endpoint")?;
         Ok(Self {
-            channel: channel(&dialer, first, access.timeouts),
+            channel: channel(first, access.timeouts),
             access,
-            dialer,
+            connectors,
             at: 0,
         })
+    }
+
+    /// Returns the URL of the current endpoint, with `https` once an address has turned out to speak TLS.
+    pub fn url(&self) -> String {
+        self.connectors[self.at].url()
+    }
+
+    /// Opens another connection to the current endpoint, for a request that is not gRPC.
+    ///
+    /// # Errors
+    /// The member does not respond, or a certificate is rejected.
+    pub async fn connect(&self) -> Result<Stream, ConnectError> {
+        self.connectors[self.at].connect().await
     }
 
     /// Returns the number of endpoints.
@@ -109,13 +138,8 @@ impl ClusterClient {
 
     /// Switches to the next endpoint. To be called within a runtime.
     pub fn use_next_endpoint(&mut self) {
-        let ClusterAccess {
-            endpoints,
-            timeouts,
-            ..
-        } = &self.access;
-        self.at = (self.at + 1) % endpoints.len();
-        self.channel = channel(&self.dialer, &endpoints[self.at], *timeouts);
+        self.at = (self.at + 1) % self.connectors.len();
+        self.channel = channel(&self.connectors[self.at], self.access.timeouts);
     }
 
     pub fn channel(&self) -> Channel {
@@ -128,6 +152,9 @@ impl ClusterClient {
     /// # Errors
     /// The member does not respond, or rejects the credentials.
     pub async fn authenticate(&self) -> anyhow::Result<Token> {
+        if let Some(token) = &self.access.token {
+            return Ok(Some(token.parse().context("the token is invalid")?));
+        }
         let Some((name, password)) = &self.access.user else {
             return Ok(None);
         };
@@ -183,16 +210,16 @@ pub fn stream_request<T>(token: &Token, message: T) -> Request<T> {
     request
 }
 
-fn channel(dialer: &Dialer, url: &str, timeouts: ClientTimeouts) -> Channel {
-    let (dialer, url) = (dialer.clone(), url.to_owned());
-    // The dialer chooses the address; the endpoint only needs a valid authority.
+fn channel(connector: &Arc<Connector>, timeouts: ClientTimeouts) -> Channel {
+    let connector = connector.clone();
+    // The connector chooses the address; the endpoint only needs a valid authority.
     let endpoint = Endpoint::from_static("http://remote.metastore");
     let mut endpoint = http2::configure_client(endpoint).keep_alive_timeout(timeouts.ping);
     if let Some(interval) = timeouts.keepalive_interval {
         endpoint = endpoint.http2_keep_alive_interval(interval);
     }
     endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
-        let (dialer, url) = (dialer.clone(), url.clone());
-        async move { io::Result::Ok(TokioIo::new(dialer.connect(&url).await?)) }
+        let connector = connector.clone();
+        async move { connector.connect().await.map(TokioIo::new) }
     }))
 }

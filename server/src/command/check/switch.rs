@@ -8,6 +8,7 @@ use metastore_data_dir::etcd::EtcdInspection;
 use metastore_switch::TrialOutcome;
 use metastore_transport::tls::ServerTls;
 
+use super::outcome::{self, Format, Outcome};
 use crate::command::print::size;
 use crate::command::write_line;
 use crate::config::{self, Config};
@@ -23,7 +24,7 @@ struct Invocation {
 }
 
 /// Prints a line for each check, and fails if one has failed.
-pub(super) fn check(data_dir: &Path, flags: &[String]) -> anyhow::Result<()> {
+pub(super) fn check(data_dir: &Path, flags: &[String], format: Format) -> anyhow::Result<()> {
     let data_dir = std::path::absolute(data_dir)?;
     let config = find_invocation(&data_dir, flags)
         .and_then(|invocation| Ok((load_config(&invocation)?, invocation.source)));
@@ -46,16 +47,24 @@ pub(super) fn check(data_dir: &Path, flags: &[String]) -> anyhow::Result<()> {
         Err(error) if config.is_some() => results.push(("version", Err(error))),
         Err(error) => results.push(("version", Err(error.context("checked without the flags")))),
     }
-    for (name, result) in &results {
-        let line = match result {
-            Ok(text) => format!("{name}: ok: {text}\n"),
-            Err(error) => format!("{name}: FAILED: {error:#}\n"),
-        };
-        write_line(io::stdout(), &line);
+
+    let outcome = |(name, result): (&str, anyhow::Result<String>)| {
+        Outcome::new(name, result.map_err(|error| format!("{error:#}")))
+    };
+    let outcomes = Vec::from_iter(results.into_iter().map(outcome));
+    match format {
+        Format::Json => outcome::print_json(&outcomes),
+        Format::Simple => outcomes.iter().for_each(print_line),
     }
-    let has_passed = results.iter().all(|(_, result)| result.is_ok());
+    let has_passed = outcomes.iter().all(|outcome| outcome.has_passed);
     ensure!(has_passed, "{} cannot be switched", data_dir.display());
     Ok(())
+}
+
+fn print_line(outcome: &Outcome) {
+    let Outcome { name, message, .. } = outcome;
+    let verdict = if outcome.has_passed { "ok" } else { "FAILED" };
+    write_line(io::stdout(), &format!("{name}: {verdict}: {message}\n"));
 }
 
 /// Returns the given flags with this environment, or else those of the running etcd, whose working directory is then used.

@@ -1,14 +1,13 @@
 //! Asks all members for their usage at the same time, and explains why one gives none.
 
-use std::error::Error as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
+use metastore_files::printable_line;
 use metastore_proto::metastorepb::usage_client::UsageClient;
 use metastore_proto::metastorepb::{UsageRequest, UsageResponse};
-use metastore_proto::printable_key;
-use metastore_transport::remote::{ClusterAccess, ClusterClient, MAX_MESSAGE_BYTES, Token};
+use metastore_transport::remote::{self, ClusterAccess, ClusterClient, MAX_MESSAGE_BYTES, Token};
 use parking_lot::Mutex;
 use tonic::{Code, Status};
 
@@ -16,8 +15,6 @@ use super::report::{Report, Sample};
 
 /// Timeout of a request for which the member reads its whole index.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(60);
-/// The response to a client without a user, if authentication is enabled.
-const NO_USER: &str = "etcdserver: user name is empty";
 
 pub(super) struct Members {
     members: Vec<Arc<Member>>,
@@ -26,18 +23,14 @@ pub(super) struct Members {
 }
 
 struct Member {
-    url: String,
     client: ClusterClient,
     /// The token is reused, because each login costs the member a password hash.
     token: Mutex<Token>,
-    has_unused_certificates: bool,
 }
 
 impl Members {
     /// Creates the clients, which connect on first use and again after a failure. To be called within a runtime.
     pub(super) fn new(access: &ClusterAccess, request: UsageRequest) -> anyhow::Result<Self> {
-        let has_certificates =
-            access.tls.trusted_ca_file.is_some() || access.tls.cert_file.is_some();
         let member = |url: &String| {
             let mut access = access.clone();
             access.endpoints = vec![url.clone()];
@@ -45,10 +38,8 @@ impl Members {
                 access.timeouts.request = access.timeouts.request.max(SCAN_TIMEOUT);
             }
             anyhow::Ok(Arc::new(Member {
-                url: url.clone(),
                 client: ClusterClient::new(access)?,
                 token: Mutex::new(None),
-                has_unused_certificates: has_certificates && url.starts_with("http:"),
             }))
         };
         let members = access.endpoints.iter().map(member);
@@ -70,7 +61,7 @@ impl Members {
         for call in calls {
             match call.await? {
                 Ok(sample) => samples.push(sample),
-                Err(failure) => failures.push(printable_key(failure.as_bytes())),
+                Err(failure) => failures.push(printable_line(&failure).into_owned()),
             }
         }
         let previous = std::mem::replace(&mut self.previous, samples);
@@ -84,8 +75,9 @@ impl Members {
 
 impl Member {
     async fn sample(self: Arc<Self>, request: UsageRequest) -> Result<Sample, String> {
-        let url = self.url.clone();
-        match self.usage(request).await {
+        let usage = self.usage(request).await;
+        let url = self.client.url();
+        match usage {
             Ok(mut usage) => {
                 // The share applies only to the groups that the member maintains.
                 if request.depth > 0 {
@@ -94,11 +86,7 @@ impl Member {
                 let time = Instant::now();
                 Ok(Sample { url, time, usage })
             }
-            Err(error) if self.has_unused_certificates => Err(format!(
-                "{url}: {}; for TLS the URL must start with https://",
-                explain(&error)
-            )),
-            Err(error) => Err(format!("{url}: {}", explain(&error))),
+            Err(error) => Err(explain(&error.context(url))),
         }
     }
 
@@ -126,23 +114,13 @@ impl Member {
 }
 
 fn explain(error: &anyhow::Error) -> String {
-    let Some(status) = error.downcast_ref::<Status>() else {
-        return format!("{error:#}");
-    };
-    let message = status.message();
-    if status.code() == Code::Unimplemented {
-        "etcd, gRPC proxies and older versions of MetaStore do not report their usage: name a member, or run `etcdctl snapshot save FILE`, then \
-         `metastore top --snapshot FILE`"
-            .to_owned()
-    } else if status.code() == Code::PermissionDenied || message == NO_USER {
-        format!(
-            "{message}: only the role root sees the usage; set ETCDCTL_USER=name:password, or use --cert and --key"
-        )
-    } else if status.source().is_some() {
-        error.root_cause().to_string()
-    } else {
-        message.to_owned()
+    if error.downcast_ref().map(Status::code) == Some(Code::Unimplemented) {
+        return format!(
+            "{error}: etcd, gRPC proxies and older versions of MetaStore do not report their usage: name a member, or run \
+             `etcdctl snapshot save FILE`, then `metastore top --snapshot FILE`"
+        );
     }
+    remote::explain(error)
 }
 
 #[cfg(test)]
@@ -154,9 +132,9 @@ mod tests {
         for (status, advice) in [
             (Status::unimplemented("unknown service"), "top --snapshot"),
             (Status::permission_denied("denied"), "the role root"),
-            (Status::invalid_argument(NO_USER), "the role root"),
         ] {
-            let text = explain(&status.into());
+            let text = explain(&anyhow::Error::from(status).context("http://m1"));
+            assert!(text.starts_with("http://m1: "), "{text}");
             assert!(text.contains(advice), "{text}");
         }
     }
