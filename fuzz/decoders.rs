@@ -34,6 +34,7 @@ static DECODERS: &[Decoder] = &[
     metastore_etcd_wal::fuzzing::LOG,
     metastore_mvcc::fuzzing::INDEX_ROWS,
     metastore_node::fuzzing::TOKENS,
+    metastore_past::fuzzing::METADATA,
     metastore_peer::fuzzing::FRAMES,
     metastore_proxy::fuzzing::REGISTRY,
     metastore_proxy::fuzzing::REQUESTS,

@@ -35,6 +35,7 @@ only_used_by() {
 for crate in metastore-engine metastore-mvcc metastore-state-machine metastore-wal; do forbid "$crate" tokio tonic openraft; done
 forbid metastore-metrics tokio prometheus
 forbid metastore-files tokio metastore-proto
+forbid metastore-past tokio clap metastore-engine
 forbid metastore-bbolt tokio tonic openraft
 forbid metastore-etcd-wal tokio tonic openraft metastore-engine
 forbid metastore-snapshot tokio tonic openraft

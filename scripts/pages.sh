@@ -7,7 +7,7 @@
 # shellcheck disable=SC2034,SC2154 # it shares variables with the caller
 
 # The pages that scripts/test-pages.sh runs, and those that tests/kubernetes/lab/pages.sh runs, in this order.
-member_pages=(getting-started members snapshots migration failures automatic-backups)
+member_pages=(getting-started members snapshots migration failures automatic-backups history)
 operator_pages=(operator clients backups maintenance runbooks)
 
 # tested_commands PAGE MANIFESTS: prints the page with an empty line in place of each line that is not executed, so that the

@@ -15,6 +15,7 @@ mod etcdutl;
 mod gateway;
 mod grpc_proxy;
 mod hash_kv;
+mod history;
 mod import;
 mod membership;
 mod migrate;
@@ -28,6 +29,7 @@ mod snapshot_file;
 mod snapshot_serve;
 mod stopped_member;
 mod top;
+mod undelete;
 mod values;
 
 use std::io::Write;
@@ -54,6 +56,18 @@ pub const COMMANDS: &[Command] = &[
         about: "Print information about a snapshot file, restore or serve it, or save a stopped member as one.",
         run: snapshot::run,
         definition: snapshot::Arguments::<snapshot::OwnCommand>::command,
+    },
+    Command {
+        name: "history",
+        about: "List the versions of a key, or the bursts of deletions, from backups.",
+        run: history::run,
+        definition: history::Arguments::command,
+    },
+    Command {
+        name: "undelete",
+        about: "Put the missing keys of a past state into the live cluster.",
+        run: undelete::run,
+        definition: undelete::Arguments::command,
     },
     Command {
         name: "hashkv",

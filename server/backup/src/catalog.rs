@@ -127,29 +127,108 @@ impl Catalog {
         target: Target,
         progress: ProgressCallback<'_>,
     ) -> anyhow::Result<Selected> {
-        // A member deletes its oldest backups first.
-        let oldest = self.backups.iter().take(MAX_HOLDS);
-        let _holds = Vec::from_iter(oldest.map(|backup| Hold::acquire(&backup.snapshot)));
-
+        let _holds = self.hold_oldest();
         let backups = self.verify(progress)?;
         let histories = find_histories(&backups);
-        let selection = select_intact(&backups, &histories, target);
-        let selection = selection
-            .map_err(|cause| anyhow!("{cause}{}", describe_choices(&backups, &histories)))?;
+        let selection = select_or_explain(&backups, &histories, target)?;
+        Selected::hold(&backups, &histories, selection, target.point)
+    }
 
+    /// Returns the backups that have the changes from a Unix time in milliseconds up to the target,
+    /// oldest first. The target of each is where the next one begins.
+    ///
+    /// # Errors
+    /// As for [`Self::select`], and if a damaged backup may have some of these changes.
+    pub fn select_since(
+        &self,
+        since_ms: Option<i64>,
+        target: Target,
+        progress: ProgressCallback<'_>,
+    ) -> anyhow::Result<Vec<Selected>> {
+        let _holds = self.hold_oldest();
+        let backups = self.verify(progress)?;
+        let histories = find_histories(&backups);
+        let last = select_or_explain(&backups, &histories, target)?;
+
+        let parts = &histories[last.history - 1].parts;
+        let end = parts.iter().position(|it| it.archive == last.part.archive);
+        let parts = &parts[..=end.unwrap_or_default()];
+        let begins_earlier = |part: &Part<'_>| {
+            let begin_ms = part.branch().spans.first().map(|span| span.from_ms);
+            begin_ms
+                .zip(since_ms)
+                .is_some_and(|(begin, since)| begin <= since)
+        };
+        let first = parts.iter().rposition(begins_earlier);
+        let earliest = first.map(|first| &backups[parts[first].archive].backup);
+        let parts = &parts[first.unwrap_or(0)..];
+
+        let latest = &backups[last.part.archive].backup;
+        for (position, other) in backups.iter().enumerate() {
+            // Without an intact file, only its name shows where a backup belongs.
+            let may_be_needed = other.coverage.branches.is_empty()
+                && !is_older(latest, &other.backup)
+                && earliest.is_none_or(|earliest| !is_older(&other.backup, earliest));
+            let is_needed =
+                position != last.part.archive && parts.iter().any(|it| it.archive == position);
+            if let Some(damage) = other.describe_damage()
+                && (is_needed || may_be_needed)
+            {
+                bail!("{damage}; use an intact copy, or leave it out with a later --since");
+            }
+        }
+
+        let mut selected = Vec::new();
+        for (part, next) in parts.iter().zip(&parts[1..]) {
+            let end = next.coverage.snapshot.min(part.branch().last_revision);
+            let point = RecoveryTarget::Revision(end.max(part.coverage.snapshot));
+            let mut selection = last;
+            selection.part = *part;
+            selected.push(Selected::hold(&backups, &histories, selection, point)?);
+        }
+        selected.push(Selected::hold(&backups, &histories, last, target.point)?);
+        Ok(selected)
+    }
+
+    /// A member deletes its oldest backups first.
+    fn hold_oldest(&self) -> Vec<Hold> {
+        let oldest = self.backups.iter().take(MAX_HOLDS);
+        oldest
+            .filter_map(|backup| Hold::acquire(&backup.snapshot).ok())
+            .collect()
+    }
+}
+
+impl Selected {
+    fn hold(
+        backups: &[Verified],
+        histories: &[History<'_>],
+        selection: Selection<'_>,
+        point: RecoveryTarget,
+    ) -> anyhow::Result<Self> {
         let backup = backups[selection.part.archive].backup.clone();
         let hold = Hold::acquire(&backup.snapshot);
-        Ok(Selected {
+        Ok(Self {
             hold: hold.with_context(|| backup.snapshot.display().to_string())?,
             backup,
             target: Target {
-                point: target.point,
+                point,
                 history: Some(selection.part.branch + 1),
             },
             history: selection.history,
             histories: histories.len(),
         })
     }
+}
+
+/// Selects a target, or fails with all that can be restored instead.
+fn select_or_explain<'b>(
+    backups: &[Verified],
+    histories: &[History<'b>],
+    target: Target,
+) -> anyhow::Result<Selection<'b>> {
+    let selection = select_intact(backups, histories, target);
+    selection.map_err(|cause| anyhow!("{cause}{}", describe_choices(backups, histories)))
 }
 
 /// Returns the histories in the order in which they end. Their parts name positions in `backups`.

@@ -12,6 +12,7 @@
 //! Users and roles are those of the snapshot, because a watch does not report their changes.
 
 mod archiver;
+mod change_times;
 mod coverage;
 mod files;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -30,11 +31,12 @@ mod timestamp;
 mod windows;
 
 pub use archiver::{ArchiveProgress, HistoryLost, LossKind, ProgressCallback, archive_changes};
+pub use change_times::ChangeTimes;
 pub use coverage::{Branch, Coverage, read_coverage};
 pub use files::{ArchiveDirectory, ArchiveReader, disk_bytes};
 pub use observation::PRECISION_MS;
 pub use replay::Replayed;
-pub use restore::{RestoreStage, Restored, restore};
+pub use restore::{RestoreStage, Restored, restore, restore_all_revisions};
 pub use selection::{History, Part, RecoveryTarget, Selection, Target, Window, select};
 pub use source::{ChangeSource, ChangeWatch};
 pub use timeline::{ReachedTime, Span};

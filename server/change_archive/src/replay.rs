@@ -16,6 +16,7 @@ use metastore_state_machine::exported_state::{
     ClusterState, delete_alarm, for_each_lease, put_lease,
 };
 
+use crate::change_times::ChangeTimes;
 use crate::coverage::{Coverage, read_coverage};
 use crate::history::HistoryCheck;
 use crate::lineage::missing_message;
@@ -60,18 +61,32 @@ pub(crate) fn replay<P: Iterator<Item = anyhow::Result<Piece>>>(
     target: Target,
     observe: &mut dyn FnMut(i64) -> ControlFlow<()>,
 ) -> anyhow::Result<Replayed> {
+    let (replayed, _) = replay_with_times(engine, snapshot, read, target, observe)?;
+    Ok(replayed)
+}
+
+/// As [`replay`], and also returns when the changes were made.
+pub(crate) fn replay_with_times<P: Iterator<Item = anyhow::Result<Piece>>>(
+    engine: &Arc<dyn Engine>,
+    snapshot: i64,
+    read: impl Fn() -> P,
+    target: Target,
+    observe: &mut dyn FnMut(i64) -> ControlFlow<()>,
+) -> anyhow::Result<(Replayed, ChangeTimes)> {
     let pieces = read().take_while(|_| observe(snapshot).is_continue());
     let coverage = read_coverage(snapshot, pieces);
     ensure!(observe(snapshot).is_continue(), "interrupted");
     let selection = select_intact(&coverage, target)?;
 
     let mut replay = ChangeReplay::new(engine, &selection, target.point)?;
+    let mut times = ChangeTimes::default();
     let mut pieces = select_pieces(read(), &selection);
     for piece in pieces.by_ref() {
         let complete = replay.changes.complete_through();
         ensure!(observe(complete).is_continue(), "interrupted");
         let piece = piece.map_err(|error| anyhow!("{error:#}; {}", advice(complete)))?;
         replay.apply_piece(piece)?;
+        times.add(snapshot, replay.last, replay.timeline.reached);
         if replay.is_reached {
             break;
         }
@@ -89,7 +104,7 @@ pub(crate) fn replay<P: Iterator<Item = anyhow::Result<Piece>>>(
     if coverage.branches.len() > 1 && target.history.is_none() {
         found_history = Some(selection.history);
     }
-    replay.finish(found_history)
+    Ok((replay.finish(found_history)?, times))
 }
 
 /// Selects the history that has the target before any damage.

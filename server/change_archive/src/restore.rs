@@ -6,8 +6,9 @@ use std::sync::Arc;
 use metastore_engine::Engine;
 use metastore_snapshot::{Imported, RevisionBump, SnapshotFile, bump_revision, import};
 
+use crate::change_times::ChangeTimes;
 use crate::files::ArchiveReader;
-use crate::replay::{Replayed, compact_replayed, replay};
+use crate::replay::{Replayed, compact_replayed, replay, replay_with_times};
 use crate::selection::Target;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,4 +66,33 @@ pub fn restore(
         revision: raised.unwrap_or(newest),
         replayed: Some(replayed),
     })
+}
+
+/// As [`restore`], but the engine keeps the records that the cluster has compacted since the
+/// snapshot. Also returns when they were written.
+///
+/// # Errors
+/// As for [`restore`].
+pub fn restore_all_revisions(
+    engine: &Arc<dyn Engine>,
+    source: &SnapshotFile,
+    changes: Option<(ArchiveReader, Target)>,
+    observe: &mut dyn FnMut(RestoreStage) -> ControlFlow<()>,
+) -> anyhow::Result<(Restored, ChangeTimes)> {
+    let imported = restore(engine, source, None, None, observe)?;
+    let Some((archive, target)) = changes else {
+        return Ok((imported, ChangeTimes::default()));
+    };
+
+    let snapshot = imported.revision;
+    let read = || archive.pieces();
+    let (replayed, times) = replay_with_times(engine, snapshot, read, target, &mut |revision| {
+        observe(RestoreStage::Replaying(revision))
+    })?;
+    let restored = Restored {
+        records: imported.records + replayed.revision.abs_diff(snapshot),
+        revision: replayed.revision,
+        replayed: Some(replayed),
+    };
+    Ok((restored, times))
 }

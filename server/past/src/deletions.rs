@@ -1,0 +1,270 @@
+//! Groups the deletions of a store into bursts.
+//!
+//! An object of Kubernetes counts when it is marked, or when it is deleted without a mark. A burst
+//! has the deletions in one namespace, or below the first segment of other keys, until they pause.
+//! That of a marked namespace or definition lasts until this object is gone.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, HashMap};
+
+use crate::burst::{Burst, Subject};
+use crate::change::Change;
+use crate::metadata::{self, Unreadable};
+use crate::object_key::{ObjectKey, Roots};
+
+/// A longer pause ends a burst. The time of a change is exact within three seconds.
+const MAX_PAUSE_MS: i64 = 10_000;
+/// Where deletions never pause, the next burst begins after this time.
+pub const MAX_BURST_MS: i64 = 300_000;
+/// With more bursts at a time, all of them end.
+const MAX_OPEN_BURSTS: usize = 10_000;
+/// The memory for the keys of marked objects, and what each needs besides its key.
+const MAX_MARK_BYTES: usize = 256 << 20;
+const BYTES_PER_MARK: usize = 512;
+/// With more unreadable resources, all of them count as unreadable.
+const MAX_UNREADABLE_RESOURCES: usize = 10_000;
+
+/// The deletions that the user asks for.
+#[derive(Debug, Clone, Default)]
+pub struct Filter {
+    pub prefix: Vec<u8>,
+    pub namespace: Option<String>,
+    /// Bursts that end before this Unix time in milliseconds are left out.
+    pub since_ms: Option<i64>,
+    /// Only this many of the newest bursts are kept.
+    pub limit: usize,
+}
+
+/// The newest items, oldest first.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Listed<T> {
+    pub items: Vec<T>,
+    /// The number of earlier ones that exceed the limit.
+    pub omitted: u64,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("too many objects are marked for deletion at once to follow them all")]
+pub struct TooManyMarks;
+
+/// The root of an object or the first segment of another key, and what is deleted there.
+type Scope = (Vec<u8>, Subject);
+
+#[derive(Debug, Default)]
+pub struct Deletions {
+    filter: Filter,
+    /// The keys of the marked objects that still exist, with the revisions that have created them.
+    marks: HashMap<Vec<u8>, i64>,
+    mark_bytes: usize,
+    /// The resources of which a value could not be decoded.
+    unreadable: HashMap<String, Unreadable>,
+    /// The bursts that end with a pause.
+    open: BTreeMap<Scope, Burst>,
+    /// The bursts of marked namespaces and definitions.
+    terminating: BTreeMap<Scope, Burst>,
+    /// By their first revision, and the order in which they have ended.
+    ended: BTreeMap<(i64, u64), Burst>,
+    omitted: u64,
+}
+
+impl Deletions {
+    pub fn new(filter: Filter) -> Self {
+        Self {
+            filter,
+            ..Self::default()
+        }
+    }
+
+    /// Adds the next change, in the order of revisions.
+    ///
+    /// # Errors
+    /// The marks need too much memory.
+    pub fn add(&mut self, change: &Change<'_>, roots: &Roots) -> Result<(), TooManyMarks> {
+        match roots.parse(change.key) {
+            Some(key) if key.is_expiring() => {}
+            Some(key) => self.add_object(change, &key)?,
+            None if change.is_deletion() && self.is_wanted(change, None) => {
+                let scope = (first_segment(change.key).to_vec(), Subject::Keys);
+                self.open_burst(scope, change).count_key(change);
+            }
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Ends the bursts that a pause would end, because the time until the next change is unknown.
+    pub fn pause(&mut self) {
+        for burst in std::mem::take(&mut self.open).into_values() {
+            self.end(burst);
+        }
+    }
+
+    pub fn finish(mut self) -> Listed<Burst> {
+        self.pause();
+        for burst in std::mem::take(&mut self.terminating).into_values() {
+            self.end(burst);
+        }
+        Listed {
+            items: self.ended.into_values().collect(),
+            omitted: self.omitted,
+        }
+    }
+
+    fn add_object(&mut self, change: &Change<'_>, key: &ObjectKey<'_>) -> Result<(), TooManyMarks> {
+        let marked_creation = self.marks.get(change.key).copied();
+        if change.is_deletion() {
+            match marked_creation {
+                Some(_) => self.remove_mark(change, key),
+                None => self.count_object(change, key),
+            }
+            return Ok(());
+        }
+
+        let is_marked = match metadata::decode(change.value) {
+            Ok(metadata) => metadata.is_marked,
+            Err(unreadable) => {
+                if self.unreadable.len() < MAX_UNREADABLE_RESOURCES {
+                    self.unreadable.insert(key.resource(), unreadable);
+                }
+                marked_creation == Some(change.create_revision)
+            }
+        };
+        if is_marked && marked_creation == Some(change.create_revision) {
+            return Ok(());
+        }
+
+        // The deletion of an earlier object with this key can be missing.
+        if marked_creation.is_some() {
+            self.remove_mark(change, key);
+        }
+        if is_marked {
+            self.add_mark(change, key)?;
+            self.count_object(change, key);
+        }
+        Ok(())
+    }
+
+    fn add_mark(&mut self, change: &Change<'_>, key: &ObjectKey<'_>) -> Result<(), TooManyMarks> {
+        self.mark_bytes += change.key.len() + BYTES_PER_MARK;
+        if self.mark_bytes > MAX_MARK_BYTES {
+            return Err(TooManyMarks);
+        }
+        self.marks
+            .insert(change.key.to_vec(), change.create_revision);
+
+        if let Some(scope) = scope_of_contents(key) {
+            let burst = Burst::begin(scope.1.clone(), change);
+            self.terminating.insert(scope, burst);
+        }
+        Ok(())
+    }
+
+    fn remove_mark(&mut self, change: &Change<'_>, key: &ObjectKey<'_>) {
+        self.marks.remove(change.key);
+        self.mark_bytes -= change.key.len() + BYTES_PER_MARK;
+
+        let burst = scope_of_contents(key).and_then(|scope| self.terminating.remove(&scope));
+        if let Some(mut burst) = burst {
+            if change.is_deletion() {
+                burst.last_revision = change.revision;
+                burst.ended = change.time;
+            }
+            self.end(burst);
+        }
+    }
+
+    fn count_object(&mut self, change: &Change<'_>, key: &ObjectKey<'_>) {
+        let namespace = if key.is_namespace() {
+            Some(key.name)
+        } else {
+            key.namespace
+        };
+        if !self.is_wanted(change, namespace) {
+            return;
+        }
+
+        let resource = key.resource();
+        let mut unreadable = self.unreadable.get(&resource).copied();
+        if self.unreadable.len() >= MAX_UNREADABLE_RESOURCES {
+            unreadable.get_or_insert(Unreadable::UnknownFormat);
+        }
+
+        let root = key.root.as_bytes();
+        let owners = [
+            scope_of_contents(key),
+            namespace.map(|name| (root.to_vec(), Subject::Namespace(name.to_owned()))),
+            Some((root.to_vec(), Subject::Definition(resource.clone()))),
+        ];
+        let marked_since =
+            |scope: Scope| Some((self.terminating.get(&scope)?.first_revision, scope));
+        let earliest = owners.into_iter().flatten().filter_map(marked_since).min();
+
+        let burst = match earliest.and_then(|(_, scope)| self.terminating.get_mut(&scope)) {
+            Some(burst) => burst,
+            None => {
+                let subject = Subject::Objects(namespace.map(str::to_owned));
+                self.open_burst((root.to_vec(), subject), change)
+            }
+        };
+        burst.count_key(change);
+        burst.count_object(resource, unreadable);
+    }
+
+    fn is_wanted(&self, change: &Change<'_>, namespace: Option<&str>) -> bool {
+        let wanted = self.filter.namespace.as_deref();
+        change.key.starts_with(&self.filter.prefix) && (wanted.is_none() || wanted == namespace)
+    }
+
+    /// Returns the burst that a change continues or begins.
+    fn open_burst(&mut self, scope: Scope, change: &Change<'_>) -> &mut Burst {
+        let is_over = |burst: &Burst| {
+            !burst.ended.is_near(change.time, MAX_PAUSE_MS)
+                || !burst.began.is_near(change.time, MAX_BURST_MS)
+        };
+        if self.open.get(&scope).is_some_and(is_over)
+            && let Some(burst) = self.open.remove(&scope)
+        {
+            self.end(burst);
+        }
+        if self.open.len() >= MAX_OPEN_BURSTS && !self.open.contains_key(&scope) {
+            self.pause();
+        }
+
+        let entry = self.open.entry(scope);
+        entry.or_insert_with_key(|(_, subject)| Burst::begin(subject.clone(), change))
+    }
+
+    fn end(&mut self, burst: Burst) {
+        let since_ms = self.filter.since_ms;
+        if burst.keys == 0 || since_ms.is_some_and(|since| burst.ended.is_before(since)) {
+            return;
+        }
+
+        let number = self.omitted + self.ended.len() as u64;
+        self.ended.insert((burst.first_revision, number), burst);
+        if self.ended.len() > self.filter.limit {
+            self.ended.pop_first();
+            self.omitted += 1;
+        }
+    }
+}
+
+/// Returns the scope of the objects that Kubernetes deletes together with this one.
+fn scope_of_contents(key: &ObjectKey<'_>) -> Option<Scope> {
+    let subject = if key.is_namespace() {
+        Subject::Namespace(key.name.to_owned())
+    } else if key.is_resource_definition() {
+        Subject::Definition(key.name.to_owned())
+    } else {
+        return None;
+    };
+    Some((key.root.as_bytes().to_vec(), subject))
+}
+
+/// Returns a key up to its first slash, except a leading one; nothing if it has none.
+fn first_segment(key: &[u8]) -> &[u8] {
+    let length = key.iter().skip(1).position(|byte| *byte == b'/');
+    length.map_or(&[], |length| &key[..length + 2])
+}

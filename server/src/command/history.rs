@@ -1,0 +1,131 @@
+//! `metastore history`: lists the versions of a key, or the bursts of deletions, from backups.
+
+mod changes;
+mod report;
+
+use std::io;
+use std::process::ExitCode;
+
+use clap::{ArgGroup, Parser};
+use metastore_files::shell_word;
+use metastore_past::{Deletions, Filter, Versions};
+
+use super::past_state::{Output, PastArgs, print_json};
+use super::progress::ProgressPrinter;
+use super::{print, values, write_line};
+use changes::{Range, read_changes};
+use report::{BurstRow, Report, Row, VersionRow};
+
+/// List the versions of a key, or the bursts of deletions, with the revisions to go back to.
+///
+/// The command verifies and restores the backups in a private temporary copy, and prints nothing from damaged ones. It does not connect to the cluster.
+#[derive(Parser)]
+#[command(group = ArgGroup::new("question").required(true), after_help = "Example:
+  metastore history /var/lib/metastore/backups --deleted --since 1h
+  metastore history /var/lib/metastore/backups --key /app/config --value")]
+pub(super) struct Arguments {
+    /// List the versions of this key.
+    #[arg(long, group = "question")]
+    key: Option<String>,
+    /// Also print the values of the versions.
+    #[arg(long, conflicts_with = "deleted")]
+    value: bool,
+    /// List the bursts of deletions.
+    #[arg(long, group = "question")]
+    deleted: bool,
+    /// Count only the deletions of keys with this prefix.
+    #[arg(long, conflicts_with = "key")]
+    prefix: Option<String>,
+    /// Count only the deletions in this namespace of Kubernetes.
+    #[arg(short, long, conflicts_with = "key")]
+    namespace: Option<String>,
+    /// List nothing before this time, such as 13:45, or 2h for two hours ago. Older backups are then not restored.
+    #[arg(long, value_name = "TIME", value_parser = values::time)]
+    since: Option<i64>,
+    /// List only this many of the newest versions or bursts.
+    #[arg(long, value_name = "NUMBER", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    limit: u32,
+    #[command(flatten)]
+    past: PastArgs,
+    /// The output's format.
+    #[arg(short, long, value_enum, default_value = "simple")]
+    write_out: Output,
+}
+
+pub(super) fn run(arguments: &[String]) -> ExitCode {
+    print::run("history", arguments, |arguments: &Arguments| {
+        print::exit_code(match &arguments.key {
+            Some(key) => list_versions(arguments, key),
+            None => list_deletions(arguments),
+        })
+    })
+}
+
+fn list_versions(arguments: &Arguments, key: &str) -> anyhow::Result<()> {
+    let progress = ProgressPrinter::install()?;
+    let mut versions = Versions::new(key.as_bytes(), arguments.since, arguments.limit as usize);
+    if arguments.value {
+        versions.keep_values();
+    }
+    let range = read_changes(&arguments.past, arguments.since, &mut versions, &progress)?;
+
+    let listed = versions.finish();
+    let rows = listed.items.into_iter();
+    let rows = rows.map(|version| VersionRow::new(version, &range));
+    let report = Report::new(&range, rows.collect(), listed.omitted);
+    print_report(&report, &range, arguments, &progress);
+    Ok(())
+}
+
+fn list_deletions(arguments: &Arguments) -> anyhow::Result<()> {
+    let progress = ProgressPrinter::install()?;
+    let mut deletions = Deletions::new(Filter {
+        prefix: arguments.prefix.clone().unwrap_or_default().into_bytes(),
+        namespace: arguments.namespace.clone(),
+        since_ms: arguments.since,
+        limit: arguments.limit as usize,
+    });
+    let range = read_changes(&arguments.past, arguments.since, &mut deletions, &progress)?;
+
+    let listed = deletions.finish();
+    let rows = listed.items.into_iter();
+    let rows = rows.map(|burst| BurstRow::new(burst, &range));
+    let report = Report::new(&range, rows.collect(), listed.omitted);
+    print_report(&report, &range, arguments, &progress);
+    Ok(())
+}
+
+fn print_report<R: Row>(
+    report: &Report<R>,
+    range: &Range,
+    arguments: &Arguments,
+    progress: &ProgressPrinter,
+) {
+    if arguments.write_out == Output::Json {
+        return print_json(report);
+    }
+    if report.items.is_empty() {
+        return progress.print(R::NOTHING_FOUND);
+    }
+
+    write_line(io::stdout(), &report::heading::<R>());
+    for row in &report.items {
+        write_line(io::stdout(), &report::line(row));
+    }
+    for note in report.notes() {
+        progress.print(&note);
+    }
+
+    let mut source = shell_word(&arguments.past.path);
+    if let Some(changes) = &arguments.past.changes {
+        source += &format!(" --changes {}", shell_word(changes));
+    }
+    if let Some(history) = range.history {
+        source += &format!(" --history {history}");
+    }
+    if report.items.iter().any(|row| row.go_back_to().is_some()) {
+        progress.print(&format!(
+            "to see a state: metastore snapshot serve {source} --until-revision REVISION"
+        ));
+    }
+}

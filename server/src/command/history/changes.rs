@@ -1,0 +1,248 @@
+//! Restores the backups of one history one after another, and visits their changes.
+//!
+//! Guarantees that each change is visited once, in order, and only after its backup is verified.
+
+use std::fs;
+use std::ops::{ControlFlow, RangeInclusive};
+
+use anyhow::{Context, ensure};
+use metastore_backup::catalog::{Backup, Catalog};
+use metastore_change_archive::{ChangeTimes, ReachedTime, RestoreStage, restore_all_revisions};
+use metastore_data_dir::state_of;
+use metastore_mvcc::{KeyValue, Snapshot};
+use metastore_past::{Change, Deletions, MAX_BURST_MS, Roots, Versions, When};
+use metastore_snapshot::Integrity;
+
+use crate::command::past_state::{ENGINE, PastArgs, open_files};
+use crate::command::private_copy::PrivateCopy;
+use crate::command::progress::ProgressPrinter;
+use crate::command::recovery::{Recovery, describe_reached};
+use crate::process;
+
+/// The progress is checked once for this many changes.
+const CHANGES_PER_REPORT: u64 = 1024;
+
+pub(super) trait Visitor {
+    fn visit(&mut self, change: &Change<'_>, roots: &Roots) -> anyhow::Result<()>;
+
+    /// Is called between changes that only a snapshot has, and those of an archive.
+    fn pause(&mut self) {}
+}
+
+impl Visitor for Versions {
+    fn visit(&mut self, change: &Change<'_>, roots: &Roots) -> anyhow::Result<()> {
+        self.add(change, roots);
+        Ok(())
+    }
+}
+
+impl Visitor for Deletions {
+    fn visit(&mut self, change: &Change<'_>, roots: &Roots) -> anyhow::Result<()> {
+        Ok(self.add(change, roots)?)
+    }
+
+    fn pause(&mut self) {
+        Self::pause(self);
+    }
+}
+
+/// What was read.
+#[derive(Default)]
+pub(super) struct Range {
+    /// The number of the history, if the files have several.
+    pub(super) history: Option<usize>,
+    /// The revisions that can be restored. Between two ranges, changes can be missing.
+    pub(super) revisions: Vec<RangeInclusive<i64>>,
+}
+
+impl Range {
+    /// Returns a revision if it can be restored.
+    pub(super) fn restorable(&self, revision: i64) -> Option<i64> {
+        let is_kept = self.revisions.iter().any(|kept| kept.contains(&revision));
+        is_kept.then_some(revision)
+    }
+
+    fn last_revision(&self) -> i64 {
+        self.revisions.last().map_or(0, |kept| *kept.end())
+    }
+
+    fn extend(&mut self, next: RangeInclusive<i64>) {
+        match self.revisions.last_mut() {
+            Some(last) if next.start() <= last.end() => {
+                *last = *last.start()..=*last.end().max(next.end());
+            }
+            _ => self.revisions.push(next),
+        }
+    }
+}
+
+/// Visits the changes up to the target. Those before `since_ms` can be left out.
+pub(super) fn read_changes(
+    past: &PastArgs,
+    since_ms: Option<i64>,
+    visitor: &mut dyn Visitor,
+    progress: &ProgressPrinter,
+) -> anyhow::Result<Range> {
+    // Each backup is held by an open file.
+    let _ = process::raise_file_limit();
+    let mut reader = Reader {
+        copy: PrivateCopy::create(&past.copy)?,
+        range: Range::default(),
+        roots: Roots::default(),
+        visitor,
+        progress,
+    };
+    if !past.is_directory()? {
+        reader.read(&past.select(progress)?)?;
+        return Ok(reader.range);
+    }
+
+    // A burst that ends after the time is needed from its beginning.
+    let since_ms = since_ms.map(|time| time.saturating_sub(MAX_BURST_MS));
+    let report = |backup: &Backup| progress.report(|| format!("verifying {}", backup.name));
+    let catalog = Catalog::open(&past.path)?;
+    for selected in catalog.select_since(since_ms, past.target.target(), &report)? {
+        progress.print(&format!("reading the backup {}", selected.backup.name));
+        reader.read(&Recovery {
+            snapshot: selected.backup.snapshot,
+            // The selection has compared the checksum.
+            integrity: Integrity::Ignored,
+            changes: Some(selected.backup.changes),
+            target: selected.target,
+            bump: None,
+            _hold: Some(selected.hold),
+        })?;
+        reader.range.history = (selected.histories > 1).then_some(selected.history);
+    }
+    if let Some(history) = reader.range.history {
+        progress.print(&format!(
+            "warning: the backups have several histories, and this is history {history}; \
+             `metastore snapshot status` shows all"
+        ));
+    }
+    Ok(reader.range)
+}
+
+struct Reader<'a> {
+    copy: PrivateCopy,
+    range: Range,
+    roots: Roots,
+    visitor: &'a mut dyn Visitor,
+    progress: &'a ProgressPrinter,
+}
+
+impl Reader<'_> {
+    fn read(&mut self, recovery: &Recovery) -> anyhow::Result<()> {
+        let progress = self.progress;
+        let (file, archive) = open_files(recovery, &self.copy, progress)?;
+        let directory = self.copy.path().join("state");
+        let engine = metastore_engine::open(ENGINE, &directory, Default::default())?;
+
+        let changes = archive.map(|archive| (archive, recovery.target));
+        let mut observe = |stage| progress.report(|| describe_stage(stage));
+        let restored = restore_all_revisions(&engine, &file, changes, &mut observe);
+        let name = || recovery.snapshot.display().to_string();
+        let (restored, times) = restored.with_context(name)?;
+        self.copy.check_reserve()?;
+
+        let snapshot = restored
+            .replayed
+            .map_or(restored.revision, |it| it.snapshot);
+        let last = self.range.last_revision();
+        if last > 0 && snapshot > last {
+            progress.print(&format!(
+                "warning: no archive has the changes after revision {last} up to {snapshot}: \
+                 those that the cluster had compacted are not listed"
+            ));
+        }
+        self.visit_records(&state_of(&engine)?, snapshot, &times)?;
+
+        self.range.extend(snapshot..=restored.revision);
+        if let Some(history) = restored.replayed.and_then(|it| it.found_history) {
+            self.range.history = Some(history);
+        }
+        let reached = describe_reached(restored.replayed, restored.revision, &recovery.snapshot);
+        progress.print(&reached);
+        drop(engine);
+        Ok(fs::remove_dir_all(directory)?)
+    }
+
+    /// Visits the records that no earlier backup had.
+    fn visit_records(
+        &mut self,
+        state: &Snapshot,
+        snapshot: i64,
+        times: &ChangeTimes,
+    ) -> anyhow::Result<()> {
+        let last = self.range.last_revision();
+        // The record that shows a root of Kubernetes can come after those of its objects.
+        for_each_record(state, last, self.progress, |_, record| {
+            self.roots.learn(record.key, record.value);
+            Ok(())
+        })?;
+
+        let mut was_archived = true;
+        for_each_record(state, last, self.progress, |revision, record| {
+            let is_archived = revision > snapshot;
+            if is_archived != was_archived {
+                was_archived = is_archived;
+                self.visitor.pause();
+            }
+            let change = Change {
+                revision,
+                time: match times.of(revision) {
+                    ReachedTime::At(time) => When::At(time),
+                    ReachedTime::Before(time) => When::Before(time),
+                    ReachedTime::Unknown => When::Unknown,
+                },
+                key: record.key,
+                create_revision: record.create_revision,
+                lease: record.lease,
+                value: record.value,
+            };
+            self.visitor.visit(&change, &self.roots)
+        })
+    }
+}
+
+/// Visits the puts and deletions after a revision.
+fn for_each_record(
+    state: &Snapshot,
+    after: i64,
+    progress: &ProgressPrinter,
+    mut visit: impl FnMut(i64, KeyValue<'_>) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let mut count = 0;
+    let mut visit_record = |revision: i64, record: &[u8]| {
+        count += 1;
+        if count % CHANGES_PER_REPORT == 0 {
+            let flow = progress.report(|| format!("read changes up to {revision}"));
+            ensure!(flow.is_continue(), "interrupted");
+        }
+        // A restore that raises the revision writes an empty record.
+        if revision <= after || record.is_empty() {
+            return Ok(());
+        }
+        let decoded = KeyValue::decode(record);
+        let cause = || format!("the record of revision {revision} is corrupt");
+        visit(revision, decoded.with_context(cause)?)
+    };
+
+    let mut result = Ok(());
+    state.records(&mut |revision, record| {
+        result = visit_record(revision.main, record);
+        match result {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(_) => ControlFlow::Break(()),
+        }
+    })?;
+    result
+}
+
+fn describe_stage(stage: RestoreStage) -> String {
+    match stage {
+        RestoreStage::Importing(imported) => format!("restored {} revisions", imported.records),
+        RestoreStage::Replaying(revision) => format!("restored changes up to {revision}"),
+        RestoreStage::Compacting => "removing compacted revisions".to_owned(),
+    }
+}

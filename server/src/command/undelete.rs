@@ -1,0 +1,261 @@
+//! `metastore undelete`: puts the missing keys of a past state into the live cluster.
+//!
+//! Guarantees that no existing key is changed, and that nothing is written to a store of Kubernetes.
+
+mod live;
+
+use std::io;
+use std::process::ExitCode;
+
+use anyhow::{Context, bail, ensure};
+use clap::Parser;
+use futures::{StreamExt, stream};
+use metastore_mvcc::{Query, Store};
+use metastore_past::is_of_kubernetes;
+use metastore_proto::etcdserverpb::RangeResponse;
+use metastore_proto::mvccpb::KeyValue;
+use metastore_proto::printable_key;
+use metastore_proto::requests::prefix_end;
+use prost::Message;
+use serde::Serialize;
+
+use super::cluster::ClusterArgs;
+use super::past_state::{ENGINE, Output, PastArgs, open_files, print_json};
+use super::private_copy::PrivateCopy;
+use super::progress::ProgressPrinter;
+use super::recovery::describe_reached;
+use super::{print, write_line};
+use live::LiveCluster;
+
+/// The size of the past's keys and values that are in memory at once.
+const PAGE_BYTES: usize = 1 << 20;
+const MAX_CONCURRENT_REQUESTS: usize = 16;
+
+/// Put the keys of a past state that are missing now into the live cluster.
+///
+/// Without --yes the command only prints its plan. It changes no key that exists, skips keys that had a lease, and refuses a store of Kubernetes. If it is interrupted, run it again.
+#[derive(Parser)]
+#[command(after_help = "Example:
+  metastore undelete /var/lib/metastore/backups --until-revision 81233 --prefix /app/ --endpoints 127.0.0.1:2379 --yes")]
+pub(super) struct Arguments {
+    /// The beginning of the keys. An empty one selects all keys.
+    #[arg(long)]
+    prefix: String,
+    /// Create the keys.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    past: PastArgs,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    /// The output's format. JSON has one line for each key.
+    #[arg(short, long, value_enum, default_value = "simple")]
+    write_out: Output,
+}
+
+/// What happens to a key of the past.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Outcome {
+    Missing,
+    Created,
+    /// It was created again after the past state.
+    ExistsAgain,
+    HadLease,
+    /// It was not deleted.
+    Exists,
+}
+
+impl Outcome {
+    /// `created_now` is the revision that has created the key in the live cluster, if it has the key.
+    fn of(past: &KeyValue, created_now: Option<i64>) -> Self {
+        match created_now {
+            Some(revision) if revision == past.create_revision => Self::Exists,
+            Some(_) => Self::ExistsAgain,
+            // Without its lease, a lock would be held for ever.
+            None if past.lease != 0 => Self::HadLease,
+            None => Self::Missing,
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct Line {
+    key: String,
+    outcome: Outcome,
+}
+
+#[derive(Default)]
+struct Counts([u64; 5]);
+
+impl Counts {
+    fn of(&self, outcome: Outcome) -> u64 {
+        self.0[outcome as usize]
+    }
+
+    fn describe_others(&self) -> String {
+        format!(
+            "skipped {} that exist again and {} that had a lease; {} were not deleted",
+            self.of(Outcome::ExistsAgain),
+            self.of(Outcome::HadLease),
+            self.of(Outcome::Exists)
+        )
+    }
+}
+
+pub(super) fn run(arguments: &[String]) -> ExitCode {
+    print::run("undelete", arguments, |arguments: &Arguments| {
+        print::exit_code(undelete(arguments))
+    })
+}
+
+fn undelete(arguments: &Arguments) -> anyhow::Result<()> {
+    let access = arguments.cluster.access()?;
+    let progress = ProgressPrinter::install()?;
+    // The worker answers the member's pings during the restore.
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()?;
+    let mut live = runtime.block_on(LiveCluster::connect(access))?;
+    if let Some(key) = runtime.block_on(live.find_key_of_kubernetes(&progress))? {
+        bail!(refusal("the cluster", &key));
+    }
+
+    let copy = PrivateCopy::create(&arguments.past.copy)?;
+    let recovery = arguments.past.select(&progress)?;
+    let (snapshot, archive) = open_files(&recovery, &copy, &progress)?;
+    let engine = metastore_engine::open(ENGINE, &copy.path().join("state"), Default::default())?;
+    let restored = recovery.restore(&engine, &snapshot, archive, &progress)?;
+    copy.check_reserve()?;
+    let reached = describe_reached(restored.replayed, restored.revision, &recovery.snapshot);
+    progress.print(&reached);
+
+    let (past, _writer) = Store::open(engine, metastore_mvcc::Options::default())?;
+    check_past(&past, &arguments.prefix, &progress)?;
+
+    let mut counts = Counts::default();
+    let visiting = visit_keys(arguments, &past, &mut live, &mut counts, &progress);
+    let result = runtime.block_on(visiting);
+    let created = counts.of(Outcome::Created);
+    if arguments.yes {
+        result.with_context(|| {
+            format!("created at least {created} keys; run the command again for the others")
+        })?;
+    } else {
+        result?;
+    }
+
+    let others = counts.describe_others();
+    progress.print(&match counts.of(Outcome::Missing) {
+        _ if arguments.yes => format!("created {created} keys; {others}"),
+        0 => format!("no key would be created; {others}"),
+        missing => format!(
+            "{missing} keys would be created; {others}\nnothing was written: add --yes for that"
+        ),
+    });
+    Ok(())
+}
+
+fn refusal(store: &str, key: &[u8]) -> String {
+    format!(
+        "Kubernetes uses {store}, as the key \"{}\" shows, and old values can break its API server: \
+         use `kubectl metastore undelete`, which creates the objects through the API",
+        printable_key(key)
+    )
+}
+
+/// Returns the query for the keys with a prefix.
+fn query_of(prefix: &str) -> Query {
+    // No key is empty.
+    let first = if prefix.is_empty() { "\0" } else { prefix };
+    Query::range(first.to_owned(), prefix_end(prefix))
+}
+
+/// Fails if the past has no such keys, or is of Kubernetes: the keys that would show that in the
+/// live cluster can be among the deleted ones.
+fn check_past(past: &Store, prefix: &str, progress: &ProgressPrinter) -> anyhow::Result<()> {
+    let all_keys = Query {
+        keys_only: true,
+        ..query_of("")
+    };
+    for query in [all_keys, query_of(prefix)] {
+        let mut cursor = past.range_cursor(query)?;
+        while let Some(page) = cursor.next(PAGE_BYTES)? {
+            let flow = progress.report(|| "checking the keys of the past".to_owned());
+            ensure!(flow.is_continue(), "interrupted");
+            let keys = RangeResponse::decode(&page.kvs[..])?.kvs;
+            if let Some(found) = keys.iter().find(|it| is_of_kubernetes(&it.key, &it.value)) {
+                bail!(refusal("the store of these backups", &found.key));
+            }
+        }
+    }
+
+    let Query { key, end, .. } = query_of(prefix);
+    ensure!(
+        past.count_keys(&key, &end) > 0,
+        "that state has no key with the prefix {prefix:?}: name a state before the deletion, \
+         whose revision `metastore history --deleted` prints"
+    );
+    Ok(())
+}
+
+/// Prints what happens to each key, and creates the missing ones if the user has agreed.
+async fn visit_keys(
+    arguments: &Arguments,
+    past: &Store,
+    live: &mut LiveCluster,
+    counts: &mut Counts,
+    progress: &ProgressPrinter,
+) -> anyhow::Result<()> {
+    let mut cursor = past.range_cursor(query_of(&arguments.prefix))?;
+    while let Some(page) = cursor.next(PAGE_BYTES)? {
+        live.renew_token().await?;
+        let live = &*live;
+        let keys = RangeResponse::decode(&page.kvs[..])?.kvs;
+        let outcomes = stream::iter(&keys).map(|key| async move {
+            let outcome = visit_key(arguments, key, live).await;
+            (printable_key(&key.key), outcome)
+        });
+
+        let mut outcomes = outcomes.buffered(MAX_CONCURRENT_REQUESTS);
+        while let Some((key, outcome)) = outcomes.next().await {
+            let outcome = outcome.with_context(|| format!("the key \"{key}\""))?;
+            counts.0[outcome as usize] += 1;
+            print_line(&Line { key, outcome }, arguments.write_out);
+
+            let flow =
+                progress.report(|| format!("compared {} keys", counts.0.iter().sum::<u64>()));
+            ensure!(flow.is_continue(), "interrupted");
+        }
+    }
+    Ok(())
+}
+
+async fn visit_key(
+    arguments: &Arguments,
+    past: &KeyValue,
+    live: &LiveCluster,
+) -> anyhow::Result<Outcome> {
+    // A read comes first, so that keys which exist cost the cluster no write.
+    let outcome = Outcome::of(past, live.create_revision(past).await?);
+    if outcome != Outcome::Missing || !arguments.yes {
+        return Ok(outcome);
+    }
+    if live.create_if_absent(past).await? {
+        return Ok(Outcome::Created);
+    }
+    Ok(Outcome::ExistsAgain)
+}
+
+fn print_line(line: &Line, output: Output) {
+    let action = match line.outcome {
+        Outcome::Exists => return,
+        _ if output == Output::Json => return print_json(line),
+        Outcome::Missing => "create",
+        Outcome::Created => "created",
+        Outcome::ExistsAgain => "skip, exists again",
+        Outcome::HadLease => "skip, had a lease",
+    };
+    write_line(io::stdout(), &format!("{action:19} {}\n", line.key));
+}

@@ -1,0 +1,116 @@
+//! The requests of `metastore undelete` to the live cluster.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, anyhow, ensure};
+use metastore_past::is_of_kubernetes;
+use metastore_proto::etcdserverpb::compare::{CompareResult, TargetUnion};
+use metastore_proto::etcdserverpb::kv_client::KvClient;
+use metastore_proto::etcdserverpb::{RangeRequest, RangeResponse};
+use metastore_proto::mvccpb::KeyValue;
+use metastore_proto::requests::{IntoOp, all, compare, get, put, txn};
+use metastore_transport::remote::{ClusterAccess, ClusterClient, MAX_MESSAGE_BYTES, Token};
+use tonic::transport::Channel;
+
+use crate::command::progress::ProgressPrinter;
+
+/// A token expires after five minutes by default, and a login costs a member the hash of a password.
+const MAX_TOKEN_AGE: Duration = Duration::from_secs(20);
+/// etcd counts all later keys for each page, so small pages are expensive.
+const KEYS_PER_PAGE: i64 = 10_000;
+
+pub(super) struct LiveCluster {
+    client: ClusterClient,
+    token: Token,
+    authenticated: Option<Instant>,
+}
+
+impl LiveCluster {
+    /// Uses the first member that answers a linearizable read.
+    pub(super) async fn connect(access: ClusterAccess) -> anyhow::Result<Self> {
+        let endpoints = access.endpoints.clone();
+        let mut cluster = Self {
+            client: ClusterClient::new(access)?,
+            token: None,
+            authenticated: None,
+        };
+
+        let mut failure = anyhow!("no endpoint");
+        for endpoint in endpoints {
+            match cluster.probe().await {
+                Ok(()) => return Ok(cluster),
+                Err(error) => failure = error.context(endpoint),
+            }
+            cluster.client.use_next_endpoint();
+            cluster.authenticated = None;
+        }
+        Err(failure)
+    }
+
+    async fn probe(&mut self) -> anyhow::Result<()> {
+        self.renew_token().await?;
+        self.read_keys(get("\0")).await.map(drop)
+    }
+
+    pub(super) async fn renew_token(&mut self) -> anyhow::Result<()> {
+        if self
+            .authenticated
+            .is_none_or(|at| at.elapsed() > MAX_TOKEN_AGE)
+        {
+            self.token = self.client.authenticate().await?;
+            self.authenticated = Some(Instant::now());
+        }
+        Ok(())
+    }
+
+    /// Reads the names of all keys, because an API server can have any `--etcd-prefix`.
+    pub(super) async fn find_key_of_kubernetes(
+        &mut self,
+        progress: &ProgressPrinter,
+    ) -> anyhow::Result<Option<Vec<u8>>> {
+        let mut request = RangeRequest {
+            limit: KEYS_PER_PAGE,
+            ..all()
+        };
+        loop {
+            self.renew_token().await?;
+            let page = self.read_keys(request.clone()).await;
+            let page = page.context("read all keys, to check that Kubernetes has none")?;
+            if let Some(found) = page.kvs.iter().find(|it| is_of_kubernetes(&it.key, &[])) {
+                return Ok(Some(found.key.to_vec()));
+            }
+
+            let Some(last) = page.kvs.last().filter(|_| page.more) else {
+                return Ok(None);
+            };
+            request.key = [&last.key[..], b"\0"].concat().into();
+            let flow = progress.report(|| format!("{} live keys are left to check", page.count));
+            ensure!(flow.is_continue(), "interrupted");
+        }
+    }
+
+    /// Returns the revision that has created a key, if it exists.
+    pub(super) async fn create_revision(&self, past: &KeyValue) -> anyhow::Result<Option<i64>> {
+        let found = self.read_keys(get(past.key.clone())).await?;
+        Ok(found.kvs.first().map(|live| live.create_revision))
+    }
+
+    /// Returns whether it has created the key.
+    pub(super) async fn create_if_absent(&self, past: &KeyValue) -> anyhow::Result<bool> {
+        let key = || past.key.clone();
+        let is_absent = compare(key(), CompareResult::Equal, TargetUnion::CreateRevision(0));
+        let request = txn([is_absent], [put(key(), past.value.clone()).op()], []);
+        let request = self.client.unary_request(&self.token, request);
+        Ok(self.kv().txn(request).await?.into_inner().succeeded)
+    }
+
+    async fn read_keys(&self, mut request: RangeRequest) -> anyhow::Result<RangeResponse> {
+        request.keys_only = true;
+        let request = self.client.unary_request(&self.token, request);
+        Ok(self.kv().range(request).await?.into_inner())
+    }
+
+    fn kv(&self) -> KvClient<Channel> {
+        KvClient::new(self.client.channel()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+}
