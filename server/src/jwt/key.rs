@@ -7,6 +7,7 @@ use aws_lc_rs::signature::{
     self, EcdsaKeyPair, Ed25519KeyPair, KeyPair, ParsedPublicKey, RsaKeyPair, UnparsedPublicKey,
 };
 use aws_lc_rs::{error, hmac};
+use metastore_transport::tls::pem::{Content, Skipped, describe_error};
 use rustls_pki_types::PrivateKeyDer;
 use rustls_pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, Pem, X509Certificate};
@@ -208,7 +209,11 @@ impl Key {
 impl Private {
     fn read(method: Method, path: &Path) -> Result<Self, Error> {
         let bytes = read(path)?;
-        let der = PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| content(path, error))?;
+        let skipped = Skipped::find(&bytes, Content::PrivateKey);
+        let der = PrivateKeyDer::from_pem_slice(&bytes)
+            .map_err(|error| content(path, skipped.explain(describe_error(&error))))?;
+        skipped.warn(path);
+
         let rejected = |error: error::KeyRejected| content(path, error);
         match (method.kind, &der) {
             (Kind::Rsa, PrivateKeyDer::Pkcs1(der)) => {
@@ -255,10 +260,15 @@ impl Private {
 /// Returns the bits of a public key. As in `golang-jwt`, the file may also contain a certificate, or a key of PKCS #1.
 fn public_key(path: &Path) -> Result<Vec<u8>, Error> {
     let bytes = read(path)?;
+    let skipped = Skipped::find(&bytes, Content::PublicKey);
     let section = Pem::iter_from_buffer(&bytes)
         .next()
-        .ok_or_else(|| content(path, "no PEM data"))?;
-    let der = section.map_err(|error| content(path, error))?.contents;
+        .ok_or_else(|| content(path, skipped.explain("no PEM data")))?;
+    let der = section
+        .map_err(|error| content(path, skipped.explain(error)))?
+        .contents;
+    skipped.warn(path);
+
     let bits = SubjectPublicKeyInfo::from_der(&der)
         .map(|(_, info)| info)
         .or_else(|_| {

@@ -128,3 +128,19 @@ fn unusable_keys_are_rejected_with_the_errors_of_etcd() {
     assert!(error_of("ES384", "ec.pub", "").ends_with("no key for ES384"));
     assert!(error_of("RS256", "", "none").contains("No such file"));
 }
+
+#[test]
+fn a_key_that_is_skipped_is_named_with_the_cause() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let path = file.path().to_str().expect("UTF-8");
+    let encrypted = include_str!("test_keys/ec.key").replace("EC PRIVATE", "ENCRYPTED PRIVATE");
+    let with_bom = format!("\u{feff}{}", include_str!("test_keys/ec.pub"));
+    for (text, public, private, cause) in [
+        (encrypted, "", path, "the key is encrypted"),
+        (with_bom, path, "", "byte order mark"),
+    ] {
+        std::fs::write(path, text).expect("written");
+        let error = jwt("ES256", public, private).err().expect("rejected");
+        assert!(error.to_string().contains(cause), "{error}");
+    }
+}

@@ -22,6 +22,7 @@ mod passthrough;
 mod path;
 #[cfg(test)]
 mod path_tests;
+pub mod pem;
 mod san;
 mod self_signed;
 mod server;

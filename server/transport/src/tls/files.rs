@@ -18,6 +18,7 @@ use x509_parser::prelude::{ASN1Time, CertificateRevocationList, FromDer, X509Cer
 
 use super::error::{CertificateRejection, Error};
 use super::path::TrustedCertificate;
+use super::pem::{self, Content, Skipped};
 use super::system;
 
 /// CA certificates, in the forms that webpki and Go's rules require.
@@ -42,18 +43,45 @@ fn content(path: &Path, reason: impl Into<String>) -> Error {
     }
 }
 
+/// Reads a certificate with its chain, without warnings.
 pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
+    read_certificates(path, Content::Chain).map(|(certificates, _)| certificates)
+}
+
+fn read_certificates(
+    path: &Path,
+    kind: Content,
+) -> Result<(Vec<CertificateDer<'static>>, Skipped), Error> {
     let bytes = read(path)?;
-    let certificates = CertificateDer::pem_slice_iter(&bytes)
+    let skipped = Skipped::find(&bytes, kind);
+    let mut certificates = CertificateDer::pem_slice_iter(&bytes)
         .collect::<Result<Vec<_>, _>>()
-        .map_err(|error| content(path, error.to_string()))?;
-    if certificates.is_empty() {
-        return Err(content(
-            path,
-            "tls: failed to find any PEM data in certificate input",
-        ));
+        .map_err(|error| content(path, skipped.explain(pem::describe_error(&error))))?;
+    if kind == Content::Cas {
+        certificates.extend(pem::relabelled_cas(&bytes));
     }
-    Ok(certificates)
+
+    if certificates.is_empty() {
+        let reason = "tls: failed to find any PEM data in certificate input";
+        return Err(content(path, skipped.explain(reason)));
+    }
+    Ok((certificates, skipped))
+}
+
+fn read_private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
+    let bytes = read(path)?;
+    let skipped = Skipped::find(&bytes, Content::PrivateKey);
+    let key = PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| {
+        let reason = match error {
+            rustls_pki_types::pem::Error::NoItemsFound => {
+                "tls: failed to find any PEM data in key input"
+            }
+            error => pem::describe_error(&error),
+        };
+        content(path, skipped.explain(reason))
+    })?;
+    skipped.warn(path);
+    Ok(key)
 }
 
 /// Reads a certificate with its chain, and its key.
@@ -62,14 +90,10 @@ pub(super) fn read_key_pair(
     key: &Path,
     provider: &CryptoProvider,
 ) -> Result<Arc<CertifiedKey>, Error> {
-    let chain = certificates(cert)?;
-    let bytes = read(key)?;
-    let private = PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| match error {
-        rustls_pki_types::pem::Error::NoItemsFound => {
-            content(key, "tls: failed to find any PEM data in key input")
-        }
-        error => content(key, error.to_string()),
-    })?;
+    let (chain, skipped) = read_certificates(cert, Content::Chain)?;
+    skipped.warn(cert);
+
+    let private = read_private_key(key)?;
     let private = load_private_key(&private, provider)
         .map_err(|error| content(key, format!("tls: failed to parse private key: {error}")))?;
     let leaf = parse(&chain[0]).map_err(|error| content(cert, error.to_string()))?;
@@ -98,7 +122,10 @@ fn load_private_key(
 /// Logs a warning if a certificate in the file has expired or is not valid yet.
 pub(super) fn log_invalid_dates(path: &Path) {
     let now = UnixTime::now();
-    for certificate in certificates(path).iter().flatten() {
+    let Ok((certificates, _)) = read_certificates(path, Content::Cas) else {
+        return;
+    };
+    for certificate in &certificates {
         let Ok(parsed) = parse(certificate) else {
             continue;
         };
@@ -155,7 +182,9 @@ pub(super) fn read_ca_certificates(path: Option<&Path>) -> Result<CaCertificates
     let mut anchors = RootCertStore::empty();
     let mut trusted = Vec::new();
     if let Some(path) = path {
-        for certificate in certificates(path)? {
+        let (certificates, skipped) = read_certificates(path, Content::Cas)?;
+        skipped.warn(path);
+        for certificate in certificates {
             anchors
                 .add(certificate.clone())
                 .map_err(|error| content(path, error.to_string()))?;
@@ -194,6 +223,7 @@ impl RevocationList {
     /// Reads one list in DER, the only format that etcd accepts, or several in PEM.
     pub(super) fn load(path: &Path) -> Result<Self, Error> {
         let bytes = read(path)?;
+        let skipped = Skipped::find(&bytes, Content::RevocationLists);
         let mut lists = CertificateRevocationListDer::pem_slice_iter(&bytes)
             .collect::<Result<Vec<_>, _>>()
             .unwrap_or_default();
@@ -202,14 +232,20 @@ impl RevocationList {
         }
         let mut serials = BTreeSet::new();
         for list in &lists {
-            let (_, parsed) = CertificateRevocationList::from_der(list.as_ref())
-                .map_err(|error| content(path, format!("x509: malformed crl: {error}")))?;
+            let (_, parsed) =
+                CertificateRevocationList::from_der(list.as_ref()).map_err(|error| {
+                    content(
+                        path,
+                        skipped.explain(format_args!("x509: malformed crl: {error}")),
+                    )
+                })?;
             serials.extend(
                 parsed
                     .iter_revoked_certificates()
                     .map(|entry| strip_leading_zeros(entry.raw_serial()).to_vec()),
             );
         }
+        skipped.warn(path);
         Ok(Self { serials })
     }
 
