@@ -26,7 +26,7 @@ trap 'rm -rf "$scratch"' EXIT
 umask 022
 
 main() {
-  [[ " ${targets[*]} " == *" $(uname -m) "* ]] || die "RELEASE_TARGETS needs $(uname -m): its binary writes the shell completions"
+  [[ " ${targets[*]} " == *" $(uname -m) "* ]] || die "RELEASE_TARGETS needs $(uname -m): its binary writes the shell completions and the man pages"
   if [ -z "${RELEASE_DIST:-}" ]; then rm -rf "$DIST"; fi
   mkdir -p "$DIST"
   [ -z "$(ls -A "$DIST")" ] || die "RELEASE_DIST is not an empty directory: $DIST"
@@ -39,6 +39,8 @@ main() {
   [ -z "${RELEASE_PLUGINS:-}" ] || write_other_plugins
   for target in "${targets[@]}"; do collect_binaries "$target"; done
   write_completions
+  "$scratch/$(uname -m)/metastore" help --man-pages "$scratch/man"
+  gzip --best --no-name "$scratch"/man/*.1
   for target in "${targets[@]}"; do write_packages "$target"; done
   for target in "${targets[@]}"; do write_etcd_archive "$target"; done
   write_images
@@ -86,7 +88,7 @@ write_packages() {
   name="$VERSION-linux-$architecture"
   files="$scratch/archives/$1/metastore-$name"
   mkdir -p "$files"
-  cp -r "$scratch/$1/metastore" "$scratch/completions" release/metastore.{service,default,sysusers} "$files/"
+  cp -r "$scratch/$1/metastore" "$scratch/completions" "$scratch/man" release/metastore.{service,default,sysusers} "$files/"
   copy_licenses "$1" "$files" metastore
   archive "$DIST/metastore-$name.tar.gz" "$scratch/archives/$1"
   for format in deb rpm; do

@@ -110,6 +110,7 @@ check_contents() {
   diff <(cd "$files/deb" && find . -type f | sed 's,/vendor-completions/,/site-functions/,' | sort) <(cd "$files/rpm" && find . -type f | sort) >&2 ||
     die "the packages for $1 have different files"
   bash -n "$files/deb/usr/share/bash-completion/completions/metastore"
+  gzip --test "$files"/deb/usr/share/man/man1/metastore{,-snapshot-restore}.1.gz
 }
 
 check_glibc() {

@@ -31,5 +31,6 @@ contents:
   - { src: "${FILES}/completions/metastore.fish", dst: /usr/share/fish/vendor_completions.d/metastore.fish, expand: true }
   - { src: "${FILES}/completions/_metastore", dst: /usr/share/zsh/vendor-completions/_metastore, packager: deb, expand: true }
   - { src: "${FILES}/completions/_metastore", dst: /usr/share/zsh/site-functions/_metastore, packager: rpm, expand: true }
+  - { src: "${FILES}/man/*.1.gz", dst: /usr/share/man/man1/, expand: true }
   - { src: LICENSE, dst: /usr/share/doc/metastore/copyright }
   - { src: "${FILES}/third-party/metastore.txt", dst: /usr/share/doc/metastore/third-party/metastore.txt, expand: true }

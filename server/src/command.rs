@@ -15,6 +15,7 @@ mod etcdutl;
 mod gateway;
 mod grpc_proxy;
 mod hash_kv;
+mod help;
 mod history;
 mod import;
 mod membership;
@@ -31,12 +32,15 @@ mod stopped_member;
 mod top;
 mod undelete;
 mod values;
+mod version;
 
 use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
 use clap::CommandFactory;
+
+pub use help::suggest;
 
 pub struct Command {
     /// The first argument.
@@ -128,6 +132,18 @@ pub const COMMANDS: &[Command] = &[
         about: "Serve clients in front of the members, and combine their watches and lease renewals.",
         run: grpc_proxy::run,
         definition: grpc_proxy::GrpcProxy::command,
+    },
+    Command {
+        name: "version",
+        about: "Print the version, and the version of etcd that it implements.",
+        run: version::run,
+        definition: version::Arguments::command,
+    },
+    Command {
+        name: "help",
+        about: "Print the list of commands, or the help of one.",
+        run: help::run,
+        definition: help::Arguments::command,
     },
 ];
 

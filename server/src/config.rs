@@ -36,7 +36,7 @@ use crate::memory_limit::MemoryBudget;
 
 pub use bootstrap::{format_members, has_duplicate_url, parse_members, resolve_to_same_addresses};
 pub use discovery::{Discovery, Dns, Registry};
-pub use error::ConfigError;
+pub use error::{AUTH_TOKEN_FORMS, ConfigError};
 pub use load::{LoadError, load};
 
 /// All settings of a member.

@@ -12,6 +12,7 @@ pub mod feature_gates;
 pub mod file;
 #[cfg(test)]
 mod flag_tests;
+pub mod hint;
 pub mod limits;
 pub mod number;
 pub mod redaction;

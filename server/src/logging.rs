@@ -22,6 +22,7 @@ pub(crate) mod timestamp;
 
 use std::backtrace::Backtrace;
 use std::fmt;
+use std::io::{self, IsTerminal};
 use std::panic;
 use std::sync::{Arc, OnceLock};
 
@@ -68,6 +69,9 @@ impl fmt::Display for Level {
 /// The logger of the process; set once.
 static LOGGER: OnceLock<Logger> = OnceLock::new();
 
+/// Standard error of a member, if it is a terminal.
+static TERMINAL: OnceLock<Arc<Buffer>> = OnceLock::new();
+
 struct Logger {
     level: Level,
     format: Format,
@@ -112,6 +116,32 @@ pub fn start(options: &LogOptions) -> Result<(), Error> {
     Ok(())
 }
 
+/// Enables [`tell_terminal`] if standard error is a terminal. `options` are those of the started log.
+pub fn open_terminal(options: &LogOptions) {
+    if !io::stderr().is_terminal() {
+        return;
+    }
+    // The buffer of the log keeps the order of the lines.
+    let mut outputs = options.outputs.iter().zip(buffers());
+    let buffer = match outputs.find(|(output, _)| **output == OutputOption::Stderr) {
+        Some((_, buffer)) => Ok(buffer.clone()),
+        None => start_buffer(Output::Stderr, options.format),
+    };
+    if let Ok(buffer) = buffer {
+        let _ = TERMINAL.set(buffer);
+    }
+}
+
+/// Prints a line of plain text for a person who has started a member on a terminal.
+pub fn tell_terminal(text: &str) {
+    if let Some(terminal) = TERMINAL.get() {
+        terminal.push(Arc::new(EncodedLine::plain(
+            Level::Info,
+            &format!("{text}\n"),
+        )));
+    }
+}
+
 fn start_buffer(mut output: Output, format: Format) -> Result<Arc<Buffer>, Error> {
     Buffer::start(format, move |line| output.write(line))
         .map_err(|error| Error::Thread(error.to_string()))
@@ -128,7 +158,13 @@ pub fn dropped_lines() -> u64 {
 
 /// Waits a limited time until all lines are written. To be called right before the process exits.
 pub fn close() {
-    buffer::close(buffers());
+    let mut all = buffers().to_vec();
+    if let Some(terminal) = TERMINAL.get()
+        && !all.iter().any(|buffer| Arc::ptr_eq(buffer, terminal))
+    {
+        all.push(terminal.clone());
+    }
+    buffer::close(&all);
 }
 
 /// Closes the log, and prints `text` to standard error. If the process has a log, this wait is limited, too.

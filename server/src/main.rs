@@ -1,6 +1,6 @@
 //! `metastore`: starts a member from the command line. Follows `server/etcdmain/etcd.go`.
 
-use std::io;
+use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
 use metastore::command::{self, write_line};
@@ -9,9 +9,10 @@ use metastore::file_budget::FileBudget;
 use metastore::flag::command_line::{self, CommandLine};
 use metastore::flag::environment;
 use metastore::flag::file;
+use metastore::flag::hint;
 use metastore::flag::redaction::redact_arguments;
 use metastore::flag::usage;
-use metastore::logging::{self, DeferredEvent, LogOptions};
+use metastore::logging::{self, DeferredEvent, LogOptions, OutputOption};
 use metastore::{process, profiles, serve, version};
 
 /// The allocator for Rust and RocksDB.
@@ -55,15 +56,28 @@ fn run() -> ExitCode {
         Ok(line) => start(redact_arguments(arguments), line),
         Err(command_line::Error::Help) => {
             let (commands, flags) = (command::list(), usage::flags_text());
-            let text = format!("{}\n{commands}\n{flags}\n", usage::USAGE);
+            let text = format!(
+                "{}\n{commands}\n{}\n{flags}\n",
+                usage::USAGE,
+                usage::EXAMPLE
+            );
             write_line(io::stdout(), &text);
             ExitCode::SUCCESS
         }
-        Err(error) => {
-            write_line(io::stderr(), &format!("{error}\n{}\n", usage::USAGE));
-            ExitCode::from(EXIT_USAGE)
-        }
+        Err(error) => reject_command_line(&error),
     }
+}
+
+fn reject_command_line(error: &command_line::Error) -> ExitCode {
+    let hint = hint::for_command_line(error).map_or_else(String::new, |hint| hint + "\n");
+    let text = if io::stderr().is_terminal() {
+        format!("{error}\n{hint}`metastore --help` lists all flags\n")
+    } else {
+        // The operator reports the line before the usage as the error.
+        format!("{error}\n{}\n{hint}", usage::USAGE)
+    };
+    write_line(io::stderr(), &text);
+    ExitCode::from(EXIT_USAGE)
 }
 
 fn start(arguments: Vec<String>, line: CommandLine) -> ExitCode {
@@ -85,11 +99,14 @@ fn start(arguments: Vec<String>, line: CommandLine) -> ExitCode {
         if logging::start(&LogOptions::default()).is_err() {
             logging::close_with_error(&format!("{error}\n"));
         }
-        return reject_config(&events, arguments, &error.into());
+        return reject_config(&events, arguments, &error.into(), &LogOptions::default());
     }
+    logging::open_terminal(options);
     let config = match loaded {
         Ok((config, _)) => config,
-        Err(LoadError { invalid, .. }) => return reject_config(&events, arguments, &invalid),
+        Err(LoadError { invalid, log }) => {
+            return reject_config(&events, arguments, &invalid, &log);
+        }
     };
     if config.profiles
         && let Err(error) = profiles::sample_allocations()
@@ -132,12 +149,55 @@ fn start(arguments: Vec<String>, line: CommandLine) -> ExitCode {
     serve::run(config, files)
 }
 
-/// Logs why the configuration is rejected, as etcd does, and exits with code 1.
+/// Reports why the configuration is rejected, and exits with code 1. A terminal gets plain text.
 fn reject_config(
     events: &[DeferredEvent],
     arguments: Vec<String>,
     invalid: &ConfigError,
+    log: &LogOptions,
 ) -> ExitCode {
+    let hint = match invalid {
+        ConfigError::NotAFlag(word) => Some(hint_for_word(word)),
+        _ => invalid.hint(),
+    };
+    if !io::stderr().is_terminal() {
+        log_rejection(events, arguments, invalid, hint);
+        return ExitCode::FAILURE;
+    }
+
+    let mut text: String = events
+        .iter()
+        .filter_map(DeferredEvent::warning_text)
+        .collect();
+    text += &format!("Error: {invalid}\n");
+    if let Some(hint) = &hint {
+        text += &format!("{hint}\n");
+    }
+    if log.outputs != [OutputOption::Stderr] {
+        log_rejection(events, arguments, invalid, hint);
+    }
+    logging::close_with_error(&text);
+    ExitCode::FAILURE
+}
+
+/// Returns a hint for an argument that is not a flag.
+fn hint_for_word(word: &str) -> String {
+    if matches!(word, "true" | "false") {
+        format!("a boolean flag takes its value after an equals sign: --flag={word}")
+    } else if command::find(&[word.to_owned()]).is_some() {
+        format!("a command precedes its flags: `metastore {word} …`")
+    } else {
+        command::suggest(word)
+    }
+}
+
+/// Logs why the configuration is rejected, as etcd does.
+fn log_rejection(
+    events: &[DeferredEvent],
+    arguments: Vec<String>,
+    invalid: &ConfigError,
+    hint: Option<String>,
+) {
     events.iter().for_each(DeferredEvent::log);
     match invalid {
         ConfigError::File(error @ file::Error::Url { .. }) => {
@@ -154,6 +214,7 @@ fn reject_config(
                 .log();
             DeferredEvent::warn("failed to verify flags")
                 .error(invalid)
+                .hint(hint)
                 .log();
             if matches!(invalid, ConfigError::NoAdvertiseClientUrls) {
                 DeferredEvent::warn("advertise client URLs are not set")
@@ -162,5 +223,4 @@ fn reject_config(
             }
         }
     }
-    ExitCode::FAILURE
 }

@@ -12,6 +12,7 @@ mod memory;
 mod node_options;
 mod peer_port;
 mod read_only;
+mod remedy;
 mod repair;
 mod switch;
 mod wrong_directory;
@@ -25,6 +26,7 @@ use metastore_backup::Backups;
 use metastore_blocking::{reserve_threads, start_runtime};
 use metastore_data_dir::{DataDirectory, Identity};
 use metastore_node::{Node, StartError};
+use metastore_proto::exit::ERROR_CODE;
 use metastore_repair::Repairer;
 use metastore_transport::dial::Dialer;
 use metastore_transport::listen::{self, BoundListener};
@@ -36,7 +38,7 @@ use tokio_util::sync::CancellationToken;
 use crate::config::{Config, Discovery};
 use crate::discovery;
 use crate::file_budget::FileBudget;
-use crate::logging::DeferredEvent;
+use crate::logging::{self, DeferredEvent};
 use crate::process;
 use crate::signal::{self, Signal, Signals};
 use client_ports::{BoundPorts, client_urls, serve_clients, tokens};
@@ -75,19 +77,30 @@ pub fn run(config: Config, files: FileBudget) -> ! {
         Ok(ExitReason::Signal(signal)) => signal::exit_by_signal(signal),
         Ok(ExitReason::Removed) => process::exit(0),
         Ok(ExitReason::Restart) => process::restart(),
-        Err(error) => {
-            let code = corruption::log_advice(&error, &data_dir);
-            match error {
-                Error::Discovery(error) => error.log_fatal(),
-                error if !can_repair && corruption::is_repairable(&error) => {
-                    let event = DeferredEvent::fatal("discovery failed").error(error);
-                    event.with("hint", corruption::REPAIR_HINT).log();
-                }
-                error => DeferredEvent::fatal("discovery failed").error(error).log(),
-            }
-            process::exit(code.into())
-        }
+        Err(error) => process::exit(report_failure(error, &data_dir, can_repair).into()),
     }
+}
+
+/// Logs why the member has failed and what to do, and returns the exit code.
+fn report_failure(error: Error, data_dir: &Path, can_repair: bool) -> u8 {
+    let event = DeferredEvent::fatal("discovery failed").error(&error);
+    if let Some(remedy) = remedy::find(&error) {
+        event.with("hint", remedy.as_str()).log();
+        logging::tell_terminal(&format!("Error: {error}; {remedy}"));
+        return ERROR_CODE;
+    }
+
+    let code = corruption::log_advice(&error, data_dir);
+    let text = format!("Error: {error}");
+    match error {
+        Error::Discovery(error) => error.log_fatal(),
+        error if !can_repair && corruption::is_repairable(&error) => {
+            event.with("hint", corruption::REPAIR_HINT).log();
+        }
+        _ => event.log(),
+    }
+    logging::tell_terminal(&text);
+    code
 }
 
 /// Why a running member has stopped.

@@ -14,14 +14,16 @@ pub fn etcdutl_text() -> String {
 
 /// Returns the output of `--version`, line by line as etcd's.
 pub fn text() -> String {
-    // Go's names of the architectures.
+    let platform = platform();
+    format!("etcd Version: {ETCD}\nMetaStore Version: {METASTORE}\nOS/Arch: {platform}\n")
+}
+
+/// Returns the operating system and the architecture, by their names in Go.
+pub fn platform() -> String {
     let architecture = match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
         other => other,
     };
-    let system = std::env::consts::OS;
-    format!(
-        "etcd Version: {ETCD}\nMetaStore Version: {METASTORE}\nOS/Arch: {system}/{architecture}\n"
-    )
+    format!("{}/{architecture}", std::env::consts::OS)
 }

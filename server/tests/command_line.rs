@@ -1,8 +1,9 @@
 //! Output and exit codes of the binary. Expected messages are those of etcd 3.7.5 for the same arguments.
 
 use std::fs;
+use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
@@ -23,6 +24,19 @@ impl Run {
             .envs(std::env::vars().filter(|(name, _)| name == "LLVM_PROFILE_FILE"))
             .current_dir(directory.path());
         Self { directory, command }
+    }
+
+    /// Prepares a run in a terminal of its own, by `script` of util-linux. All output is in `stdout`.
+    fn on_terminal(arguments: &str) -> Self {
+        let mut run = Self::new(&[]);
+        let line = format!("exec \"$BINARY\" {arguments}");
+        run.command = Command::new("script");
+        run.command
+            .args(["--quiet", "--return", "--command", &line, "/dev/null"])
+            .env("SHELL", "/bin/sh")
+            .env("BINARY", env!("CARGO_BIN_EXE_metastore"))
+            .current_dir(run.directory.path());
+        run
     }
 
     fn with_variable(mut self, name: &str, value: &str) -> Self {
@@ -78,6 +92,7 @@ impl Outcome {
 fn the_version_is_printed_with_that_of_etcd() {
     for arguments in [
         &["--version"][..],
+        &["version"],
         &["-version"],
         &["--version=true"],
         &["--name=a", "--version"],
@@ -501,5 +516,141 @@ fn a_file_without_an_end_is_not_read_whole() {
         let output = Run::new(&Vec::from_iter(flags.split(' '))).run();
         let error = "/dev/zero: the file has more than 33554432 bytes";
         assert!(output.stderr.contains(error), "{output:?}");
+    }
+}
+
+#[test]
+fn help_lists_the_commands_and_explains_one() {
+    for (arguments, text) in [
+        (&["help"][..], "\nCommands:\n"),
+        (
+            &["help", "snapshot", "restore"],
+            "Usage: metastore snapshot restore ",
+        ),
+        (
+            &["help", "follow"],
+            "Example:\n  metastore archive-changes ",
+        ),
+    ] {
+        let output = Run::new(arguments).run();
+        assert_eq!(output.code, Some(0), "{output:?}");
+        assert!(output.stdout.contains(text), "{output:?}");
+    }
+    let output = Run::new(&["help", "snapshto"]).run();
+    assert_eq!(output.code, Some(1));
+    assert!(
+        output.stderr.contains("`metastore snapshot`?"),
+        "{output:?}"
+    );
+}
+
+#[test]
+fn a_terminal_gets_the_message_of_etcd_and_a_hint_in_plain_text() {
+    for (arguments, code, start) in [
+        (
+            "snapshto",
+            1,
+            "Error: \"snapshto\" is not a valid flag\r\ndid you mean `metastore snapshot`?\r\n",
+        ),
+        (
+            "--datadir=a",
+            2,
+            "flag provided but not defined: -datadir\r\ndid you mean --data-dir?\r\n",
+        ),
+        (
+            "--log-level=all",
+            1,
+            "Error: unrecognized level: \"all\"\r\nexpected debug, ",
+        ),
+    ] {
+        let output = Run::on_terminal(arguments).run();
+        assert_eq!(output.code, Some(code), "{output:?}");
+        assert!(output.stdout.starts_with(start), "{output:?}");
+    }
+}
+
+#[test]
+fn a_misnamed_variable_gets_a_warning_with_the_right_name() {
+    let output = Run::new(&[])
+        .with_variable("METASTORE_BACKUP_DIR", "a")
+        .with_variable("METASTORE_SERVICE_HOST", "a")
+        .with_variable("ETCD_DATADIR", "a")
+        .with_variable("ETCD_AUTO_REPAIR", "yes")
+        .run();
+    let lines = output.lines();
+    let hints = Vec::from_iter(lines.iter().filter_map(|line| line["hint"].as_str()));
+    let expected = [
+        "did you mean ETCD_BACKUP_DIR?",
+        "did you mean ETCD_DATA_DIR?",
+        "expected true or false",
+    ];
+    assert_eq!(hints, expected);
+}
+
+#[test]
+fn a_start_says_where_it_is_ready_and_a_second_one_what_to_do() {
+    let flags = |socket: &str| {
+        format!(
+            "--storage-engine=memory --listen-client-urls=unix://{socket}:1 \
+             --advertise-client-urls=unix://{socket}:1 --listen-peer-urls=unix://{socket}:2"
+        )
+    };
+    let mut first = Run::on_terminal(&flags("a"));
+    let command = first.command.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut terminal = command.spawn().expect("`script` runs");
+    let mut screen = BufReader::new(terminal.stdout.take().expect("the output")).lines();
+    let ready = screen
+        .by_ref()
+        .map_while(Result::ok)
+        .find(|line| !line.starts_with('{'));
+
+    let data_dir = first.directory.path().join("default.etcd");
+    let mut second = Run::new(&Vec::from_iter(flags("b").split(' ')));
+    second.command.arg("--data-dir").arg(&data_dir);
+    let second = second.run();
+    let mut keyboard = terminal.stdin.take().expect("the input");
+    keyboard.write_all(b"\x03").expect("Ctrl-C is typed");
+    screen.map_while(Result::ok).for_each(drop);
+    terminal.wait().expect("the member stops");
+
+    let expected =
+        "MetaStore is ready at unix://a:1, with its data in default.etcd. Ctrl-C stops it.";
+    assert_eq!(ready.as_deref(), Some(expected));
+    assert_eq!(second.code, Some(1));
+    assert!(!second.stderr.contains("salvage"), "{second:?}");
+    let last = second.lines().pop().expect("a line");
+    assert!(
+        last["hint"].to_string().contains("stop the member"),
+        "{last}"
+    );
+    assert_json_on_request(&data_dir);
+}
+
+/// Saves, restores and defragments a stopped member, under both names of the binary.
+fn assert_json_on_request(data_dir: &std::path::Path) {
+    let directory = data_dir.parent().expect("a parent");
+    for name in ["metastore", "etcdutl"] {
+        for (arguments, field) in [
+            (
+                format!("snapshot save --data-dir=default.etcd {name}.db"),
+                "revision",
+            ),
+            (
+                format!("snapshot restore {name}.db --storage-engine=memory --data-dir={name}"),
+                "revision",
+            ),
+            (format!("defrag --data-dir={name}"), "bytesAfter"),
+        ] {
+            let mut run = Run::new(&Vec::from_iter(arguments.split(' ').chain(["-w", "json"])));
+            std::os::unix::process::CommandExt::arg0(&mut run.command, name).current_dir(directory);
+            let output = run.run();
+            assert_eq!(output.code, Some(0), "{output:?}");
+            if name == "etcdutl" {
+                assert_eq!(output.stdout, "");
+            } else {
+                let report: serde_json::Value = serde_json::from_str(&output.stdout).expect("JSON");
+                assert!(report[field].is_u64(), "{report}");
+            }
+        }
     }
 }

@@ -8,11 +8,13 @@ use std::time::Duration;
 use clap::Parser;
 use metastore_change_archive::{ArchiveDirectory, ArchiveProgress, HistoryLost};
 use metastore_migration::SourceCluster;
+use serde_json::json;
 
 use super::cluster::ClusterArgs;
-use super::print;
+use super::print::{self, OutputArgs};
 use super::progress::ProgressPrinter;
 use super::write_line;
+use crate::duration::{self, GoDuration};
 
 /// Exit code if the archive cannot be continued, so that a new snapshot is needed.
 const EXIT_HISTORY_LOST: u8 = 3;
@@ -24,6 +26,9 @@ const EXIT_HISTORY_LOST: u8 = 3;
 /// be continued, because the next changes are compacted or the cluster was restored. Then create a new snapshot, and use a new
 /// directory.
 #[derive(Parser)]
+#[command(
+    after_help = "Example:\n  metastore archive-changes --from 127.0.0.1:2379 --after 81234 --into changes"
+)]
 pub(super) struct Arguments {
     #[command(flatten)]
     cluster: ClusterArgs,
@@ -33,9 +38,20 @@ pub(super) struct Arguments {
     /// Directory for the files.
     #[arg(long, value_name = "DIRECTORY")]
     into: PathBuf,
-    /// Maximum time in seconds after which a change is archived.
-    #[arg(long, value_name = "SECONDS", default_value_t = 10)]
-    every: u64,
+    /// Maximum time after which a change is archived, such as 30s or 5m. A number means seconds.
+    #[arg(long, value_name = "DURATION", default_value = "10", value_parser = interval)]
+    every: Duration,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+fn interval(text: &str) -> Result<Duration, duration::Error> {
+    match text.parse() {
+        Ok(seconds) => Ok(Duration::from_secs(seconds)),
+        Err(_) => GoDuration::parse_typed(text)?
+            .to_std()
+            .ok_or(duration::Error::Typed),
+    }
 }
 
 pub(super) fn run(arguments: &[String]) -> ExitCode {
@@ -62,22 +78,31 @@ fn archive_changes(arguments: &Arguments) -> anyhow::Result<()> {
     let mut observe = |update| {
         match update {
             ArchiveProgress::UpToDate(revision) => {
-                write_line(io::stdout(), &format!("{revision}\n"))
+                let report = json!({ "revision": revision, "behind": false });
+                write_line(
+                    io::stdout(),
+                    &arguments.output.select(format!("{revision}\n"), &report),
+                );
             }
             ArchiveProgress::CatchingUp(revision) => {
-                write_line(io::stdout(), &format!("{revision} behind\n"))
+                let report = json!({ "revision": revision, "behind": true });
+                write_line(
+                    io::stdout(),
+                    &arguments
+                        .output
+                        .select(format!("{revision} behind\n"), &report),
+                );
             }
             ArchiveProgress::Retrying(error) => progress.print(&format!("retrying: {error}")),
             ArchiveProgress::Idle => {}
         }
         progress.signal_count() == 0
     };
-    let interval = Duration::from_secs(arguments.every);
     runtime.block_on(metastore_change_archive::archive_changes(
         &mut source,
         &archive,
         arguments.after,
-        interval,
+        arguments.every,
         &mut observe,
     ))
 }

@@ -9,10 +9,11 @@ use metastore_data_dir::snapshot::save_built;
 use metastore_engine::Kind;
 use metastore_snapshot::{Integrity, RevisionBump};
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::print::{self, Format, Printable};
 use super::progress::ProgressPrinter;
-use super::recovery::{Recovery, describe_reached};
+use super::recovery::{Recovery, describe_reached, report_reached};
 
 /// More revisions than clients can have seen after the last backup.
 const DEFAULT_REVISION_BUMP: u64 = 1_000_000_000;
@@ -121,7 +122,7 @@ pub(super) fn save(
     target: Target,
     bump: Option<u64>,
     file: &Path,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Value> {
     let progress = ProgressPrinter::install()?;
     let recovery = select(directory, target, bump, 0, &progress)?;
     let (snapshot, archive) = recovery.open(&progress)?;
@@ -136,5 +137,9 @@ pub(super) fn save(
     let revision = restored.revision;
     progress.print(&describe_reached(restored.replayed, revision, file));
     progress.print(&format!("saved revision {revision} to {}", file.display()));
-    Ok(())
+    Ok(json!({
+        "file": file.to_string_lossy(),
+        "revision": revision,
+        "reached": restored.replayed.map(report_reached),
+    }))
 }

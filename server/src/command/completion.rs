@@ -11,13 +11,14 @@ use super::print;
 use super::{COMMANDS, write_line};
 use crate::flag::table::FLAGS;
 use crate::flag::value::Kind;
-use crate::flag::{Flag, Section};
+use crate::flag::{Effect, Flag, Section};
 
 /// Print the script with which a shell completes flags and commands.
 ///
 /// For example, run `source <(metastore completion bash)` in a shell, or write the output to a file in
 /// /etc/bash_completion.d.
 #[derive(Parser)]
+#[command(after_help = "Example:\n  metastore completion bash > /etc/bash_completion.d/metastore")]
 pub(super) struct Arguments {
     /// The shell.
     pub(super) shell: Shell,
@@ -48,7 +49,7 @@ fn script(shell: Shell, mut command: clap::Command) -> String {
 }
 
 /// Returns the definition of `metastore`: the flags of a member, and the commands.
-fn definition() -> clap::Command {
+pub(super) fn definition() -> clap::Command {
     let flags = FLAGS.iter().filter(|flag| flag.section != Section::Ignored);
     let commands = COMMANDS.iter().map(|command| {
         let definition = (command.definition)();
@@ -64,14 +65,28 @@ fn definition() -> clap::Command {
 /// Returns the definition of a member's flag.
 fn argument(flag: &'static Flag) -> Arg {
     let argument = Arg::new(flag.name).long(flag.name).help(flag.doc);
+    let argument = argument.long_help(describe(flag));
+    if flag.kind.is_bool() {
+        return argument.action(ArgAction::SetTrue);
+    }
+
+    let argument = argument.value_name("VALUE");
     match flag.kind {
-        kind if kind.is_bool() => argument.action(ArgAction::SetTrue),
         Kind::OneOf(values) | Kind::SomeOf(values) => {
             argument.value_parser(PossibleValuesParser::new(values.iter().copied()))
         }
         _ if flag.name.ends_with("-dir") => argument.value_hint(ValueHint::DirPath),
         _ if flag.name.ends_with("-file") => argument.value_hint(ValueHint::FilePath),
         _ => argument.value_hint(ValueHint::Other),
+    }
+}
+
+/// Returns the text of a flag in the man page.
+fn describe(flag: &Flag) -> String {
+    match (flag.effect, flag.default) {
+        (Effect::NoEffect(reason), _) => format!("{} Accepted without effect: {reason}.", flag.doc),
+        (Effect::Effective, "") => flag.doc.to_owned(),
+        (Effect::Effective, default) => format!("{} Default: {default}", flag.doc),
     }
 }
 

@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Parser;
 use metastore_raft::StateDirectory;
+use serde_json::{Value, json};
 
 use super::print::{self, GlobalArgs};
 use super::stopped_member;
@@ -15,6 +16,7 @@ use crate::duration::GoDuration;
 
 /// Free the disk space of deleted data in the data directory of a stopped member.
 #[derive(Parser)]
+#[command(after_help = "Example:\n  metastore defrag --data-dir /var/lib/etcd")]
 pub(super) struct Arguments {
     /// The data directory.
     #[arg(long)]
@@ -24,17 +26,23 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &[String]) -> ExitCode {
-    print::run("defrag", arguments, |arguments| execute(arguments, None))
+    print::run("defrag", arguments, |Arguments { data_dir, global }| {
+        print::report(global.write_out, defragment(data_dir, global.timeout))
+    })
 }
 
-/// Runs the command. `timeout` replaces a missing `--timeout`.
-pub(super) fn execute(arguments: &Arguments, timeout: Option<GoDuration>) -> ExitCode {
-    let data_dir = &arguments.data_dir;
-    let result = defragment(data_dir, arguments.global.timeout.or(timeout));
-    print::exit_code(result.with_context(|| format!("failed to defragment {}", data_dir.display())))
+/// Runs the command without output, as etcdutl does. `timeout` replaces a missing `--timeout`.
+pub(super) fn execute_as_etcdutl(arguments: &Arguments, timeout: GoDuration) -> ExitCode {
+    let timeout = arguments.global.timeout.or(Some(timeout));
+    print::exit_code(defragment(&arguments.data_dir, timeout).map(drop))
 }
 
-fn defragment(data_dir: &Path, timeout: Option<GoDuration>) -> anyhow::Result<()> {
+fn defragment(data_dir: &Path, timeout: Option<GoDuration>) -> anyhow::Result<Value> {
+    reclaim_space(data_dir, timeout)
+        .with_context(|| format!("failed to defragment {}", data_dir.display()))
+}
+
+fn reclaim_space(data_dir: &Path, timeout: Option<GoDuration>) -> anyhow::Result<Value> {
     let (directory, engine) = stopped_member::open(data_dir, timeout)?;
     let (_state, engine) = StateDirectory::open(
         directory.state(),
@@ -42,6 +50,13 @@ fn defragment(data_dir: &Path, timeout: Option<GoDuration>) -> anyhow::Result<()
         engine,
         Default::default(),
     )?;
+
+    let bytes_before = engine.disk_bytes();
     engine.reclaim_space(&|_| ControlFlow::Continue(()))?;
-    Ok(engine.flush()?)
+    engine.flush()?;
+    Ok(json!({
+        "dataDir": data_dir.to_string_lossy(),
+        "bytesBefore": bytes_before,
+        "bytesAfter": engine.disk_bytes(),
+    }))
 }

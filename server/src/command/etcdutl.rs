@@ -59,9 +59,9 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
         Err(error) => return print_parse_error(arguments, &error),
     };
     match command {
-        Command::Snapshot(arguments) => snapshot::execute(&arguments),
+        Command::Snapshot(arguments) => snapshot::execute_as_etcdutl(arguments),
         Command::Hashkv(arguments) => hash_kv::execute(&arguments),
-        Command::Defrag(arguments) => defrag::execute(&arguments, Some(TIMEOUT)),
+        Command::Defrag(arguments) => defrag::execute_as_etcdutl(&arguments, TIMEOUT),
         Command::Migrate(arguments) => migrate::execute(&arguments, TIMEOUT),
         Command::Version => {
             write_line(io::stdout(), &version::etcdutl_text());
@@ -87,7 +87,7 @@ fn command_line(arguments: &[String]) -> impl Iterator<Item = &str> {
 fn definition() -> clap::Command {
     let shells = ["bash", "zsh", "fish", "powershell"];
     accept_any_format(Arguments::command()).mut_subcommands(|command| {
-        let command = accept_any_format(command);
+        let command = remove_examples(accept_any_format(command));
         match command.get_name() {
             "defrag" | "migrate" | "version" => {
                 command.arg(Arg::new("ignored").num_args(1..).hide(true))
@@ -99,6 +99,11 @@ fn definition() -> clap::Command {
             _ => command,
         }
     })
+}
+
+/// The examples call the binary by another name.
+fn remove_examples(command: clap::Command) -> clap::Command {
+    command.after_help(None).mut_subcommands(remove_examples)
 }
 
 fn accept_any_format(command: clap::Command) -> clap::Command {

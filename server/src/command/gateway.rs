@@ -21,8 +21,14 @@ use crate::{init_daemon, process};
 
 /// Forward TCP connections to any reachable member. TLS is not terminated.
 #[derive(Parser)]
+#[command(
+    after_help = "Example:\n  metastore gateway start --endpoints 10.0.0.1:2379,10.0.0.2:2379"
+)]
 pub(super) enum Gateway {
     /// Start the gateway.
+    #[command(
+        after_help = "Example:\n  metastore gateway start --endpoints 10.0.0.1:2379,10.0.0.2:2379"
+    )]
     Start(Start),
 }
 

@@ -28,8 +28,14 @@ use port::Port;
 
 /// Serve clients in front of the members, and combine their watches and lease renewals.
 #[derive(Parser)]
+#[command(
+    after_help = "Example:\n  metastore grpc-proxy start --endpoints 10.0.0.1:2379,10.0.0.2:2379"
+)]
 pub(super) enum GrpcProxy {
     /// Start the proxy.
+    #[command(
+        after_help = "Example:\n  metastore grpc-proxy start --endpoints 10.0.0.1:2379,10.0.0.2:2379"
+    )]
     Start(Box<Start>),
 }
 

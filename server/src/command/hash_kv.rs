@@ -13,6 +13,7 @@ use crate::flag::number::parse_signed;
 
 /// Print the hash of the keys in a snapshot file. Members with the same keys have the same hash.
 #[derive(Parser)]
+#[command(after_help = "Example:\n  metastore hashkv backup.db -w table")]
 pub(super) struct Arguments {
     /// The file.
     filename: PathBuf,

@@ -6,24 +6,30 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 use metastore_data_dir::etcd::{finish_import, revert_import};
+use serde_json::json;
 
-use super::print;
+use super::print::{self, OutputArgs};
 use super::write_line;
 
 /// Delete the files of etcd after a member has imported them, or return to them.
 #[derive(Parser)]
+#[command(after_help = "Example:\n  metastore import finish --data-dir /var/lib/etcd")]
 pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 #[derive(Subcommand)]
 enum Command {
     /// Delete the outdated files of etcd. The member may be running. Afterwards only a snapshot leads back to etcd.
+    #[command(after_help = "Example:\n  metastore import finish --data-dir /var/lib/etcd")]
     Finish(Directories),
     /// Set the data of MetaStore aside, so that etcd can continue without the writes since the import.
     ///
     /// Stop all members, and run this on all of them before you start etcd.
+    #[command(after_help = "Example:\n  metastore import revert --data-dir /var/lib/etcd")]
     Revert(Directories),
 }
 
@@ -45,15 +51,17 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
 
 fn import(arguments: &Arguments) -> anyhow::Result<()> {
     let mut lines = Vec::new();
-    match &arguments.command {
+    let report = match &arguments.command {
         Command::Finish(given) => {
-            for path in finish_import(&given.data_dir, given.wal_dir.as_deref())? {
+            let deleted = finish_import(&given.data_dir, given.wal_dir.as_deref())?;
+            for path in &deleted {
                 lines.push(format!("deleted {}\n", path.display()));
             }
+            json!({ "deleted": path_texts(&deleted) })
         }
         Command::Revert(given) => {
             let reverted = revert_import(&given.data_dir, given.wal_dir.as_deref())?;
-            for path in reverted.renamed {
+            for path in &reverted.renamed {
                 lines.push(format!("moved data of MetaStore to {}\n", path.display()));
             }
             if reverted.was_fenced {
@@ -62,11 +70,23 @@ fn import(arguments: &Arguments) -> anyhow::Result<()> {
                         .to_owned(),
                 );
             }
+            json!({ "moved": path_texts(&reverted.renamed), "wasFenced": reverted.was_fenced })
         }
-    }
+    };
+
     if lines.is_empty() {
         lines.push("nothing was left to do\n".to_owned());
     }
-    write_line(io::stdout(), &lines.concat());
+    write_line(
+        io::stdout(),
+        &arguments.output.select(lines.concat(), &report),
+    );
     Ok(())
+}
+
+fn path_texts(paths: &[PathBuf]) -> Vec<String> {
+    paths
+        .iter()
+        .map(|path| path.display().to_string())
+        .collect()
 }

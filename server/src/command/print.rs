@@ -49,6 +49,25 @@ pub(super) struct GlobalArgs {
     pub(super) timeout: Option<GoDuration>,
 }
 
+/// `--write-out` of the commands that print sentences or JSON.
+#[derive(Args)]
+pub(super) struct OutputArgs {
+    /// The output's format.
+    #[arg(short, long, value_name = "FORMAT", value_parser = ["simple", "json"], default_value = "simple", global = true)]
+    write_out: String,
+}
+
+impl OutputArgs {
+    /// Returns the output in the requested format.
+    pub(super) fn select(&self, text: String, report: &impl Serialize) -> String {
+        if self.write_out == "json" {
+            json(report)
+        } else {
+            text
+        }
+    }
+}
+
 /// A result that can be printed in every format.
 pub(super) trait Printable: Serialize {
     /// Returns headings and values for `simple` and `table`.
@@ -172,6 +191,15 @@ pub(super) fn with_format(
         return fail(EXIT_BAD_FEATURE, &error);
     };
     exit_code(execute(format))
+}
+
+/// Returns the exit code of a command that has a result only in JSON, and prints that on request.
+pub(super) fn report(format: RequestedFormat, result: anyhow::Result<impl Serialize>) -> ExitCode {
+    exit_code(result.map(|report| {
+        if format == Some(Format::Json) {
+            write_line(io::stdout(), &json(&report));
+        }
+    }))
 }
 
 pub(super) fn print_list(format: Format, results: &[impl Printable]) {

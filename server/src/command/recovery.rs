@@ -11,6 +11,7 @@ use metastore_change_archive::{
 };
 use metastore_engine::Engine;
 use metastore_snapshot::{Integrity, RevisionBump, SnapshotFile};
+use serde_json::{Value, json};
 
 use super::print::size;
 use super::progress::ProgressPrinter;
@@ -151,4 +152,13 @@ pub(super) fn describe_reached(
         },
     };
     format!("{text}reached revision {revision}, the state {time}")
+}
+
+/// Returns the state that the changes have reached, before a revision bump, for `--write-out json`.
+pub(super) fn report_reached(replayed: Replayed) -> Value {
+    let time = match replayed.time {
+        ReachedTime::At(time) => Some(format_time(time)),
+        ReachedTime::Before(_) | ReachedTime::Unknown => None,
+    };
+    json!({ "revision": replayed.revision, "time": time })
 }

@@ -13,17 +13,19 @@ use metastore_data_dir::{SavedMember, build_data_dir, save_member};
 use metastore_files::shell_word;
 use metastore_raft::AtGap;
 use metastore_snapshot::{Integrity, RevisionBump, Status, read_auth};
+use serde_json::{Value, json};
 
 use super::auth_override::AuthOverrideArgs;
 use super::membership::MemberArgs;
 use super::print::{self, EXIT_BAD_ARGS, GlobalArgs};
 use super::progress::ProgressPrinter;
-use super::recovery::{Recovery, TargetArgs, describe_reached};
+use super::recovery::{Recovery, TargetArgs, describe_reached, report_reached};
 use super::{backups, snapshot_file, snapshot_serve, stopped_member, values, write_line};
 use crate::flag::number::parse_bool;
 
 /// Print information about snapshot files, restore them, and save the data of a stopped member.
 #[derive(Parser)]
+#[command(after_help = "Example:\n  metastore snapshot status backup.db -w table")]
 pub(super) struct Arguments<C: Subcommand = SnapshotCommand> {
     #[command(subcommand)]
     act: C,
@@ -42,15 +44,24 @@ pub(super) enum OwnCommand {
 #[derive(Subcommand)]
 pub(super) enum SnapshotCommand {
     /// Print hash, revision, keys and size of a snapshot file, or verify backups and print the times that can be restored.
+    #[command(
+        after_help = "Example:\n  metastore snapshot status backup.db -w table\n  metastore snapshot status /var/lib/etcd/backups"
+    )]
     Status {
         /// The file, or the --backup-dir of a member.
         filename: PathBuf,
     },
     /// Create a data directory from a snapshot file of MetaStore or of etcd 3.5 to 3.7, or from the backups of a member.
+    #[command(
+        after_help = "Example:\n  metastore snapshot restore backup.db --data-dir new.etcd\n  metastore snapshot restore /var/lib/etcd/backups --until-time 13:45 --data-dir new.etcd"
+    )]
     Restore(Box<Restore>),
     /// Write the data of a stopped member to a snapshot file, including the writes that are only in its log, or a state from its backups.
     ///
     /// The member's files are not changed. For a running member, use `etcdctl snapshot save`.
+    #[command(
+        after_help = "Example:\n  metastore snapshot save --data-dir /var/lib/etcd backup.db\n  metastore snapshot save --backup-dir /var/lib/etcd/backups --until-time 20m state.db"
+    )]
     Save(Save),
 }
 
@@ -126,7 +137,15 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
     }
 }
 
-pub(super) fn execute(arguments: &Arguments) -> ExitCode {
+/// Runs the command as etcdutl does, in which only `status` has a format.
+pub(super) fn execute_as_etcdutl(mut arguments: Arguments) -> ExitCode {
+    if !matches!(arguments.act, SnapshotCommand::Status { .. }) {
+        arguments.global.write_out = None;
+    }
+    execute(&arguments)
+}
+
+fn execute(arguments: &Arguments) -> ExitCode {
     let format = arguments.global.write_out;
     match &arguments.act {
         SnapshotCommand::Status { filename } if is_backup_directory(filename) => {
@@ -134,16 +153,19 @@ pub(super) fn execute(arguments: &Arguments) -> ExitCode {
         }
         SnapshotCommand::Status { filename } => print::print_result(format, || status(filename)),
         SnapshotCommand::Restore(options) => match options.check() {
-            Ok(()) => print::exit_code(restore_snapshot(options)),
+            Ok(()) => print::report(format, restore_snapshot(options)),
             Err(error) => print::fail(EXIT_BAD_ARGS, &error),
         },
-        SnapshotCommand::Save(options) => print::exit_code(match &options.backup_dir {
-            Some(directory) => {
-                let (target, bump) = (options.target.target(), options.bump_revision);
-                backups::save(directory, target, bump, &options.filename)
-            }
-            None => save(options, &arguments.global),
-        }),
+        SnapshotCommand::Save(options) => print::report(
+            format,
+            match &options.backup_dir {
+                Some(directory) => {
+                    let (target, bump) = (options.target.target(), options.bump_revision);
+                    backups::save(directory, target, bump, &options.filename)
+                }
+                None => save(options, &arguments.global),
+            },
+        ),
     }
 }
 
@@ -205,7 +227,7 @@ impl Restore {
     }
 }
 
-fn save(options: &Save, global: &GlobalArgs) -> anyhow::Result<()> {
+fn save(options: &Save, global: &GlobalArgs) -> anyhow::Result<Value> {
     let data_dir = options.data_dir.clone().unwrap_or_default();
     let (mut member, engine) = stopped_member::open(&data_dir, global.timeout)?;
     if let Some(wal_dir) = &options.wal_dir {
@@ -245,7 +267,13 @@ fn save(options: &Save, global: &GlobalArgs) -> anyhow::Result<()> {
                     restore this file with --bump-revision 1000000000 --mark-compacted\n";
     }
     write_line(io::stderr(), &message);
-    Ok(())
+    Ok(json!({
+        "file": options.filename.to_string_lossy(),
+        "revision": revision,
+        "unconfirmedEntries": unconfirmed_entries,
+        "findings": Vec::from_iter(findings.iter().map(ToString::to_string)),
+        "losses": Vec::from_iter(losses.iter().map(ToString::to_string)),
+    }))
 }
 
 /// Rejects a directory without backups, which is usually the data directory around them.
@@ -273,7 +301,7 @@ fn status(path: &Path) -> anyhow::Result<Status> {
     Status::of(&source, &reading).map_err(|error| snapshot_file::add_name(error, path))
 }
 
-fn restore_snapshot(options: &Restore) -> anyhow::Result<()> {
+fn restore_snapshot(options: &Restore) -> anyhow::Result<Value> {
     let config = options.membership.config()?;
     let identity = config.identity_in_new_cluster()?;
     let progress = ProgressPrinter::install()?;
@@ -296,5 +324,9 @@ fn restore_snapshot(options: &Restore) -> anyhow::Result<()> {
     progress.print(&format!(
         "restored {records} revisions up to {revision} into {directory}"
     ));
-    Ok(())
+    Ok(json!({
+        "dataDir": directory.to_string(),
+        "revision": revision,
+        "reached": replayed.map(report_reached),
+    }))
 }

@@ -4,8 +4,12 @@
 use metastore_transport::url::{self, Url};
 
 use crate::duration;
-use crate::flag::{environment, file};
+use crate::flag::{environment, file, hint};
 use crate::logging;
+
+/// The valid forms of `--auth-token`.
+pub const AUTH_TOKEN_FORMS: &str = "expected --auth-token=simple, or \
+    jwt,sign-method=RS256,priv-key=FILE,ttl=10m: the method is case-sensitive, and the ttl needs a unit";
 
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
@@ -133,4 +137,27 @@ pub enum ConfigError {
         cluster: String,
         reason: String,
     },
+}
+
+impl ConfigError {
+    /// Returns the valid forms of a value, if etcd's message lacks them.
+    pub fn hint(&self) -> Option<String> {
+        let forms = match self {
+            Self::Environment(error) => return error.hint(),
+            Self::File(file::Error::Value { key, value, error }) => {
+                return hint::for_value(key, value, error);
+            }
+            Self::Logging(logging::Error::UnknownLevel(_)) => {
+                "expected debug, info, warn, error, panic or fatal"
+            }
+            Self::ClusterState(_) => "expected new or existing",
+            Self::NoCompactionMode | Self::CompactionMode(_) => "expected periodic or revision",
+            Self::CompactionRetention(_) => {
+                "expected a number, or a duration such as 30m or 72h; hours are the largest unit"
+            }
+            Self::AuthOptions => AUTH_TOKEN_FORMS,
+            _ => return None,
+        };
+        Some(forms.to_owned())
+    }
 }

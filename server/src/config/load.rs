@@ -64,6 +64,7 @@ fn collect_values(
     environment: &[(String, String)],
     events: &mut Vec<DeferredEvent>,
 ) -> Result<(Values, Source), ConfigError> {
+    environment::warn_of_misnamed(environment, events);
     let variable = environment
         .iter()
         .find(|(key, _)| key == "ETCD_CONFIG_FILE")

@@ -13,9 +13,9 @@ pub use mistakes::warn_of_mistakes;
 
 use metastore_transport::url::redact_passwords;
 
-use super::redaction;
 use super::table::FLAGS;
 use super::values::Values;
+use super::{Flag, Section, hint, redaction};
 use crate::logging::DeferredEvent;
 
 /// Why the environment prevents the start.
@@ -33,6 +33,66 @@ pub enum Error {
          environment variable or disable flag))"
     )]
     Conflict { variable: String },
+}
+
+impl Error {
+    /// Returns the valid forms of an invalid value.
+    pub fn hint(&self) -> Option<String> {
+        match self {
+            Self::Value {
+                variable,
+                value,
+                error,
+            } => {
+                let flag = FLAGS
+                    .iter()
+                    .find(|flag| flag.environment_variable() == *variable)?;
+                hint::for_value(flag.name, value, error)
+            }
+            Self::Conflict { variable } => Some(format!("unset {variable}, or remove its flag")),
+        }
+    }
+}
+
+/// Returns the flag that a variable such as `METASTORE_BACKUP_DIR` is meant to set. Other variables
+/// with this prefix are common: Kubernetes sets some for a Service with the name `metastore`.
+fn flag_of_misnamed(variable: &str) -> Option<&'static Flag> {
+    let letters = |name: &str| name.replace(['_', '-'], "").to_lowercase();
+    let typed = letters(variable.strip_prefix("METASTORE_")?);
+    let mut settings = FLAGS
+        .iter()
+        .filter(|flag| flag.section != Section::Ignored && flag.name != "version");
+    settings.find(|flag| letters(flag.name) == typed)
+}
+
+/// Adds a warning for each variable that has `METASTORE_` in place of `ETCD_`.
+pub fn warn_of_misnamed(environment: &[(String, String)], events: &mut Vec<DeferredEvent>) {
+    for (variable, _) in environment {
+        if let Some(flag) = flag_of_misnamed(variable) {
+            events.push(
+                DeferredEvent::warn(
+                    "ignoring an environment variable; those of flags begin with ETCD_",
+                )
+                .with("environment-variable", variable.as_str())
+                .with(
+                    "hint",
+                    format!("did you mean {}?", flag.environment_variable()),
+                ),
+            );
+        }
+    }
+}
+
+fn unrecognized_warning(variable: &str) -> DeferredEvent {
+    let similar = hint::similar_flags(variable.trim_start_matches("ETCD_"));
+    // An empty variable with a correct name is reported too, as in etcd.
+    let others = similar
+        .map(Flag::environment_variable)
+        .filter(|name| name != variable);
+    // etcd logs the value as well, but it may be the password of another program.
+    DeferredEvent::warn("unrecognized environment variable")
+        .with("environment-variable", variable)
+        .hint(hint::did_you_mean(others))
 }
 
 /// Sets the flags from `environment` that the command line has not set. Warnings are appended to `events`.
@@ -103,11 +163,7 @@ pub fn apply(
                 variable: key.clone(),
             });
         }
-        // etcd logs the value as well, but it may be the password of another program.
-        events.push(
-            DeferredEvent::warn("unrecognized environment variable")
-                .with("environment-variable", key.as_str()),
-        );
+        events.push(unrecognized_warning(key));
     }
     failure
 }

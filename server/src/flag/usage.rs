@@ -15,7 +15,7 @@ Usage:
     Start a member.
 
   metastore <command>
-    Run a command: `metastore --help` lists them.
+    Run a command. `metastore help` lists them, and `metastore help <command>` explains one.
 
   metastore --version
     Print the version, and the version of etcd that it implements.
@@ -27,6 +27,10 @@ Usage:
     Path of a configuration file in etcd's format. Other flags and environment variables are then ignored.
     Durations in it are integers in nanoseconds (600000000000 for 10m).
 ";
+
+pub const EXAMPLE: &str = "\
+Example:
+  metastore --name m1 --data-dir m1.etcd --backup-dir m1.etcd/backups";
 
 pub const SECTIONS: [Section; 10] = [
     Section::Member,

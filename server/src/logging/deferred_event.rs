@@ -73,6 +73,25 @@ impl DeferredEvent {
         self.with("error", error.to_string())
     }
 
+    /// Adds a remedy or a suggestion as the field `hint`, if there is one.
+    #[must_use]
+    pub fn hint(self, hint: Option<String>) -> Self {
+        match hint {
+            Some(hint) => self.with("hint", hint),
+            None => self,
+        }
+    }
+
+    /// Returns a warning as a line of plain text; none for another level.
+    pub fn warning_text(&self) -> Option<String> {
+        if self.level != Level::Warn {
+            return None;
+        }
+        let field = |(name, value): &(String, Value)| format!(" {name}={value}");
+        let fields: String = self.fields.iter().map(field).collect();
+        Some(format!("warning: {}{fields}\n", self.message))
+    }
+
     pub fn message(&self) -> &str {
         &self.message
     }

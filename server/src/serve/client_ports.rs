@@ -104,6 +104,11 @@ pub(super) async fn serve_clients(
         serve(bound_ports.client_http, ListenerRole::Http);
         tracing::info!("ready to serve client requests");
         init_daemon::notify_ready();
+        crate::logging::tell_terminal(&format!(
+            "MetaStore is ready at {}, with its data in {}. Ctrl-C stops it.",
+            url::to_strings(&config.listen.client).join(", "),
+            config.data.location.directory.display()
+        ));
     }
     ports.join_all().await;
     if let Some(trace_exporter) = trace_exporter {

@@ -1,0 +1,34 @@
+//! `metastore version`: prints the same as `--version`, or JSON.
+
+use std::io;
+use std::process::ExitCode;
+
+use clap::Parser;
+use serde_json::json;
+
+use super::print::{self, OutputArgs};
+use super::write_line;
+use crate::version;
+
+/// Print the version, and the version of etcd that it implements.
+#[derive(Parser)]
+#[command(after_help = "Example:\n  metastore version -w json")]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+pub(super) fn run(arguments: &[String]) -> ExitCode {
+    print::run("version", arguments, |arguments: &Arguments| {
+        let report = json!({
+            "metastore": version::METASTORE,
+            "etcd": version::ETCD,
+            "platform": version::platform(),
+        });
+        write_line(
+            io::stdout(),
+            &arguments.output.select(version::text(), &report),
+        );
+        ExitCode::SUCCESS
+    })
+}
