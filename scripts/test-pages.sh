@@ -18,6 +18,7 @@ extract_commands "${member_pages[@]}" "${operator_pages[@]}"
 compare_commands installation
 # tests/kubeadm runs those for kubeadm.
 compare_commands control-planes
+compare_commands deleted-data
 
 command -v ip >/dev/null || install_packages "a network for the commands of the pages" iproute2
 if [ -z "${METASTORE_BIN:-}" ]; then

@@ -151,6 +151,11 @@ is_serving() {
     http://127.0.0.1:2381/readyz "https://$1:6443/readyz"
 }
 
+# page_block PAGE BLOCK: prints the code block that follows the comment `<!-- kubeadm: BLOCK -->`.
+page_block() {
+  sed -n "/<!-- kubeadm: $2 -->/,/\`\`\`\$/p" "$1" | sed '1,2d;$d' | grep . || die "$1 has no block $2"
+}
+
 # eventually WHAT COMMAND...: like wait_for, for commands that are too expensive to run ten times a second.
 eventually() { wait_for "$1" succeed_or_pause "${@:2}"; }
 succeed_or_pause() { "$@" || { sleep 2; false; }; }

@@ -58,7 +58,7 @@ create_machine() {
   ln -s "$STATE/log/$machine" "$LAB/log"
   ln -s "$LAB/log/pods" "$LAB/var/log/pods"
   for tool in systemctl crictl; do cp "$root/tests/kubeadm/node/$tool.sh" "$LAB/bin/$tool"; done
-  ln -s "$binaries/kubectl" "$IMAGES/metastore" "$METASTORE_CACHE"/reference/{etcdctl,etcdutl} "$LAB/bin/"
+  ln -s "$binaries/kubectl" "$IMAGES"/{metastore,kubectl-metastore} "$METASTORE_CACHE"/reference/{etcdctl,etcdutl} "$LAB/bin/"
   write_configuration
   boot_node
   make_cgroups

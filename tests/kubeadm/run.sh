@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Switches three control-plane nodes of the real kubeadm to MetaStore and back, and repairs and restores them, with the commands
-# of docs/en/control-planes.md. Needs root.
+# of docs/en/control-planes.md and deleted-data.md. Needs root.
 #   tests/kubeadm/run.sh                       runs all steps, and deletes the machines
 #   tests/kubeadm/run.sh STEP...               runs these steps, and keeps the machines until the step `delete`
 #   tests/kubeadm/run.sh on NAME COMMAND...    runs a command on cp1, cp2, cp3 or worker
@@ -10,7 +10,8 @@
 set -euo pipefail
 . "$(dirname "$0")/control-plane.sh"
 . "$root/tests/kubeadm/workload.sh"
-STEPS=(build create undo_first switch set_variables repair restore upgrade rejoin return_to_etcd rollback recover)
+. "$root/tests/kubeadm/undelete.sh"
+STEPS=(build create undo_first switch set_variables repair undelete restore upgrade rejoin return_to_etcd rollback recover)
 FROM="${KUBEADM_FROM:-1.36}" TO="${KUBEADM_TO:-1.37}"
 PAGE="$root/docs/en/control-planes.md"
 
@@ -34,6 +35,8 @@ step_build() {
   local release
   for release in "$FROM" "$TO"; do [ -d "$release" ] || build_release "$release" >/dev/null; done
   pack_metastore "${METASTORE_BIN:-$(make --silent --no-print-directory --directory="$root" build)}"
+  "$root/scripts/cargo.sh" build --locked --manifest-path operator/Cargo.toml --package kubectl-metastore
+  cp "$CARGO_TARGET_DIR/debug/kubectl-metastore" "$IMAGES/"
 }
 
 step_create() {
@@ -82,6 +85,12 @@ step_repair() {
     pkill -KILL -x etcd'
   eventually "cp1 to repair itself" grep -rq 'this member is repaired' "$STATE/log/cp1/pods"
   [ "$(member_id cp1)" != "$before" ] || die "cp1 has kept its ID"
+  verify metastore
+}
+
+step_undelete() {
+  undelete_namespace
+  stop_deletion
   verify metastore
 }
 
@@ -175,14 +184,10 @@ copy_saved_state() {
   for name in cp2 cp3; do cp "$(home_of cp1)"/{final.db,members} "$(home_of "$name")"; done
 }
 
-# manual "BLOCK..." NAME...: runs the code blocks that follow the comments `<!-- kubeadm: BLOCK -->`, on one machine after another.
+# manual "BLOCK..." NAME...: runs these code blocks on one machine after another.
 manual() {
-  local block commands script="time=${restored_time:-}"$'\n' name
-  for block in variables $1; do
-    commands="$(sed -n "/<!-- kubeadm: $block -->/,/\`\`\`\$/p" "$PAGE" | sed '1,2d;$d')"
-    [ -n "$commands" ] || die "$PAGE has no block $block"
-    script+="$commands"$'\n'
-  done
+  local block script="time=${restored_time:-}"$'\n' name
+  for block in variables $1; do script+="$(page_block "$PAGE" "$block")"$'\n'; done
   for name in "${@:2}"; do
     say "$name: $1"
     on "$name" timeout 600 bash -euc "$script" || die "the manual's commands ($1) have failed on $name; logs are in $STATE/log"

@@ -5,6 +5,7 @@ use crate::common_arguments::{ClusterArgs, KubeArgs};
 use crate::status::StatusArgs;
 use crate::task::TaskCommand;
 use crate::top::TopArgs;
+use crate::undelete::UndeleteArgs;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -20,6 +21,7 @@ Examples:
   kubectl metastore restore orders monday --until 2026-12-18T09:59:00Z --yes
   kubectl metastore restore orders s3://backups/orders --secret backups --newest --yes
   kubectl metastore approve orders
+  kubectl metastore undelete --from-context past --namespace shop
 
 Exit codes: 0 on success, 1 on failure, 2 if the command line is invalid.";
 
@@ -53,6 +55,11 @@ pub(crate) enum PluginCommand {
     Restart(ClusterArgs),
     #[command(flatten)]
     Task(TaskCommand),
+    /// Create the deleted objects of a namespace again. Without --yes, only print the plan.
+    ///
+    /// It reads them from a second API server that serves a backup of this Kubernetes, and needs no operator. It never
+    /// deletes or overwrites an object. If it is interrupted, run it again.
+    Undelete(UndeleteArgs),
 }
 
 #[cfg(test)]

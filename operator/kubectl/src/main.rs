@@ -2,7 +2,7 @@
 //!
 //! Every change is an object or annotation for the operator. The plugin writes it and prints the progress. It
 //! therefore has the permissions of its user, and interrupting it does not stop the operation. It does not connect to
-//! members: `top` runs in the pod of one.
+//! members: `top` runs in the pod of one. Only `undelete` works without the operator, on any Kubernetes.
 
 mod approve;
 mod arguments;
@@ -17,6 +17,7 @@ mod restart;
 mod status;
 mod task;
 mod top;
+mod undelete;
 
 #[cfg(test)]
 #[path = "../../help/snapshot.rs"]
@@ -45,7 +46,9 @@ async fn main() -> ExitCode {
 
 async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let kubernetes = KubeClient::connect(&arguments.target).await?;
-    operator::warn_if_not_running(&kubernetes).await;
+    if !matches!(arguments.command, PluginCommand::Undelete(_)) {
+        operator::warn_if_not_running(&kubernetes).await;
+    }
     match &arguments.command {
         PluginCommand::Status(args) => status::print_status(&kubernetes, args).await,
         PluginCommand::Top(args) => top::run_top(&kubernetes, &arguments.target, args).await,
@@ -53,6 +56,9 @@ async fn run(arguments: &Arguments) -> anyhow::Result<()> {
         PluginCommand::Approve(cluster_args) => approve::approve(&kubernetes, cluster_args).await,
         PluginCommand::Restart(cluster_args) => restart::restart(&kubernetes, cluster_args).await,
         PluginCommand::Task(task) => task::run_task(&kubernetes, task).await,
+        PluginCommand::Undelete(args) => {
+            undelete::undelete(&kubernetes, &arguments.target, args).await
+        }
     }
 }
 

@@ -16,6 +16,7 @@ mod flux;
 mod helm;
 mod kubeadm;
 mod kubectl;
+mod loopback;
 mod node;
 mod operator_control;
 mod prometheus;
@@ -47,6 +48,7 @@ pub use kubectl::{
     NAMESPACE, apply, apply_server_side, copy_secret, find, get, kubectl, node_address, plugin,
     plugin_warnings, wait,
 };
+pub use loopback::{ApiServer, Key, LoopbackCluster, SecondServer, Store};
 pub use node::{NetworkPartition, PausedKubelet, copy_volume, interrupt_api_server, run_in_volume};
 pub use operator_control::{
     Failpoints, NodeWatch, StoppedOperator, TwoOperators, UninstalledChart,

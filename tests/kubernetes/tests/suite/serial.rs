@@ -12,5 +12,6 @@ mod operator_failover;
 mod pages;
 mod release_upgrade;
 mod two_operators;
+mod undelete;
 mod unreachable_node;
 mod volume_loss;

@@ -1,0 +1,104 @@
+//! What the two API servers have answered.
+
+use std::collections::BTreeMap;
+
+use anyhow::{bail, ensure};
+use kube::ResourceExt as _;
+use kube::core::DynamicObject;
+
+use super::kind::{Kind, ObjectId, Selector};
+
+/// A namespace in the past.
+#[derive(Default)]
+pub(super) struct Past {
+    /// The namespace itself and its objects.
+    pub(super) objects: BTreeMap<ObjectId, PastObject>,
+    /// The kinds whose list has failed, with the message of the API server.
+    pub(super) unreadable: Vec<(Kind, String)>,
+    /// The API groups that another server serves, from its own data.
+    pub(super) aggregated_groups: Vec<String>,
+}
+
+pub(super) struct PastObject {
+    pub(super) kind: Kind,
+    pub(super) object: DynamicObject,
+}
+
+impl Past {
+    /// Fails if the selector matches nothing, so that a typing error skips no object silently.
+    pub(super) fn check_selector(&self, selector: &Selector) -> anyhow::Result<()> {
+        let mut objects = self.objects.iter();
+        let mut unreadable = self.unreadable.iter();
+        if objects.any(|(id, past)| selector.matches(&past.kind, &id.name))
+            || unreadable.any(|(kind, _)| selector.matches_kind(kind))
+        {
+            return Ok(());
+        }
+        let kind = &selector.kind;
+        match &selector.name {
+            Some(name) => bail!("the namespace had no {kind}/{name}"),
+            None => bail!("the namespace had no object of the kind {kind}"),
+        }
+    }
+}
+
+/// What the live cluster has of a [`Past`].
+#[derive(Default)]
+pub(super) struct Live {
+    /// The objects with the names of past ones, their owners, and the volumes of past claims.
+    pub(super) objects: BTreeMap<ObjectId, DynamicObject>,
+    /// The objects that the API server does not accept, with its message.
+    pub(super) refusals: BTreeMap<ObjectId, String>,
+}
+
+/// What identifies the store behind an API server.
+pub(super) struct Identity {
+    /// The UID of the namespace `kube-system`, which cannot be deleted.
+    pub(super) cluster: String,
+    pub(super) revision: u64,
+}
+
+/// Fails unless `past` is an earlier state of `live`.
+///
+/// `past` must have been read after `live`. Revisions never decrease, so a lower one then proves
+/// that it comes from another store, whatever the addresses of the API servers are.
+pub(super) fn check_identities(past: &Identity, live: &Identity) -> anyhow::Result<()> {
+    ensure!(
+        past.cluster == live.cluster,
+        "the contexts belong to different clusters: kube-system has the UID {} in the past, and {} \
+         in the live cluster",
+        past.cluster,
+        live.cluster
+    );
+    ensure!(
+        past.revision < live.revision,
+        "--from-context is not earlier than the live cluster (revisions {} and {}): both contexts \
+         lead to the same store, or they are swapped",
+        past.revision,
+        live.revision
+    );
+    Ok(())
+}
+
+/// Fails if the namespace cannot return now, or from this past.
+pub(super) fn check_namespace(
+    past: &DynamicObject,
+    live: Option<&DynamicObject>,
+) -> anyhow::Result<()> {
+    let name = past.name_any();
+    ensure!(
+        !is_being_deleted(past),
+        "the namespace {name} was already being deleted in this past; serve the revision that \
+         `metastore history --deleted` prints for it"
+    );
+    ensure!(
+        !live.is_some_and(is_being_deleted),
+        "the namespace {name} is still Terminating, and accepts no objects; `kubectl describe \
+         namespace {name}` shows what it waits for"
+    );
+    Ok(())
+}
+
+pub(super) fn is_being_deleted(object: &DynamicObject) -> bool {
+    object.metadata.deletion_timestamp.is_some()
+}

@@ -1,0 +1,97 @@
+//! What has become of the volume of a claim, and which workloads use a claim.
+
+use kube::ResourceExt as _;
+use kube::core::DynamicObject;
+use serde_json::{Value, json};
+
+use super::kind::{Kind, ObjectId};
+use super::state::{Live, is_being_deleted};
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Volume {
+    /// The claim had none, so it has no data to lose.
+    None,
+    /// It is bound to the live claim, or reserved for a claim of this name.
+    Kept,
+    /// It is retained, and its `claimRef` has the UID of a deleted claim.
+    Released,
+    /// It is retained, but Kubernetes has not released it yet.
+    Busy,
+    /// The claim cannot get it back, for this reason.
+    Lost(String),
+}
+
+/// Returns the volume that a past claim was bound to.
+pub(super) fn volume_id(claim: &DynamicObject) -> Option<ObjectId> {
+    let name = claim.data["spec"]["volumeName"].as_str()?;
+    Some(Kind::volume().id(name))
+}
+
+pub(super) fn find_volume(id: &ObjectId, claim: &DynamicObject, live: &Live) -> Volume {
+    let Some(volume_id) = volume_id(claim) else {
+        return Volume::None;
+    };
+    let lost = |reason: &str| Volume::Lost(format!("its volume {} {reason}", volume_id.name));
+    let Some(volume) = live.objects.get(&volume_id) else {
+        return lost("was deleted");
+    };
+
+    let reference = &volume.data["spec"]["claimRef"];
+    if reference["name"] != id.name || reference["namespace"] != json!(claim.namespace()) {
+        return lost("is no longer reserved for it");
+    }
+    let live_claim = live.objects.get(id);
+    if let Some(live_claim) = live_claim {
+        if reference["uid"].is_string() && reference["uid"] == json!(live_claim.uid()) {
+            return Volume::Kept;
+        }
+        if self::volume_id(live_claim).as_ref() != Some(&volume_id) {
+            return lost("exists, but the new claim of this name does not use it");
+        }
+    }
+
+    if is_being_deleted(volume) {
+        return lost("is being deleted");
+    }
+    if volume.data["spec"]["persistentVolumeReclaimPolicy"] != "Retain" {
+        return lost("is about to be deleted: set its persistentVolumeReclaimPolicy to Retain now");
+    }
+    if reference["uid"].is_null() {
+        return Volume::Kept;
+    }
+    if volume.data["status"]["phase"] == "Released" {
+        return Volume::Released;
+    }
+    Volume::Busy
+}
+
+/// Returns the patch that reserves a released volume for the next claim with the old name.
+pub(super) fn release_patch(volume: &DynamicObject) -> Value {
+    json!({
+        "metadata": { "resourceVersion": volume.resource_version() },
+        "spec": { "claimRef": { "uid": null, "resourceVersion": null } },
+    })
+}
+
+/// Returns whether the pods of a built-in workload mount this claim, also after it is scaled up.
+pub(super) fn uses_claim(workload: &DynamicObject, claim: &str) -> bool {
+    let spec = &workload.data["spec"];
+    let templates = [&spec["template"], &spec["jobTemplate"]["spec"]["template"]];
+    let mut volumes = templates
+        .into_iter()
+        .flat_map(|template| items(&template["spec"]["volumes"]));
+    if volumes.any(|volume| volume["persistentVolumeClaim"]["claimName"] == claim) {
+        return true;
+    }
+
+    items(&spec["volumeClaimTemplates"]).any(|template| {
+        let template = template["metadata"]["name"].as_str().unwrap_or_default();
+        let ordinal = claim.strip_prefix(&format!("{template}-{}-", workload.name_any()));
+        ordinal.is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
+    })
+}
+
+/// Returns the items of an array, and none for any other value.
+pub(super) fn items(array: &Value) -> impl Iterator<Item = &Value> {
+    array.as_array().into_iter().flatten()
+}
