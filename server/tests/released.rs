@@ -169,7 +169,9 @@ fn no_released_subcommand_or_flag_is_missing() -> Result<()> {
                     })
                     .any(|word| word == *flag)
             };
-            ensure!(flag.iter().all(is_defined), "missing: {binary} {name}");
+            let is_alias = |flag: &&str| help.contains(&format!("[alias: {flag}]"));
+            let exists = flag.iter().all(|flag| is_defined(flag) || is_alias(flag));
+            ensure!(exists, "missing: {binary} {name}");
         }
     }
     Ok(())
