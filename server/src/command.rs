@@ -18,6 +18,8 @@ mod hash_kv;
 mod help;
 mod history;
 mod import;
+mod layout;
+mod member_error;
 mod membership;
 mod migrate;
 mod past_state;
@@ -28,6 +30,7 @@ mod recovery;
 mod snapshot;
 mod snapshot_file;
 mod snapshot_serve;
+mod status;
 mod stopped_member;
 mod top;
 mod undelete;
@@ -108,6 +111,12 @@ pub const COMMANDS: &[Command] = &[
         about: "Check that a cluster serves requests, or that a member of etcd can switch to MetaStore.",
         run: check::run,
         definition: check::Arguments::command,
+    },
+    Command {
+        name: "status",
+        about: "Show whether a cluster is all right, and what to do if it is not.",
+        run: status::run,
+        definition: status::Arguments::command,
     },
     Command {
         name: "top",

@@ -559,6 +559,7 @@ impl Collect for Node {
             Gauge "etcd_network_known_peers" ["Local", "Remote"] = known, "The current number of known peers.";
             Gauge "etcd_debugging_server_alarms" ["alarm_type", "server_id"] = alarms.map(|labels| (labels, true)), "Alarms for every member in cluster. 1 for 'server_id' label with current ID. 2 for 'alarm_type' label with type of this alarm";
             Gauge "etcd_debugging_auth_revision" = self.view().auth().revision(), "The current revision of auth store.";
+            Gauge "metastore_server_version" ["server_version"] = [([env!("CARGO_PKG_VERSION")], true)], "1 for 'server_version' label with the version of MetaStore.";
             Gauge "metastore_raft_committed_index" = status.committed_index, "Index of the last entry of the raft log that is known to be committed.";
             Gauge "metastore_raft_applied_index" = status.applied_index, "Index of the last applied entry of the raft log.";
         }

@@ -196,7 +196,9 @@ impl ClusterArgs {
             builder.enable_all().build()?.block_on(discovery.find())
         };
         let found = std::thread::scope(|scope| scope.spawn(find).join());
-        let mut found = found.map_err(|_| anyhow!("the lookup of {domain} has failed"))??;
+        let mut found = found
+            .map_err(|_| anyhow!("the lookup of {domain} has failed"))?
+            .map_err(|error| anyhow!("{error:#}; correct --discovery-srv, or use --endpoints"))?;
 
         found.retain(|member| member.is_secure || allows_plain_text);
         ensure!(

@@ -1,7 +1,6 @@
 //! `metastore top`: shows what fills the store and which clients load it, from running members or from a snapshot file.
 
 mod keyboard;
-mod layout;
 mod live;
 mod members;
 mod report;
@@ -21,7 +20,7 @@ use metastore_snapshot::Integrity;
 use super::cluster::{ClusterArgs, DEFAULT_ENDPOINT};
 use super::print::{self, exit_code};
 use super::progress::ProgressPrinter;
-use super::snapshot_file;
+use super::{layout, snapshot_file};
 use crate::duration::GoDuration;
 use members::Members;
 use report::Report;
@@ -29,8 +28,6 @@ use report::Report;
 const LIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// Time between the two samples from which a single answer has its rates.
 const ONCE_INTERVAL: Duration = Duration::from_secs(1);
-/// Width of the tables in a file or a pipe.
-const PIPE_COLUMNS: usize = 160;
 
 /// Show what fills the store, and which clients load it.
 ///
@@ -123,8 +120,7 @@ fn print_report(report: &Report, format: Format) -> anyhow::Result<()> {
     let text = match format {
         Format::Json => serde_json::to_string(report)? + "\n",
         Format::Table => {
-            let columns = live::terminal_size().map_or(PIPE_COLUMNS, |(columns, _)| columns);
-            let lines = tables::lines(report, columns, usize::MAX);
+            let lines = tables::lines(report, layout::output_columns(), usize::MAX);
             lines.into_iter().map(|line| line.text + "\n").collect()
         }
     };

@@ -13,7 +13,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use crate::auth::{authenticate, enable_auth};
 use crate::member;
 
-const TARGETS: [Target; 2] = [Target::MetaStore(Engine::Memory), Target::Etcd];
+pub(crate) const TARGETS: [Target; 2] = [Target::MetaStore(Engine::Memory), Target::Etcd];
 
 #[derive(Debug)]
 pub(crate) struct Output {
@@ -120,6 +120,8 @@ async fn a_closed_port_is_one_line_and_json_has_every_endpoint() -> Result<()> {
     let error = format!("Error: {closed}: connection refused; start the member");
     check_error(&format!("check --endpoints={closed}"), &error)?;
     check_error(&format!("top --endpoints={closed}"), &error)?;
+    let peer = cluster.members()[0].peer_url();
+    check_error(&format!("check --endpoints={peer}"), "name a client port")?;
 
     let url = cluster.members()[0].client_url();
     let output = run(&format!("check -w json --endpoints={closed},{url}"))?;

@@ -11,6 +11,7 @@ mod quotas;
 mod reclaimable;
 mod requests;
 mod secrets;
+mod status;
 mod tls;
 
 use metastore_harness::{Engine, Spec, Target};

@@ -7,14 +7,13 @@ use std::pin::pin;
 use std::time::Duration;
 
 use rustix::process::{Signal, getpgrp, getpid, getsid, kill_process};
-use rustix::termios::tcgetwinsize;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::keyboard::Keyboard;
-use super::layout::{Line, Style, shorten};
 use super::members::Members;
 use super::report::Report;
 use super::{tables, write_output};
+use crate::command::layout::{Line, Style, shorten, terminal_size};
 
 /// Columns and rows of a terminal that does not know its size.
 const DEFAULT_SIZE: (usize, usize) = (80, 24);
@@ -126,11 +125,4 @@ pub(super) async fn show(
             }
         }
     }
-}
-
-/// Returns the columns and rows of standard output, if it is a terminal that knows them.
-pub(super) fn terminal_size() -> Option<(usize, usize)> {
-    let size = tcgetwinsize(io::stdout()).ok()?;
-    let (columns, rows) = (usize::from(size.ws_col), usize::from(size.ws_row));
-    (rows > 0 && columns > 0).then_some((columns, rows))
 }

@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use metastore_files::printable_line;
+use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use metastore_proto::etcdserverpb::{StatusRequest, StatusResponse};
 use metastore_proto::metastorepb::usage_client::UsageClient;
 use metastore_proto::metastorepb::{UsageRequest, UsageResponse};
 use metastore_transport::remote::{self, ClusterAccess, ClusterClient, MAX_MESSAGE_BYTES, Token};
@@ -84,7 +86,14 @@ impl Member {
                     usage.group_quota = 0;
                 }
                 let time = Instant::now();
-                Ok(Sample { url, time, usage })
+                let status = self.status().await;
+                let status = status.map_err(|error| remote::explain(&error.context(url.clone())));
+                Ok(Sample {
+                    url,
+                    time,
+                    usage,
+                    status,
+                })
             }
             Err(error) => Err(explain(&error.context(url))),
         }
@@ -103,6 +112,14 @@ impl Member {
         let token = self.client.authenticate().await?;
         self.token.lock().clone_from(&token);
         Ok(self.call(&token, request).await?)
+    }
+
+    /// Uses the token with which the member has just given its usage.
+    async fn status(&self) -> anyhow::Result<StatusResponse> {
+        let token = self.token.lock().clone();
+        let request = self.client.unary_request(&token, StatusRequest {});
+        let mut client = MaintenanceClient::new(self.client.channel());
+        Ok(client.status(request).await?.into_inner())
     }
 
     async fn call(&self, token: &Token, request: UsageRequest) -> Result<UsageResponse, Status> {

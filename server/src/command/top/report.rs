@@ -4,20 +4,25 @@
 //! that the source does not have is `None`.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::Instant;
 
+use metastore_files::printable_line;
+use metastore_proto::etcdserverpb::StatusResponse;
 use metastore_proto::metastorepb::{ClientUsage, GroupUsage, KeyUsage, PrefixUsage, UsageResponse};
 use metastore_proto::printable_key;
 use serde::Serialize;
+
+use crate::command::member_error::MemberError;
 
 /// The response of one member.
 pub(super) struct Sample {
     pub(super) url: String,
     pub(super) time: Instant,
     pub(super) usage: UsageResponse,
+    pub(super) status: Result<StatusResponse, String>,
 }
 
 #[derive(Serialize)]
@@ -38,7 +43,10 @@ pub(super) struct Report {
     pub(super) largest_keys: Vec<Key>,
     pub(super) most_rewritten_keys: Vec<Key>,
     pub(super) clients: Vec<Client>,
-    /// Why endpoints are not included.
+    /// Whether any of the members has a leader.
+    pub(super) has_leader: Option<bool>,
+    pub(super) alarms: Option<Vec<String>>,
+    /// Why endpoints are not included, and what is wrong with single members.
     pub(super) notes: Vec<String>,
 }
 
@@ -135,7 +143,34 @@ impl Report {
         }
         report.members = members.len();
         report.clients = sum_clients(&members, previous);
+        report.add_statuses(&members);
         Some(report)
+    }
+
+    fn add_statuses(&mut self, members: &[&Sample]) {
+        let statuses = || members.iter().flat_map(|member| &member.status);
+        let has_leader = statuses().any(|status| status.leader != 0);
+        let mut alarms = BTreeSet::new();
+        for Sample { url, status, .. } in members {
+            let mut note = |note: String| self.notes.push(printable_line(&note).into_owned());
+            if let Err(error) = status {
+                note(format!("leader and alarms are unknown: {error}"));
+            }
+            for text in status.iter().flat_map(|status| &status.errors) {
+                match MemberError::parse(text) {
+                    MemberError::Alarm { name, .. } => {
+                        alarms.insert(printable_key(name.as_bytes()));
+                    }
+                    MemberError::NoLeader if !has_leader => {}
+                    _ => note(format!("{url}: {text}")),
+                }
+            }
+        }
+
+        if statuses().next().is_some() {
+            self.has_leader = Some(has_leader);
+            self.alarms = Some(alarms.into_iter().collect());
+        }
     }
 
     fn new(source: &[u8], usage: &UsageResponse) -> Self {
@@ -180,6 +215,8 @@ impl Report {
             largest_keys: usage.largest_keys.iter().map(key).collect(),
             most_rewritten_keys: usage.most_rewritten_keys.iter().map(key).collect(),
             clients: Vec::new(),
+            has_leader: None,
+            alarms: None,
             notes: Vec::new(),
         }
     }
@@ -377,6 +414,10 @@ pub(super) mod tests {
             url: format!("http://m{member_id}"),
             time: Instant::now(),
             usage,
+            status: Ok(StatusResponse {
+                leader: 1,
+                ..StatusResponse::default()
+            }),
         }
     }
 
@@ -403,6 +444,7 @@ pub(super) mod tests {
                 "requests_per_second": null, "received_bytes_per_second": null, "sent_bytes_per_second": null,
                 "microseconds_per_second": null,
             }],
+            "has_leader": true, "alarms": [],
             "notes": ["http://m3: it belongs to another cluster"],
         });
         assert_eq!(json!(Report::of_members(&samples, &[])), expected);

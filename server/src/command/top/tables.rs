@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
-use super::layout::{self, Line, Style, Table};
 use super::report::{Client, Group, Key, PrefixQuota, Report};
+use crate::command::layout::{self, Line, Style, Table};
 use crate::command::print::size;
 
 /// The cell of a figure or a name that does not exist.
@@ -48,6 +48,14 @@ fn summary(report: &Report) -> Vec<Line> {
         size(sum(|group| group.history_bytes)),
     );
     let mut lines = vec![Style::Plain.line(source), Style::Summary.line(sizes)];
+    if report.has_leader == Some(false) {
+        let warning = "NO LEADER: writes fail; `metastore status` says what to do";
+        lines.push(Style::Warning.line(warning.to_owned()));
+    }
+    for alarm in report.alarms.iter().flatten() {
+        let warning = format!("ALARM {alarm}: writes fail; `metastore status` says what to do");
+        lines.push(Style::Warning.line(warning));
+    }
     let has_mark = report.groups.iter().any(|group| group.is_above_share);
     if let Some(share) = report.group_quota.filter(|_| has_mark) {
         let effect = if report.is_group_quota_enforced {
@@ -225,6 +233,20 @@ CLIENT           USER  ADDRESS   REQUESTS  REQ/S  IN/S  OUT/S  TIME/S
 /registry/pods/  -     10.0.0.1        18      -     -      -       -
 "
         );
+    }
+
+    #[test]
+    fn alarms_and_a_missing_leader_follow_the_summary() {
+        let mut samples = [1, 2].map(|id| sample(id, "/a/"));
+        samples[1].status = Err("http://m2: timeout".into());
+        let status = samples[0].status.as_mut().unwrap();
+        status.leader = 0;
+        status.errors = vec!["memberID:1 alarm:NOSPACE".into()];
+        let text = text(&Report::of_members(&samples, &[]).unwrap(), 80, 24);
+        let lines = Vec::from_iter(text.lines());
+        assert!(lines[2].starts_with("NO LEADER"), "{text}");
+        assert!(lines[3].starts_with("ALARM NOSPACE"), "{text}");
+        assert!(text.contains("unknown: http://m2: timeout"), "{text}");
     }
 
     #[test]

@@ -62,7 +62,7 @@ pub enum Cause {
     RejectedCertificate(String),
     /// The server accepts the connection, but closes it or speaks another protocol.
     #[error("the server does not respond as a member does ({0})")]
-    NoHttp2(String),
+    OtherProtocol(String),
 }
 
 pub(super) struct Connector {
@@ -125,7 +125,7 @@ impl Connector {
         }
 
         match self.greet(url.as_str(), self.tls.clone().ok()).await {
-            Err(Cause::NoHttp2(_)) if self.speaks_other_scheme(&url).await => {
+            Err(Cause::OtherProtocol(_)) if self.speaks_other_scheme(&url).await => {
                 Err(if url.is_secure() {
                     Cause::SpeaksPlainText
                 } else {
@@ -171,7 +171,7 @@ impl Connector {
             Err(_) => Err(Cause::Timeout(self.timeouts.connect)),
             Ok(Err(error)) => Err(self.cause_of(&error)),
             Ok(Ok(())) if header.ends_with(&SETTINGS_HEADER) => Ok(()),
-            Ok(Ok(())) => Err(Cause::NoHttp2("it does not speak HTTP/2".to_owned())),
+            Ok(Ok(())) => Err(Cause::OtherProtocol("it does not speak HTTP/2".to_owned())),
         }
     }
 
@@ -205,10 +205,12 @@ impl Connector {
         match error.kind() {
             io::ErrorKind::TimedOut => Cause::Timeout(self.timeouts.connect),
             io::ErrorKind::InvalidInput => Cause::InvalidUrl(text),
-            io::ErrorKind::InvalidData => Cause::NoHttp2(text),
+            io::ErrorKind::InvalidData => Cause::OtherProtocol(text),
             io::ErrorKind::UnexpectedEof
             | io::ErrorKind::ConnectionReset
-            | io::ErrorKind::BrokenPipe => Cause::NoHttp2("it closes the connection".to_owned()),
+            | io::ErrorKind::BrokenPipe => {
+                Cause::OtherProtocol("it closes the connection".to_owned())
+            }
             _ => Cause::Unreachable(text),
         }
     }
@@ -279,6 +281,6 @@ mod tests {
                 let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await;
             }
         });
-        assert!(matches!(cause(long).await, Cause::NoHttp2(_)));
+        assert!(matches!(cause(long).await, Cause::OtherProtocol(_)));
     }
 }

@@ -78,7 +78,7 @@ fn remedy(cause: &Cause) -> &'static str {
         Cause::RejectedCertificate(_) => {
             "use a valid one from a CA in the member's --trusted-ca-file"
         }
-        Cause::NoHttp2(_) => {
+        Cause::OtherProtocol(_) => {
             "name a client port, usually 2379; if it is one, the member's log has the cause"
         }
     }
@@ -94,6 +94,11 @@ fn explain_status(status: &Status) -> String {
             "the request has timed out",
             "`metastore status` shows whether the cluster has a leader; if it is only slow, raise --command-timeout",
         );
+    }
+    // The peer port of MetaStore speaks HTTP/2, too.
+    if let Some((_, code)) = message.split_once("while receiving response with status: ") {
+        let cause = Cause::OtherProtocol(format!("its response is {code}"));
+        return line(&cause.to_string(), remedy(&cause));
     }
     // Only an error of the connection has a source.
     if let Some(root) = std::iter::successors(status.source(), |&cause| cause.source()).last() {

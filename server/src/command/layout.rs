@@ -1,5 +1,11 @@
 //! Fits tables into a number of columns and rows.
 
+use std::io;
+
+use rustix::termios::tcgetwinsize;
+
+/// Width of the tables in a file or a pipe.
+const PIPE_COLUMNS: usize = 160;
 /// Number of spaces between two cells.
 const GAP: usize = 2;
 /// Width below which names are not shortened.
@@ -94,6 +100,18 @@ impl Table {
         };
         self.rows.iter().map(line).collect()
     }
+}
+
+/// Returns the columns and rows of standard output, if it is a terminal that knows them.
+pub(super) fn terminal_size() -> Option<(usize, usize)> {
+    let size = tcgetwinsize(io::stdout()).ok()?;
+    let (columns, rows) = (usize::from(size.ws_col), usize::from(size.ws_row));
+    (rows > 0 && columns > 0).then_some((columns, rows))
+}
+
+/// Returns the width of tables on standard output.
+pub(super) fn output_columns() -> usize {
+    terminal_size().map_or(PIPE_COLUMNS, |(columns, _)| columns)
 }
 
 /// Returns the tables that have rows, all with the same width, and each after an empty line.

@@ -1,0 +1,85 @@
+//! Reads the periods of certificates, from connections and from files.
+
+use std::path::Path;
+
+use anyhow::Context;
+use metastore_transport::dial::{Dialer, Timeouts};
+use metastore_transport::go_errors::os_error;
+use metastore_transport::remote::ClusterAccess;
+use metastore_transport::tls::{PeerClientTls, TlsOptions};
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject;
+use x509_parser::parse_x509_certificate;
+
+use super::observation::Validity;
+
+pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<Validity> {
+    let (_, certificate) = parse_x509_certificate(certificate).ok()?;
+    Some(Validity {
+        not_before: certificate.validity().not_before.timestamp(),
+        not_after: certificate.validity().not_after.timestamp(),
+    })
+}
+
+/// Returns the period of the certificate of a peer port. The certificate is not verified, because peers usually have a CA
+/// of their own, and nothing is sent after the handshake.
+pub(super) async fn of_peer(url: &str, access: &ClusterAccess) -> anyhow::Result<Validity> {
+    let tls = PeerClientTls::open(&TlsOptions {
+        insecure_skip_verify: true,
+        ..TlsOptions::default()
+    })?;
+    let timeouts = Timeouts {
+        connect: access.timeouts.connect,
+        write: access.timeouts.connect,
+    };
+    let stream = Dialer::new(Some(tls), None, timeouts).connect(url).await;
+    let stream = stream.map_err(|error| anyhow::anyhow!("{url}: {}", os_error(&error)))?;
+    let certificate = stream.server_certificate().and_then(validity);
+    certificate.with_context(|| format!("{url}: the certificate is unreadable"))
+}
+
+/// Returns the client certificate, and the CAs in `--cacert` that have issued those of the servers. Other CAs of that file
+/// may expire without harm.
+pub(super) fn of_files(
+    tls: &TlsOptions,
+    servers: &[CertificateDer<'_>],
+) -> Vec<(String, Validity)> {
+    let mut found = Vec::new();
+    if let Some(file) = &tls.cert_file
+        && !servers.is_empty()
+        && let Some(validity) = read(file).first().and_then(validity)
+    {
+        let name = format!("the client certificate in {}", file.display());
+        found.push((name, validity));
+    }
+
+    if let Some(file) = &tls.trusted_ca_file {
+        let trusted = read(file);
+        // Of a CA that was renewed, the later certificate counts.
+        let issuer = |server| {
+            let issuers = trusted.iter().filter(|ca| has_issued(ca, server));
+            issuers.filter_map(validity).max_by_key(|ca| ca.not_after)
+        };
+        let first_to_expire = servers.iter().filter_map(issuer);
+        if let Some(validity) = first_to_expire.min_by_key(|ca| ca.not_after) {
+            found.push((format!("the CA in {}", file.display()), validity));
+        }
+    }
+    found
+}
+
+/// A file that cannot be read has already failed the connections that need it.
+fn read(file: &Path) -> Vec<CertificateDer<'static>> {
+    let bytes = metastore_files::read(file).unwrap_or_default();
+    CertificateDer::pem_slice_iter(&bytes).flatten().collect()
+}
+
+fn has_issued(ca: &CertificateDer<'_>, certificate: &CertificateDer<'_>) -> bool {
+    match (
+        parse_x509_certificate(ca),
+        parse_x509_certificate(certificate),
+    ) {
+        (Ok((_, ca)), Ok((_, certificate))) => ca.subject() == certificate.issuer(),
+        _ => false,
+    }
+}
