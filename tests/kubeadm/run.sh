@@ -9,9 +9,10 @@
 #   METASTORE_BIN              the metastore binary; built if unset
 set -euo pipefail
 . "$(dirname "$0")/control-plane.sh"
+. "$root/scripts/packages.sh"
 . "$root/tests/kubeadm/workload.sh"
 . "$root/tests/kubeadm/undelete.sh"
-STEPS=(build create undo_first switch set_variables repair undelete restore upgrade rejoin return_to_etcd rollback recover)
+STEPS=(build create undo_first switch set_variables undelete repair restore upgrade rejoin return_to_etcd rollback recover)
 FROM="${KUBEADM_FROM:-1.36}" TO="${KUBEADM_TO:-1.37}"
 PAGE="$root/docs/en/control-planes.md"
 
@@ -35,7 +36,8 @@ step_build() {
   local release
   for release in "$FROM" "$TO"; do [ -d "$release" ] || build_release "$release" >/dev/null; done
   pack_metastore "${METASTORE_BIN:-$(make --silent --no-print-directory --directory="$root" build)}"
-  "$root/scripts/cargo.sh" build --locked --manifest-path operator/Cargo.toml --package kubectl-metastore
+  # With the same dependencies as the tests of the operator.
+  "$root/scripts/cargo.sh" build "${operator_packages[@]}" --bins --test e2e
   cp "$CARGO_TARGET_DIR/debug/kubectl-metastore" "$IMAGES/"
 }
 
@@ -75,6 +77,12 @@ step_set_variables() {
   verify metastore
 }
 
+step_undelete() {
+  undelete_namespace
+  stop_deletion
+  verify metastore
+}
+
 # Damages the files of the first node, whose flags name no other member.
 step_repair() {
   local before
@@ -85,12 +93,6 @@ step_repair() {
     pkill -KILL -x etcd'
   eventually "cp1 to repair itself" grep -rq 'this member is repaired' "$STATE/log/cp1/pods"
   [ "$(member_id cp1)" != "$before" ] || die "cp1 has kept its ID"
-  verify metastore
-}
-
-step_undelete() {
-  undelete_namespace
-  stop_deletion
   verify metastore
 }
 
