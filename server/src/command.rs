@@ -15,23 +15,35 @@ mod etcdutl;
 mod gateway;
 mod grpc_proxy;
 mod hash_kv;
+mod help;
+mod history;
 mod import;
+mod layout;
+mod member_error;
 mod membership;
 mod migrate;
+mod past_state;
 mod print;
+mod private_copy;
 mod progress;
 mod recovery;
 mod snapshot;
 mod snapshot_file;
+mod snapshot_serve;
+mod status;
 mod stopped_member;
 mod top;
+mod undelete;
 mod values;
+mod version;
 
 use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
 use clap::CommandFactory;
+
+pub use help::suggest;
 
 pub struct Command {
     /// The first argument.
@@ -48,9 +60,21 @@ pub struct Command {
 pub const COMMANDS: &[Command] = &[
     Command {
         name: "snapshot",
-        about: "Print information about a snapshot file, restore it, or save a stopped member as one.",
+        about: "Print information about a snapshot file, restore or serve it, or save a stopped member as one.",
         run: snapshot::run,
-        definition: snapshot::Arguments::command,
+        definition: snapshot::Arguments::<snapshot::OwnCommand>::command,
+    },
+    Command {
+        name: "history",
+        about: "List the versions of a key, or the bursts of deletions, from backups.",
+        run: history::run,
+        definition: history::Arguments::command,
+    },
+    Command {
+        name: "undelete",
+        about: "Put the missing keys of a past state into the live cluster.",
+        run: undelete::run,
+        definition: undelete::Arguments::command,
     },
     Command {
         name: "hashkv",
@@ -89,6 +113,12 @@ pub const COMMANDS: &[Command] = &[
         definition: check::Arguments::command,
     },
     Command {
+        name: "status",
+        about: "Show whether a cluster is all right, and what to do if it is not.",
+        run: status::run,
+        definition: status::Arguments::command,
+    },
+    Command {
         name: "top",
         about: "Show what fills the store and which clients load it, from members or a snapshot file.",
         run: top::run,
@@ -111,6 +141,18 @@ pub const COMMANDS: &[Command] = &[
         about: "Serve clients in front of the members, and combine their watches and lease renewals.",
         run: grpc_proxy::run,
         definition: grpc_proxy::GrpcProxy::command,
+    },
+    Command {
+        name: "version",
+        about: "Print the version, and the version of etcd that it implements.",
+        run: version::run,
+        definition: version::Arguments::command,
+    },
+    Command {
+        name: "help",
+        about: "Print the list of commands, or the help of one.",
+        run: help::run,
+        definition: help::Arguments::command,
     },
 ];
 

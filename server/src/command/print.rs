@@ -10,6 +10,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, Parser, ValueEnum};
 pub(super) use metastore_mvcc::human_size as size;
 use metastore_snapshot::{HashKv, Status};
+use metastore_transport::remote::explain;
 use serde::Serialize;
 
 use super::{values, write_line};
@@ -46,6 +47,25 @@ pub(super) struct GlobalArgs {
     /// `etcdutl` waits for 10s and `metastore` not at all.
     #[arg(long, value_name = "DURATION", global = true, value_parser = GoDuration::parse)]
     pub(super) timeout: Option<GoDuration>,
+}
+
+/// `--write-out` of the commands that print sentences or JSON.
+#[derive(Args)]
+pub(super) struct OutputArgs {
+    /// The output's format.
+    #[arg(short, long, value_name = "FORMAT", value_parser = ["simple", "json"], default_value = "simple", global = true)]
+    write_out: String,
+}
+
+impl OutputArgs {
+    /// Returns the output in the requested format.
+    pub(super) fn select(&self, text: String, report: &impl Serialize) -> String {
+        if self.write_out == "json" {
+            json(report)
+        } else {
+            text
+        }
+    }
 }
 
 /// A result that can be printed in every format.
@@ -173,6 +193,15 @@ pub(super) fn with_format(
     exit_code(execute(format))
 }
 
+/// Returns the exit code of a command that has a result only in JSON, and prints that on request.
+pub(super) fn report(format: RequestedFormat, result: anyhow::Result<impl Serialize>) -> ExitCode {
+    exit_code(result.map(|report| {
+        if format == Some(Format::Json) {
+            write_line(io::stdout(), &json(&report));
+        }
+    }))
+}
+
 pub(super) fn print_list(format: Format, results: &[impl Printable]) {
     let text = match format {
         Format::Simple | Format::Fields => results.iter().map(|one| text(format, one)).collect(),
@@ -191,7 +220,7 @@ pub(super) fn exit_code(result: anyhow::Result<()>) -> ExitCode {
 }
 
 pub(super) fn fail(code: u8, error: &anyhow::Error) -> ExitCode {
-    crate::logging::close_with_error(&format!("Error: {error:#}\n"));
+    crate::logging::close_with_error(&format!("Error: {}\n", explain(error)));
     ExitCode::from(code)
 }
 

@@ -2,6 +2,7 @@
 //! `src/flag/flag_tests.rs` names the test of each flag.
 
 mod auth;
+mod client_commands;
 mod cluster;
 mod disk;
 mod password_port;
@@ -10,6 +11,7 @@ mod quotas;
 mod reclaimable;
 mod requests;
 mod secrets;
+mod status;
 mod tls;
 
 use metastore_harness::{Engine, Spec, Target};
