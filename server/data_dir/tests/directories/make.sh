@@ -6,21 +6,13 @@
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../../../scripts/environment.sh"
-. "$here/../../../../scripts/go.sh"
 reference=$("$here/../../../../tests/reference/build.sh")
-need_go "building an older etcd"
 scratch=$(mktemp -d)
 trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$scratch"' EXIT
 cd "$scratch"
 
-# build VERSION: sets bin. Keeps the binaries for the next run.
-build() {
-  bin="$METASTORE_CACHE/older-etcd/$1"
-  [ ! -x "$bin/etcdutl" ] || return 0
-  mkdir -p "$bin"
-  (cd "$bin" && rm -f go.mod go.sum && "$go" mod init older && "$go" get go.etcd.io/etcd/{server,etcdutl}/v3@v"$1" &&
-    CGO_ENABLED=0 "$go" build -o . go.etcd.io/etcd/{server,etcdutl}/v3) >&2
-}
+# build VERSION: sets bin.
+build() { bin="$("$root/tests/reference/older.sh" "$1")"; }
 
 # start NAME DIRECTORY [FLAGS]: starts the member m1 or m2, and sets pid.
 start() {
