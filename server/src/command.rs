@@ -5,6 +5,7 @@
 
 mod archive_changes;
 mod auth_override;
+mod backup;
 mod backups;
 mod check;
 mod client_discovery;
@@ -23,6 +24,7 @@ mod member_error;
 mod membership;
 mod migrate;
 mod past_state;
+mod port;
 mod print;
 mod private_copy;
 mod progress;
@@ -99,6 +101,12 @@ pub const COMMANDS: &[Command] = &[
         about: "Delete the files of etcd after a member has imported them, or return to them.",
         run: import::run,
         definition: import::Arguments::command,
+    },
+    Command {
+        name: "backup",
+        about: "Keep snapshots and all changes of a running etcd or MetaStore in a directory.",
+        run: backup::run,
+        definition: backup::Arguments::command,
     },
     Command {
         name: "archive-changes",

@@ -7,7 +7,7 @@
 
 mod advertise;
 mod auth;
-mod backup;
+pub(crate) mod backup;
 mod bootstrap;
 mod build;
 mod check;

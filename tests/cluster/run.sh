@@ -73,6 +73,10 @@ fi
 if [ ${#missing[@]} -gt 0 ]; then install_packages "the cluster tests" "${missing[@]}"; fi
 "$root/tests/reference/build.sh" >&2
 if is_selected upgrade:: || is_selected change_archive::soak_ || is_selected mistakes::soak || is_selected repair::soak::members_of || is_selected runbooks::upgrade::; then "$root/tests/released/build.sh" >&2; fi
+# A case that needs an older etcd has its version in its name.
+for version in $(grep -oE 'etcd_3_[0-9]+_[0-9]+' <<<"${cases[*]}" | sed 's/etcd_//; s/_/./g' | sort -u || true); do
+  "$root/tests/reference/older.sh" "$version" >&2
+done
 # A case that needs a particular release has it in its name.
 for release in $(basename -a "$root"/tests/released/*/); do
   if [[ "${cases[*]}" == *"$release"* ]]; then "$root/tests/released/build.sh" "$release" >&2; fi

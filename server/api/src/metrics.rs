@@ -12,7 +12,7 @@ use metastore_node::RequestKind;
 
 pub(crate) use calls::{CallMetrics, RequestMetricsGuard};
 pub(crate) use exporter::Exporter;
-pub use exporter::Feature;
+pub use exporter::{Feature, to_prometheus};
 
 metrics! {
     pub(crate) struct Metrics {

@@ -1,25 +1,19 @@
 //! The thread that archives the changes of one backup.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use anyhow::ensure;
-use metastore_change_archive::{
-    ArchiveDirectory, ArchiveProgress, HistoryLost, LossKind, archive_changes,
-};
+use metastore_change_archive::{ArchiveDirectory, ArchiveProgress, HistoryLost, LossKind};
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::CancellationToken;
 
 use crate::context::Context;
 use crate::errors::ErrorLog;
-use crate::source::MemberSource;
-
-/// Maximum time between two files. With the time for a probe and a sync, a crash loses less than twice as much.
-const WRITE_INTERVAL: Duration = Duration::from_secs(5);
+use crate::layout::{Backup, Name};
+use crate::source::{ArchiveRequest, Start};
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Progress {
@@ -27,7 +21,7 @@ pub(crate) struct Progress {
     pub(crate) revision: i64,
     /// When they last had all changes.
     pub(crate) up_to_date: Option<Instant>,
-    /// Whether the archiver has ended because the files have changes that the member lacks.
+    /// Whether the archiver has ended because the files have changes that the store lacks.
     pub(crate) is_diverged: bool,
 }
 
@@ -40,31 +34,57 @@ pub(crate) struct Archiver {
 }
 
 impl Archiver {
-    /// Archives the changes after a revision, or after the existing files, until the member stops
-    /// or the history is lost.
-    pub(crate) fn start(context: &Context, path: &Path, after: i64) -> io::Result<Self> {
+    /// Archives the changes of a backup until the process stops or the history is lost.
+    pub(crate) fn start(
+        context: &Context,
+        name: Name,
+        backup: &Backup,
+        start: Start,
+    ) -> io::Result<Self> {
         // The archiver of the last snapshot begins when the others have been told to stop.
-        let stop = if context.finish.is_cancelled() {
+        let exit = if context.finish.is_cancelled() {
             &context.stop
         } else {
             &context.finish
         };
+        let path = match start {
+            Start::After(_) => backup.partial_changes(),
+            Start::Resume => backup.changes.clone(),
+        };
         let mut archiver = Self {
-            archive: ArchiveDirectory::at(path),
+            archive: ArchiveDirectory::at(&path),
             progress: Arc::default(),
-            stop: stop.child_token(),
+            stop: exit.child_token(),
             thread: None,
         };
-        let source = MemberSource {
-            node: context.node.clone(),
+
+        let source = context.setup.source.clone();
+        let task = source.prepare_archiver(ArchiveRequest {
+            name,
+            backup: backup.clone(),
+            archive: archiver.archive.clone(),
+            start,
             stop: archiver.stop.clone(),
-        };
-        let (archive, progress) = (archiver.archive.clone(), archiver.progress.clone());
+            exit: exit.clone(),
+        });
+        let progress = archiver.progress.clone();
+        let stop = archiver.stop.clone();
         let last_active = context.last_active.clone();
         let runtime = new_runtime()?;
+
         let thread = thread::Builder::new().name("backup-changes".into());
         archiver.thread = Some(thread.spawn(move || {
-            let result = runtime.block_on(run(source, &archive, after, &progress, &last_active));
+            let mut errors = ErrorLog::default();
+            let result = task(&runtime, &mut |update| {
+                *last_active.lock() = Instant::now();
+                record(&progress, &update);
+                if let ArchiveProgress::Retrying(error) = update
+                    && !stop.is_cancelled()
+                {
+                    errors.report(&*source, &error);
+                }
+                !stop.is_cancelled()
+            });
             if let Err(error) = &result {
                 let reason = format!("{error:#}");
                 tracing::info!(reason, "the changes of a backup cannot be continued");
@@ -105,44 +125,16 @@ pub(crate) fn new_runtime() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_time().build()
 }
 
-async fn run(
-    mut source: MemberSource,
-    archive: &ArchiveDirectory,
-    after: i64,
-    progress: &Mutex<Progress>,
-    last_active: &Mutex<Instant>,
-) -> anyhow::Result<()> {
-    let (node, stop) = (source.node.clone(), source.stop.clone());
-    let mut errors = ErrorLog::default();
-    let mut revision_at_stop = None;
-    let mut observe = |update| {
-        *last_active.lock() = Instant::now();
-        match update {
-            ArchiveProgress::UpToDate(revision) => {
-                let up_to_date = Some(Instant::now());
-                *progress.lock() = Progress {
-                    revision,
-                    up_to_date,
-                    is_diverged: false,
-                };
-            }
-            ArchiveProgress::CatchingUp(revision) => progress.lock().revision = revision,
-            ArchiveProgress::Retrying(error) if !stop.is_cancelled() => {
-                errors.report(&node, &error)
-            }
-            ArchiveProgress::Retrying(_) | ArchiveProgress::Idle => {}
+fn record(progress: &Mutex<Progress>, update: &ArchiveProgress) {
+    match *update {
+        ArchiveProgress::UpToDate(revision) => {
+            *progress.lock() = Progress {
+                revision,
+                up_to_date: Some(Instant::now()),
+                is_diverged: false,
+            };
         }
-        if stop.is_cancelled() && revision_at_stop.is_none() {
-            revision_at_stop = Some(node.store().revision());
-        }
-        revision_at_stop.is_none()
-    };
-    archive_changes(&mut source, archive, after, WRITE_INTERVAL, &mut observe).await?;
-
-    let archived = archive.last_revision()?;
-    ensure!(
-        revision_at_stop <= Some(archived),
-        "the archiver has stopped at revision {archived}, before the member's last change"
-    );
-    Ok(())
+        ArchiveProgress::CatchingUp(revision) => progress.lock().revision = revision,
+        ArchiveProgress::Retrying(_) | ArchiveProgress::Idle => {}
+    }
 }

@@ -50,8 +50,14 @@ impl BackupDirectory {
         let marker = options.open(path.join(BACKUPS_MARKER));
         let marker = marker.context("the directory is missing or not writable")?;
         match marker.try_lock() {
-            Err(TryLockError::WouldBlock) => bail!("another member uses the directory"),
+            Err(TryLockError::WouldBlock) => {
+                bail!("another member or `metastore backup` uses the directory")
+            }
             locked => locked.context("lock the directory")?,
+        }
+        let scratch = path.join(layout::SCRATCH_DIRECTORY);
+        if scratch.exists() {
+            fs::remove_dir_all(scratch).context("delete the copy of a verification")?;
         }
         let directory = Self {
             path: path.to_owned(),
@@ -99,7 +105,7 @@ impl BackupDirectory {
         let is_elsewhere = path.metadata().is_ok_and(|actual| actual.dev() != device);
         if is_elsewhere && !path.join(BACKUPS_MARKER).exists() {
             bail!(
-                "the directory is on another file system now; mount it again, or restart the member"
+                "the directory is on another file system now; mount it again, or restart the process"
             );
         }
         Ok(())

@@ -17,7 +17,11 @@ pub(crate) struct FileSystem {
 }
 
 impl FileSystem {
-    pub(crate) fn of(backups: &Path, member: &Location) -> Self {
+    pub(crate) fn of(backups: &Path, member: Option<&Location>) -> Self {
+        // No backup is deleted for the writes of a store that may be on another machine.
+        let Some(member) = member else {
+            return Self { is_shared: false };
+        };
         let mut others = member.log_directory.iter().chain([&member.directory]);
         Self {
             is_shared: others.any(|other| is_same_file_system(backups, other)),

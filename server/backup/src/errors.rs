@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use metastore_node::Node;
-
 use crate::directory::BackupDirectory;
 use crate::layout::Name;
 use crate::retention::{Exception, LastCopy, Spared};
+use crate::source::{Source, Terms};
 
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const SPARED_LOG_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Counts each error, and logs one of each kind in a while.
@@ -21,21 +20,27 @@ pub(crate) struct ErrorLog {
 }
 
 impl ErrorLog {
-    pub(crate) fn report(&mut self, node: &Node, error: &str) {
-        node.metrics().count_backup_error();
+    pub(crate) fn report(&mut self, source: &dyn Source, error: &str) {
+        source.count_error();
         if self.failed_write.try_pass(LOG_INTERVAL) {
-            tracing::warn!(error, "failed to write to --backup-dir; retrying");
+            let flag = source.terms().directory;
+            tracing::warn!(error, "failed to write to {flag}; retrying");
         }
     }
 
-    pub(crate) fn report_unusable(&mut self, node: &Node, directory: &Path, error: &str) {
-        node.metrics().count_backup_error();
+    pub(crate) fn report_unusable(&mut self, source: &dyn Source, directory: &Path, error: &str) {
+        source.count_error();
         if self.unusable_directory.try_pass(LOG_INTERVAL) {
+            let Terms {
+                directory: flag,
+                process,
+                ..
+            } = source.terms();
             tracing::error!(
                 directory = %directory.display(),
                 error,
-                "failed to write to --backup-dir, so this member takes no backups; create the \
-                 directory and let the member's user write to it (under systemd, also list it in \
+                "failed to write to {flag}, so this {process} takes no backups; create the \
+                 directory and let the {process}'s user write to it (under systemd, also list it in \
                  ReadWritePaths=), or name another one"
             );
         }
@@ -49,29 +54,29 @@ pub(crate) struct SparedLog {
 }
 
 impl SparedLog {
-    pub(crate) fn report(&mut self, directory: &BackupDirectory, spared: &[Spared]) {
+    pub(crate) fn report(&mut self, terms: &Terms, directory: &BackupDirectory, spared: &[Spared]) {
         self.throttles
             .retain(|(name, _), _| directory.backups.contains_key(name));
         for Spared { name, exception } in spared {
             let throttle = self.throttles.entry((*name, *exception)).or_default();
             if throttle.try_pass(SPARED_LOG_INTERVAL) {
                 let files = directory.backup(*name).snapshot.with_extension("*");
-                tracing::warn!(files = %files.display(), "{}", describe(*exception));
+                tracing::warn!(files = %files.display(), "{}", describe(terms.store, *exception));
             }
         }
     }
 }
 
-fn describe(exception: Exception) -> String {
+fn describe(store: &str, exception: Exception) -> String {
     let Exception::LastCopy(last_copy) = exception else {
         return "keeping a backup beyond the limits while a command reads it".to_owned();
     };
     let cause = match last_copy {
-        LastCopy::Damage => "this member reports damage",
-        LastCopy::Lost => "it has changes that this member has lost",
-        LastCopy::Fallback => "a later one that is kept is damaged",
-        LastCopy::Replaced => "this member was restored or recovered after it",
-        LastCopy::Unconfirmed => "this member's data is not known to continue it",
+        LastCopy::Damage => format!("{store} reports damage, or does not respond"),
+        LastCopy::Lost => format!("it has changes that {store} has lost"),
+        LastCopy::Fallback => "a later one that is kept is damaged".to_owned(),
+        LastCopy::Replaced => format!("{store} was restored or recovered after it"),
+        LastCopy::Unconfirmed => format!("{store}'s data is not known to continue it"),
     };
     format!(
         "keeping a backup beyond the limits, because {cause}, so it may be the last good copy; \
@@ -80,13 +85,13 @@ fn describe(exception: Exception) -> String {
 }
 
 #[derive(Default)]
-struct Throttle {
+pub(crate) struct Throttle {
     last_passed: Option<Instant>,
 }
 
 impl Throttle {
     /// Returns true at most once in each interval.
-    fn try_pass(&mut self, interval: Duration) -> bool {
+    pub(crate) fn try_pass(&mut self, interval: Duration) -> bool {
         if self.last_passed.is_some_and(|at| at.elapsed() < interval) {
             return false;
         }

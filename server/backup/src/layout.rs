@@ -14,6 +14,8 @@ use std::{fmt, fs, io};
 /// The operator compresses its snapshots.
 const SNAPSHOT_SUFFIXES: [&str; 2] = [".db", ".db.gz"];
 const CHANGES_SUFFIX: &str = ".changes";
+/// The directory into which a backup is restored while it is verified. Copies leave it out.
+pub(crate) const SCRATCH_DIRECTORY: &str = "verification.part";
 
 /// A snapshot with its change archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -87,6 +89,7 @@ pub(crate) struct Name {
     pub(crate) number: u64,
     pub(crate) unix_time: u64,
     /// A part of the random id of the member's log, which is new after each restore, import or repair.
+    /// For a cluster that is reached through the network, it is a part of the cluster's id.
     pub(crate) log_id: u32,
 }
 

@@ -5,7 +5,6 @@ use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use metastore_change_archive::unix_time;
-use metastore_proto::etcdserverpb::AlarmType;
 use metastore_snapshot::{Integrity, SnapshotFile, read_revision};
 
 use crate::catalog;
@@ -19,6 +18,7 @@ use crate::retention::fallbacks::spare_fallbacks;
 use crate::retention::free_space::FreeSpace;
 use crate::retention::marks::{self, Mark};
 use crate::retention::{Candidate, Decision, LastCopy, Situation};
+use crate::source::Position;
 
 /// Timeout until the member has applied all that is committed. The next step tries again.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ impl<'c> Pruner<'c> {
     pub(crate) fn new(context: &'c Context) -> Self {
         Self {
             context,
-            file_system: FileSystem::of(&context.options.directory, &context.options.member),
+            file_system: FileSystem::of(&context.setup.directory, context.setup.member.as_ref()),
             ages: Ages::default(),
             free_space: FreeSpace::default(),
             is_searched: false,
@@ -73,8 +73,10 @@ impl<'c> Pruner<'c> {
                 set_mark(directory, name, mark);
             }
         }
-        if !self.is_compared && self.wait_all_applied() {
-            self.check_for_loss(directory);
+        if !self.is_compared
+            && let Some(position) = self.try_read_position()
+        {
+            self.check_for_loss(directory, position);
         }
         self.decide(directory, continued, Situation::make_room_for_changes)
     }
@@ -84,7 +86,8 @@ impl<'c> Pruner<'c> {
         directory: &mut BackupDirectory,
         decision: &Decision,
     ) -> anyhow::Result<()> {
-        self.spared_log.report(directory, &decision.spared);
+        let terms = self.context.source().terms();
+        self.spared_log.report(terms, directory, &decision.spared);
         if !decision.deletions.is_empty() {
             self.intact.clear();
         }
@@ -114,11 +117,12 @@ impl<'c> Pruner<'c> {
         Ok(self.observe(directory, None)?.is_snapshot_due())
     }
 
-    /// Compares the member with its backups. The member must have applied all that is committed.
-    pub(crate) fn check_for_loss(&mut self, directory: &mut BackupDirectory) {
+    /// Compares the store with its backups. Its position must be newer than their known ends.
+    pub(crate) fn check_for_loss(&mut self, directory: &mut BackupDirectory, position: Position) {
+        let store = self.context.source().terms().store;
         let member = marks::Member {
-            log_id: self.context.log_id,
-            revision: self.context.node.store().revision(),
+            log_id: position.log_id,
+            revision: position.revision,
         };
 
         for (name, mark) in marks::find_changes(&directory.backups, member) {
@@ -128,7 +132,7 @@ impl<'c> Pruner<'c> {
                 tracing::warn!(
                     backup,
                     revision,
-                    "this member has a lower revision than its last backup; unless you have \
+                    "{store} has a lower revision than its last backup; unless you have \
                      restored it, it has lost data"
                 );
             }
@@ -146,25 +150,27 @@ impl<'c> Pruner<'c> {
             return;
         }
 
+        let store = self.context.source().terms().store;
         tracing::warn!(
             backup = name.to_string(),
-            "this member does not have the last change of its last backup; unless you have \
+            "{store} does not have the last change of its last backup; unless you have \
              restored it, it has lost data"
         );
         set_mark(directory, name, Mark::Lost);
         self.continued_at_comparison = None;
     }
 
-    /// Returns whether the member has applied all that is committed.
-    fn wait_all_applied(&self) -> bool {
-        let context = self.context;
-        if !context.node.status().has_leader() {
-            return false;
+    /// Returns none unless the store has applied all that is committed.
+    fn try_read_position(&self) -> Option<Position> {
+        let source = self.context.source();
+        if !source.has_leader() {
+            return None;
         }
-        let applied =
-            async { tokio::time::timeout(APPLY_TIMEOUT, context.node.wait_all_applied()).await };
-        let applied = context.stop.run_until_cancelled(applied);
-        matches!(context.runtime.block_on(applied), Some(Ok(Ok(()))))
+        let position = async { tokio::time::timeout(APPLY_TIMEOUT, source.read_position()).await };
+        match self.context.run_until_stopped(position) {
+            Ok(Ok(Ok(position))) => Some(position),
+            _ => None,
+        }
     }
 
     fn decide(
@@ -174,10 +180,10 @@ impl<'c> Pruner<'c> {
         rule: impl Fn(&Situation) -> Decision,
     ) -> anyhow::Result<Decision> {
         let mut situation = self.observe(directory, continued)?;
-        let metrics = self.context.node.metrics();
-        metrics.set_backup_bytes(situation.bytes());
+        let source = self.context.source();
+        source.set_backup_bytes(situation.bytes());
 
-        let is_damaged = self.is_member_damaged();
+        let is_damaged = source.may_be_damaged();
         if is_damaged != self.was_damaged {
             self.was_damaged = is_damaged;
             self.intact.clear();
@@ -215,8 +221,9 @@ impl<'c> Pruner<'c> {
         let ages = self.ages.observe(&names, now, unix_time);
 
         // A member without a quorum marks nothing, because it may only be behind.
-        let revision = self.context.node.store().revision();
-        let beyond_member = marks::last_beyond(&directory.backups, revision);
+        let revision = self.context.source().revision();
+        let beyond_member =
+            revision.and_then(|revision| marks::last_beyond(&directory.backups, revision));
         let newest = directory.newest();
         let is_newest_continued = newest == continued || newest == self.continued_at_comparison;
 
@@ -239,7 +246,7 @@ impl<'c> Pruner<'c> {
             });
         }
 
-        let limits = self.context.options.limits;
+        let limits = self.context.setup.limits;
         let disk = self.file_system.measure(directory.marker())?;
         let backup_bytes = backups.iter().map(|backup| backup.usage.bytes()).sum();
         let reserve = disk.reserve(&limits);
@@ -253,12 +260,6 @@ impl<'c> Pruner<'c> {
             lasting_free_bytes,
             unix_time,
         })
-    }
-
-    fn is_member_damaged(&self) -> bool {
-        let node = &self.context.node;
-        // A member that has stopped by itself may have failed because of its files.
-        node.damage().is_some() || node.view().has_alarm(AlarmType::Corrupt) || node.is_stopped()
     }
 
     /// Spares the newest intact backup, and the later ones, of which parts may still be restored.

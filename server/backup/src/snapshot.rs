@@ -1,4 +1,4 @@
-//! Reads a snapshot of the member on a thread of its own. The engine retains old data for it, so that thread gives up if the
+//! Reads a snapshot on a thread of its own. The store retains old data for it, so that thread gives up if the
 //! directory hangs.
 
 use std::io::{self, BufWriter, Write};
@@ -6,8 +6,6 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use metastore_node::Node;
-use metastore_snapshot::{Error, Export};
 use tokio_util::sync::CancellationToken;
 
 const CHUNK_BYTES: usize = 256 << 10;
@@ -18,10 +16,12 @@ const SEND_INTERVAL: Duration = Duration::from_millis(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) enum Part {
-    /// Comes first. The snapshot has no later revision.
+    /// Comes first.
     Start {
         bytes: u64,
-        max_revision: i64,
+        /// The snapshot has no later revision. None if it arrives through the network, so that
+        /// only the complete file tells.
+        max_revision: Option<i64>,
     },
     Chunk(Vec<u8>),
     /// Nothing has been read for a while.
@@ -32,20 +32,22 @@ pub(crate) enum Part {
 pub(crate) struct SnapshotReader {
     parts: Receiver<Part>,
     cancel: CancellationToken,
-    thread: Option<JoinHandle<Result<(), Error>>>,
+    thread: Option<JoinHandle<anyhow::Result<()>>>,
 }
 
 impl SnapshotReader {
-    /// Starts to read everything that the member has applied.
-    pub(crate) fn start(node: &Node) -> io::Result<Self> {
+    /// Starts a thread on which `read` sends the parts.
+    pub(crate) fn start(
+        read: impl FnOnce(PartSender) -> anyhow::Result<()> + Send + 'static,
+    ) -> io::Result<Self> {
         let (sender, parts) = sync_channel(MAX_QUEUED_CHUNKS);
-        let (node, cancel) = (node.clone(), CancellationToken::new());
+        let cancel = CancellationToken::new();
         let sender = PartSender {
             sender,
             cancel: cancel.clone(),
         };
         let thread = thread::Builder::new().name("backup-snapshot".into());
-        let thread = Some(thread.spawn(move || read(&node, sender))?);
+        let thread = Some(thread.spawn(move || read(sender))?);
         Ok(Self {
             parts,
             cancel,
@@ -58,7 +60,7 @@ impl SnapshotReader {
             Ok(part) => Ok(part),
             Err(RecvTimeoutError::Timeout) => Ok(Part::Pending),
             Err(RecvTimeoutError::Disconnected) => match self.thread.take().map(JoinHandle::join) {
-                Some(Ok(result)) => Ok(result.map(|()| Part::End)?),
+                Some(Ok(result)) => result.map(|()| Part::End),
                 _ => anyhow::bail!("the thread of the snapshot has ended"),
             },
         }
@@ -73,27 +75,18 @@ impl Drop for SnapshotReader {
     }
 }
 
-fn read(node: &Node, sender: PartSender) -> Result<(), Error> {
-    let state = node.store().snapshot()?;
-    let max_revision = node.store().revision();
-    let export = Export::new(state, &|| !sender.cancel.is_cancelled())?;
-    sender.send(Part::Start {
-        bytes: export.bytes(),
-        max_revision,
-    })?;
-    let mut chunks = BufWriter::with_capacity(CHUNK_BYTES, sender);
-    let checksum = export.write(&mut chunks)?;
-    chunks.write_all(&checksum)?;
-    Ok(chunks.flush()?)
-}
-
-struct PartSender {
+pub(crate) struct PartSender {
     sender: SyncSender<Part>,
-    cancel: CancellationToken,
+    pub(crate) cancel: CancellationToken,
 }
 
 impl PartSender {
-    fn send(&self, mut part: Part) -> io::Result<()> {
+    /// Returns the writer for the content, which the caller flushes.
+    pub(crate) fn into_writer(self) -> BufWriter<Self> {
+        BufWriter::with_capacity(CHUNK_BYTES, self)
+    }
+
+    pub(crate) fn send(&self, mut part: Part) -> io::Result<()> {
         let since = Instant::now();
         while !self.cancel.is_cancelled() && since.elapsed() < STALL_TIMEOUT {
             match self.sender.try_send(part) {

@@ -1,116 +1,126 @@
-//! The member itself as the source of an archive, which therefore needs neither a port nor credentials.
+//! What the writer of the backups needs from the store that it copies.
 
+use std::io;
 use std::time::Duration;
 
-use bytes::Bytes;
-use metastore_change_archive::{ChangeSource, ChangeWatch};
-use metastore_node::Node;
-use metastore_proto::etcdserverpb::{HashKvResponse, WatchCreateRequest, WatchResponse};
-use metastore_state_machine::Lease;
-use metastore_watch::{self as watch, StreamOptions, WatchStream};
-use prost::Message;
-use tokio::time::{Instant, sleep, sleep_until};
+use futures::future::LocalBoxFuture;
+use metastore_change_archive::{ArchiveDirectory, ProgressCallback};
+use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
-const ALL_KEYS: Bytes = Bytes::from_static(b"\0");
-const FRAGMENT_BYTES: usize = 256 << 10;
-/// A watch that is up to date collects changes for this long, so that a write wakes no thread.
-const BATCH_INTERVAL: Duration = Duration::from_millis(100);
-/// A watch counts as up to date if it lacks fewer revisions.
-const MAX_REVISIONS_BEHIND: i64 = 16;
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+use crate::layout::{Backup, Name};
+use crate::snapshot::SnapshotReader;
+
+/// Maximum time between two files. With the time for a probe and a sync, a crash loses less than twice as much.
+pub(crate) const WRITE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long an archiver that stops waits for a quorum.
-const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(crate) struct MemberSource {
-    pub(crate) node: Node,
+/// The words for a source in the log.
+pub(crate) struct Terms {
+    /// The store, such as "this member".
+    pub(crate) store: &'static str,
+    /// The flag of the directory.
+    pub(crate) directory: &'static str,
+    /// The process that writes the backups, such as "member".
+    pub(crate) process: &'static str,
+}
+
+/// The store, after it has applied all that is committed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Position {
+    /// The last part of the names of its backups.
+    pub(crate) log_id: u32,
+    pub(crate) revision: i64,
+    /// A snapshot that begins from now on includes this revision.
+    pub(crate) min_snapshot_revision: i64,
+}
+
+/// What identifies the state of users and roles.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Users {
+    pub(crate) is_auth_enabled: bool,
+    pub(crate) revision: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Refresh {
+    IfOutdated,
+    /// The users are unknown from the call on, until its future has succeeded.
+    Now,
+}
+
+/// Where the changes of a backup begin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Start {
+    /// After this revision of the last [`Position`], and the snapshot follows.
+    After(i64),
+    /// After the existing files.
+    Resume,
+}
+
+pub(crate) struct ArchiveRequest {
+    pub(crate) name: Name,
+    /// The files, once the backup is complete.
+    pub(crate) backup: Backup,
+    pub(crate) archive: ArchiveDirectory,
+    pub(crate) start: Start,
+    /// Cancelled when this archive is to end.
     pub(crate) stop: CancellationToken,
+    /// Cancelled when it ends because the process stops.
+    pub(crate) exit: CancellationToken,
 }
 
-impl ChangeSource for MemberSource {
-    type Watch = MemberWatch;
-
-    async fn watch(&self, revision: i64) -> anyhow::Result<MemberWatch> {
-        let mut stream = self.node.watchable().stream(StreamOptions {
-            fragment_bytes: FRAGMENT_BYTES,
-            ..StreamOptions::default()
-        });
-        stream.create(WatchCreateRequest {
-            key: ALL_KEYS,
-            range_end: ALL_KEYS,
-            start_revision: revision,
-            fragment: true,
-            ..WatchCreateRequest::default()
-        })?;
-        let next_read = Instant::now();
-        Ok(MemberWatch { stream, next_read })
-    }
-
-    /// Waits for a quorum instead of failing, because an archiver ends its watch after an error, and so leaves a gap.
-    async fn revision_range(&self, _: i64) -> anyhow::Result<(i64, i64)> {
-        let barrier = async {
-            while self.node.read_barrier().await.is_err() {
-                sleep(RETRY_INTERVAL).await;
-            }
-        };
-        let stopped = async {
-            self.stop.cancelled().await;
-            sleep(STOP_TIMEOUT).await;
-        };
-        tokio::select! {
-            () = barrier => {}
-            () = stopped => anyhow::bail!("the member has no quorum"),
+impl ArchiveRequest {
+    /// Returns the argument `after` of `archive_changes`.
+    pub(crate) fn after(&self) -> i64 {
+        match self.start {
+            Start::After(revision) => revision,
+            Start::Resume => 0,
         }
-        let store = self.node.store();
-        Ok((store.compact_revision().max(0), store.revision()))
-    }
-
-    async fn existing_leases(&self, ids: &[i64]) -> anyhow::Result<Vec<Lease>> {
-        let view = self.node.view();
-        Ok(ids.iter().filter_map(|id| view.lease(*id)).collect())
-    }
-
-    async fn hash_kv(&self, revision: i64) -> anyhow::Result<HashKvResponse> {
-        let hash = self.node.hash_kv(revision).await?;
-        Ok(HashKvResponse {
-            header: None,
-            hash: hash.hash,
-            compact_revision: hash.compact_revision,
-            hash_revision: hash.hash_revision,
-        })
     }
 }
 
-pub(crate) struct MemberWatch {
-    stream: WatchStream,
-    next_read: Instant,
-}
+/// Archives changes on the calling thread. Succeeds only if the archive has all up to the stop.
+pub(crate) type ArchiveTask =
+    Box<dyn FnOnce(&Runtime, &mut ProgressCallback<'_>) -> anyhow::Result<()> + Send>;
 
-impl ChangeWatch for MemberWatch {
-    async fn next(&mut self) -> anyhow::Result<WatchResponse> {
-        if self.next_read > Instant::now() {
-            sleep_until(self.next_read).await;
-        }
-        let mut response = WatchResponse::default();
-        match self.stream.next().await {
-            watch::WatchResponse::Events {
-                events,
-                revision,
-                fragment,
-                ..
-            } => {
-                if !fragment && self.stream.revision() - revision < MAX_REVISIONS_BEHIND {
-                    self.next_read = Instant::now() + BATCH_INTERVAL;
-                }
-                response.merge(Bytes::from(events.to_vec()))?;
-                response.fragment = fragment;
-            }
-            watch::WatchResponse::Compacted {
-                compact_revision, ..
-            } => response.compact_revision = compact_revision,
-            watch::WatchResponse::Cancelled { reason, .. } => anyhow::bail!(reason),
-            watch::WatchResponse::Progress { .. } => {}
-        }
-        Ok(response)
-    }
+/// Only the futures wait for the store. The other methods return what is known.
+pub(crate) trait Source: Send + Sync {
+    fn terms(&self) -> &'static Terms;
+
+    /// Updates what is known.
+    fn refresh(&self, when: Refresh) -> LocalBoxFuture<'_, ()>;
+
+    /// Waits until the store has applied all that is committed.
+    fn read_position(&self) -> LocalBoxFuture<'_, anyhow::Result<Position>>;
+
+    /// Returns whether [`Self::read_position`] is likely to succeed.
+    fn has_leader(&self) -> bool;
+
+    /// Returns the revision of the store, if it is known at this very moment.
+    fn revision(&self) -> Option<i64>;
+
+    /// Returns the approximate size of a snapshot.
+    fn snapshot_bytes(&self) -> u64;
+
+    /// Returns none unless they are known for a time after the last snapshot began.
+    fn users(&self) -> Option<Users>;
+
+    /// Returns whether the backups may have the last good copy of the store.
+    fn may_be_damaged(&self) -> bool;
+
+    /// Returns whether an archiver may try to continue a backup of an earlier process.
+    fn can_resume(&self, name: Name) -> bool;
+
+    /// Starts to read a snapshot of the history of the last [`Position`].
+    fn read_snapshot(&self) -> io::Result<SnapshotReader>;
+
+    fn prepare_archiver(&self, request: ArchiveRequest) -> ArchiveTask;
+
+    fn set_lag(&self, lag: Duration);
+
+    fn set_backup_bytes(&self, bytes: u64);
+
+    fn count_error(&self);
 }

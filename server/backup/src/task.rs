@@ -1,10 +1,12 @@
-//! Starts and stops the backups of a member, and reports how far they are behind. Never touches their directory.
+//! Starts and stops the backups of a member or a cluster, and reports how far they are behind. A member never
+//! touches their directory here.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use anyhow::Context as _;
 use metastore_node::Node;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -13,19 +15,25 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::archiver::new_runtime;
-use crate::context::{Context, Options};
+use crate::cluster::Cluster;
+use crate::context::{ClusterOptions, Context, Options, Setup};
+use crate::directory::BackupDirectory;
+use crate::member::Member;
+use crate::source::{Source, Terms};
+use crate::verifier::Verifier;
 use crate::worker;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a member that stops waits for a snapshot.
+/// How long a process that stops waits for a snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long it waits for a directory that hangs. An archiver that works limits its own time.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The lag at which the first warning is logged. Each further one needs twice as much.
 const WARNING_LAG: Duration = Duration::from_secs(60);
 
-/// The backups of a running member. They end when this is dropped.
+/// The backups of a running member or cluster. They end when this is dropped.
 pub struct Backups {
+    terms: &'static Terms,
     finish: CancellationToken,
     stop: DropGuard,
     last_active: Arc<Mutex<Instant>>,
@@ -40,14 +48,55 @@ impl Backups {
     /// No thread can be started.
     pub fn start(node: Node, options: Options, log: &Path) -> io::Result<Self> {
         let log_id = metastore_wal::log_id(log).unwrap_or_default() as u32;
+        Self::start_thread(Setup {
+            source: Arc::new(Member { node, log_id }),
+            directory: options.directory,
+            limits: options.limits,
+            member: Some(options.member),
+            verifier: None,
+        })
+    }
+
+    /// Starts the backups of a cluster, after it has tried the directory. To be called within a runtime.
+    ///
+    /// # Errors
+    /// The directory is not writable or is in use, or no thread can be started.
+    pub fn start_for_cluster(
+        mut cluster: Cluster,
+        options: ClusterOptions,
+    ) -> anyhow::Result<Self> {
+        let path = &options.directory;
+        let try_directory = || {
+            BackupDirectory::create(path).context("create the directory")?;
+            BackupDirectory::check_writable(path)?;
+            BackupDirectory::open(path).map(drop)
+        };
+        try_directory().with_context(|| path.display().to_string())?;
+
+        let mut verifier = None;
+        if let Some(engine) = options.verification_engine {
+            cluster.enable_final_hashes();
+            verifier = Some(Verifier::start(engine, options.limits, cluster.metrics())?);
+        }
+        Ok(Self::start_thread(Setup {
+            source: Arc::new(cluster),
+            directory: options.directory,
+            limits: options.limits,
+            member: None,
+            verifier,
+        })?)
+    }
+
+    fn start_thread(setup: Setup) -> io::Result<Self> {
         let stop = CancellationToken::new();
         let finish = stop.child_token();
         let up_to_date = Arc::new(Mutex::new(Instant::now()));
         let last_active = Arc::new(Mutex::new(Instant::now()));
 
-        let reporter = tokio::spawn(report_lag(node.clone(), up_to_date.clone()));
+        let reporter = tokio::spawn(report_lag(setup.source.clone(), up_to_date.clone()));
         let (sender, ended) = oneshot::channel();
         let backups = Self {
+            terms: setup.source.terms(),
             finish: finish.clone(),
             stop: stop.clone().drop_guard(),
             last_active: last_active.clone(),
@@ -59,9 +108,7 @@ impl Backups {
             let _sender = sender;
             match new_runtime() {
                 Ok(runtime) => worker::run(&Context {
-                    node,
-                    options,
-                    log_id,
+                    setup,
                     runtime,
                     finish,
                     stop,
@@ -86,25 +133,27 @@ impl Backups {
         while timeout(POLL_INTERVAL, &mut self.ended).await.is_err() {
             let last_progress = since.max(*self.last_active.lock());
             if last_progress.elapsed() >= STOP_TIMEOUT {
-                tracing::warn!("--backup-dir does not respond; it may lack the last changes");
+                let flag = self.terms.directory;
+                tracing::warn!("{flag} does not respond; it may lack the last changes");
                 return;
             }
         }
     }
 }
 
-async fn report_lag(node: Node, up_to_date: Arc<Mutex<Instant>>) {
+async fn report_lag(source: Arc<dyn Source>, up_to_date: Arc<Mutex<Instant>>) {
     let mut next_warning = WARNING_LAG;
     loop {
         sleep(POLL_INTERVAL).await;
         let lag = up_to_date.lock().elapsed();
-        node.metrics().set_backup_lag(lag);
+        source.set_lag(lag);
         if lag < WARNING_LAG {
             next_warning = WARNING_LAG;
         } else if lag >= next_warning {
             next_warning *= 2;
             let seconds = lag.as_secs();
-            tracing::warn!(seconds, "--backup-dir lacks the newest changes");
+            let flag = source.terms().directory;
+            tracing::warn!(seconds, "{flag} lacks the newest changes");
         }
     }
 }

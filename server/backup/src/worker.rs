@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
+use metastore_transport::remote::explain;
 
 use crate::context::Context;
 use crate::directory::BackupDirectory;
@@ -13,8 +14,8 @@ pub(crate) fn run(context: &Context) {
     let (mut errors, mut device) = (ErrorLog::default(), None);
     loop {
         if let Err(error) = use_directory(context, &mut device, &mut errors) {
-            let directory = &context.options.directory;
-            errors.report_unusable(&context.node, directory, &format!("{error:#}"));
+            let directory = &context.setup.directory;
+            errors.report_unusable(context.source(), directory, &format!("{error:#}"));
         }
         if !pause(context, CHECK_INTERVAL) {
             return;
@@ -22,15 +23,17 @@ pub(crate) fn run(context: &Context) {
     }
 }
 
-/// Keeps backups until the member stops or the directory vanishes. `device` is where it was last opened.
+/// Keeps backups until the process stops or the directory vanishes. `device` is where it was last opened.
 fn use_directory(
     context: &Context,
     device: &mut Option<u64>,
     errors: &mut ErrorLog,
 ) -> anyhow::Result<()> {
-    let path = &context.options.directory;
-    let place = context.options.member.check_backup_directory(path);
-    place.map_err(|advice| anyhow::anyhow!("a link leads to the member's files: {advice}"))?;
+    let path = &context.setup.directory;
+    if let Some(member) = &context.setup.member {
+        let place = member.check_backup_directory(path);
+        place.map_err(|advice| anyhow::anyhow!("a link leads to the member's files: {advice}"))?;
+    }
     match *device {
         None => BackupDirectory::create(path).context("create the directory")?,
         // It may have been unmounted, or deleted together with the member's files.
@@ -42,17 +45,18 @@ fn use_directory(
     let mut writer = BackupWriter::new(context, directory, can_resume);
     while writer.directory.is_in_place() {
         if let Err(error) = BackupDirectory::check_writable(path) {
-            errors.report_unusable(&context.node, path, &format!("{error:#}"));
+            errors.report_unusable(context.source(), path, &format!("{error:#}"));
         }
         if let Err(error) = writer.step()
             && !context.finish.is_cancelled()
         {
-            errors.report(&context.node, &format!("{error:#}"));
+            errors.report(context.source(), &explain(&error));
         }
         if !pause(context, CHECK_INTERVAL) {
             if let Err(error) = writer.finish() {
-                let error = format!("{error:#}");
-                tracing::warn!(error, "--backup-dir may lack the last changes");
+                let error = explain(&error);
+                let flag = context.source().terms().directory;
+                tracing::warn!(error, "{flag} may lack the last changes");
             }
             return Ok(());
         }
@@ -60,7 +64,7 @@ fn use_directory(
     anyhow::bail!("the directory has vanished; backups continue when it exists again")
 }
 
-/// Returns whether the member still runs afterwards.
+/// Returns whether the process still runs afterwards.
 fn pause(context: &Context, duration: Duration) -> bool {
     let stopped = async { tokio::time::timeout(duration, context.finish.cancelled()).await };
     context.runtime.block_on(stopped).is_err()

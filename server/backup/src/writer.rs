@@ -10,8 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use metastore_change_archive::unix_time;
 use metastore_engine::sync_parent;
-use metastore_node::Node;
-use metastore_snapshot::{Integrity, SnapshotFile, read_auth};
+use metastore_snapshot::{Integrity, SnapshotFile, read_auth, read_revision};
 
 use crate::archiver::Archiver;
 use crate::catalog;
@@ -20,7 +19,8 @@ use crate::directory::{BackupDirectory, delete_unfinished};
 use crate::layout::{Backup, Name};
 use crate::pruner::Pruner;
 use crate::retention::{Decision, Obstacle};
-use crate::snapshot::{Part, SnapshotReader};
+use crate::snapshot::Part;
+use crate::source::{Refresh, Source, Start, Users};
 
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -42,8 +42,8 @@ const SYNC_BYTES: usize = 8 << 20;
 struct Current {
     name: Name,
     archiver: Archiver,
-    /// Whether authentication is enabled in the snapshot, and its revision of users and roles.
-    auth: (bool, u64),
+    /// Those of the snapshot.
+    users: Users,
 }
 
 impl Current {
@@ -55,7 +55,10 @@ impl Current {
         Ok(Self {
             name,
             archiver,
-            auth: (auth.enabled, auth.revision),
+            users: Users {
+                is_auth_enabled: auth.enabled,
+                revision: auth.revision,
+            },
         })
     }
 
@@ -65,13 +68,15 @@ impl Current {
 
     /// Returns whether users have changed, which only a snapshot records. Apart from enabling and
     /// disabling authentication, that counts only if the snapshot has this age.
-    fn lacks_users(&self, node: &Node, min_age: Duration) -> bool {
-        let (is_enabled, revision) = self.auth;
+    fn lacks_users(&self, source: &dyn Source, min_age: Duration) -> bool {
+        let Some(users) = source.users() else {
+            return false;
+        };
         let age = Duration::from_secs(unix_time().abs_diff(self.name.unix_time));
         // A member that has just started may be behind its backup.
         self.archiver.progress().up_to_date.is_some()
-            && (is_enabled != node.view().is_auth_enabled()
-                || revision != node.view().auth().revision() && age >= min_age)
+            && (self.users.is_auth_enabled != users.is_auth_enabled
+                || self.users.revision != users.revision && age >= min_age)
     }
 }
 
@@ -104,38 +109,56 @@ impl<'c> BackupWriter<'c> {
     }
 
     pub(crate) fn step(&mut self) -> anyhow::Result<()> {
+        let source = self.context.source();
+        let refreshed = source.refresh(Refresh::IfOutdated);
+        let refreshed = self.context.finish.run_until_cancelled(refreshed);
+        self.context.runtime.block_on(refreshed);
+
         let obstacle = self.maintain()?;
         if obstacle.is_none() {
             self.resume()?;
         }
-        let node = &self.context.node;
-        let lacks_data = |current: &Current| current.lacks_users(node, USERS_INTERVAL);
+        let lacks_data = |current: &Current| current.lacks_users(source, USERS_INTERVAL);
         let is_due = self.current.as_ref().is_none_or(lacks_data)
             || self.pruner.is_snapshot_due(&self.directory)?;
-        if is_due && Instant::now() >= self.next_snapshot && node.status().has_leader() {
+        if is_due && Instant::now() >= self.next_snapshot && source.has_leader() {
             return self.add_backup();
         }
         obstacle.map_or(Ok(()), |obstacle| Err(obstacle.into()))
     }
 
-    /// Saves the last changes of a member that stops. That needs a snapshot if no archive has
+    /// Saves the last changes of a process that stops. That needs a snapshot if no archive has
     /// them, or if users have changed.
     pub(crate) fn finish(&mut self) -> anyhow::Result<()> {
-        let node = &self.context.node;
+        let source = self.context.source();
+        let refreshed = source.refresh(Refresh::Now);
+        // If the process stops first, the users are unknown.
+        let _ = self.context.run_until_stopped(refreshed);
         if let Some(current) = &mut self.current
             && current.archiver.finish()
-            && !current.lacks_users(node, Duration::ZERO)
+            && !current.lacks_users(source, Duration::ZERO)
         {
+            ensure!(
+                source.users().is_some(),
+                "it is unknown whether users have changed"
+            );
             return Ok(());
         }
 
         if self.current.as_ref().is_some_and(Current::is_diverged) {
             self.end_current();
         }
-        ensure!(!self.context.stop.is_cancelled(), "the member stops");
-        ensure!(node.status().has_leader(), "the member has no leader");
         ensure!(
-            node.store().logical_bytes() <= MAX_LAST_SNAPSHOT_BYTES,
+            !self.context.stop.is_cancelled(),
+            self.context.describe_stop()
+        );
+        ensure!(
+            source.has_leader(),
+            "{} has no leader, or does not respond",
+            source.terms().store
+        );
+        ensure!(
+            source.snapshot_bytes() <= MAX_LAST_SNAPSHOT_BYTES,
             "they need a snapshot, which takes too long for a stop"
         );
         self.maintain()?;
@@ -178,18 +201,17 @@ impl<'c> BackupWriter<'c> {
             .plan_for_changes(&mut self.directory, self.continued)
     }
 
-    /// Continues the newest backup, if it is intact and the member still has the same log. Its last change is not enough to tell,
-    /// because two histories can have the same one.
+    /// Continues the newest backup, if it is intact and the store may still have its history.
     fn resume(&mut self) -> anyhow::Result<()> {
         let newest = self
             .directory
             .newest()
-            .filter(|name| name.log_id == self.context.log_id);
+            .filter(|name| self.context.source().can_resume(*name));
         let Some(name) = newest.filter(|_| std::mem::take(&mut self.can_resume)) else {
             return Ok(());
         };
         let (backup, stop) = (self.directory.backup(name), &self.context.stop);
-        let archiver = Archiver::start(self.context, &backup.changes, 0)?;
+        let archiver = Archiver::start(self.context, name, &backup, Start::Resume)?;
         let unless_stopped = |_: &Backup| {
             if stop.is_cancelled() {
                 return ControlFlow::Break(());
@@ -219,28 +241,26 @@ impl<'c> BackupWriter<'c> {
     }
 
     fn add_backup(&mut self) -> anyhow::Result<()> {
-        let node = &self.context.node;
-        self.make_room(node.store().logical_bytes())?;
-        // The snapshot must include the revision after which the archive begins.
-        let after = node.store().revision();
-        let applied = self
-            .context
-            .stop
-            .run_until_cancelled(node.wait_all_applied());
-        let applied = self.context.runtime.block_on(applied);
-        applied.context("the member stops")??;
+        let source = self.context.source();
+        self.make_room(source.snapshot_bytes())?;
+        let position = self.context.run_until_stopped(source.read_position())??;
+        self.pruner.check_for_loss(&mut self.directory, position);
 
-        self.pruner.check_for_loss(&mut self.directory);
-        let (name, file) = self.directory.begin(unix_time(), self.context.log_id)?;
+        let previous = self.directory.newest();
+        let (name, file) = self.directory.begin(unix_time(), position.log_id)?;
         let backup = self.directory.backup(name);
-        match self.write_backup(&backup, file, after) {
+        match self.write_backup(name, file, position.min_snapshot_revision) {
             Ok(archiver) => {
                 self.retry_interval = MIN_RETRY_INTERVAL;
                 let current = Current::new(name, &backup, archiver)?;
                 self.end_current();
                 current.archiver.archive.take_added_bytes();
                 (self.current, self.can_resume) = (Some(current), false);
-                tracing::info!(backup = backup.name, "saved a snapshot to --backup-dir");
+                let flag = source.terms().directory;
+                tracing::info!(backup = backup.name, "saved a snapshot to {flag}");
+                if let Some((verifier, name)) = self.context.setup.verifier.as_ref().zip(previous) {
+                    verifier.add(&self.directory.backup(name));
+                }
                 self.maintain().map(drop)
             }
             Err(error) => {
@@ -259,15 +279,14 @@ impl<'c> BackupWriter<'c> {
     }
 
     /// The archive begins first, because a compaction could pass the snapshot while it is written.
-    fn write_backup(
-        &mut self,
-        backup: &Backup,
-        file: File,
-        after: i64,
-    ) -> anyhow::Result<Archiver> {
-        let changes = backup.partial_changes();
-        let archiver = Archiver::start(self.context, &changes, after)?;
-        let revision = self.write_snapshot(file)?;
+    fn write_backup(&mut self, name: Name, file: File, after: i64) -> anyhow::Result<Archiver> {
+        let backup = self.directory.backup(name);
+        let archiver = Archiver::start(self.context, name, &backup, Start::After(after))?;
+        let revision = match self.write_snapshot(file)? {
+            Some(max_revision) => max_revision,
+            None => self.check_download(&backup, after)?,
+        };
+
         let since = Instant::now();
         loop {
             let has_ended = archiver.has_ended();
@@ -285,10 +304,29 @@ impl<'c> BackupWriter<'c> {
         Ok(archiver)
     }
 
-    /// Returns an upper bound of the snapshot's revision.
-    fn write_snapshot(&mut self, mut file: File) -> anyhow::Result<i64> {
-        let mut reader = SnapshotReader::start(&self.context.node)?;
-        let (mut revision, mut unsynced, mut last_checked) = (0, 0, Instant::now());
+    /// Returns the revision of a snapshot that has arrived through the network, if it is intact.
+    fn check_download(&self, backup: &Backup, min_revision: i64) -> anyhow::Result<i64> {
+        let unless_stopped = |_| {
+            if self.context.stop.is_cancelled() {
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
+        };
+        let path = backup.partial_snapshot();
+        let snapshot = SnapshotFile::open(&path, Integrity::Required, &unless_stopped)?;
+
+        let revision = read_revision(&snapshot)?;
+        ensure!(
+            revision >= min_revision,
+            "it ends at revision {revision}, but the member had revision {min_revision} before"
+        );
+        Ok(revision)
+    }
+
+    /// Returns an upper bound of the snapshot's revision, if the source knows one.
+    fn write_snapshot(&mut self, mut file: File) -> anyhow::Result<Option<i64>> {
+        let mut reader = self.context.source().read_snapshot()?;
+        let (mut revision, mut unsynced, mut last_checked) = (None, 0, Instant::now());
         loop {
             match reader.next()? {
                 Part::Start {
@@ -312,7 +350,10 @@ impl<'c> BackupWriter<'c> {
                 unsynced = 0;
             }
             if last_checked.elapsed() >= CHECK_INTERVAL {
-                ensure!(!self.context.stop.is_cancelled(), "the member stops");
+                ensure!(
+                    !self.context.stop.is_cancelled(),
+                    self.context.describe_stop()
+                );
                 if let Some(obstacle @ Obstacle::Disk(_)) = self.maintain()? {
                     return Err(obstacle.into());
                 }

@@ -70,6 +70,12 @@ pub struct HistoryLost {
     message: String,
 }
 
+impl HistoryLost {
+    pub fn new(kind: LossKind, message: String) -> Self {
+        Self { kind, message }
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LossKind {
     /// The archive has changes that the cluster is proven not to have.
@@ -159,18 +165,16 @@ impl ChangeArchiver<'_> {
             tokio::select! {
                 result = self.receive(&mut watch) => result?,
                 response = &mut hash => {
-                    if let Some(response) = response {
-                        self.recorder.add_hash(response);
-                    }
-                    self.last_hashed = Some(Instant::now());
+                    self.add_hash(response);
                     hash = Box::pin(self.next_hash(source));
                 }
                 result = wait_for(&mut probing) => probed = Some(result),
                 _ = poll_interval.tick() => {}
             }
             self.limit_memory()?;
-            if !observe(ArchiveProgress::Idle) {
-                stopping.get_or_insert_with(Instant::now);
+            if !observe(ArchiveProgress::Idle) && stopping.is_none() {
+                self.add_hash(source.final_hash().await);
+                stopping = Some(Instant::now());
             }
             let is_due = !self.recorder.is_incomplete()
                 && (last_written.is_none_or(|at| at.elapsed() >= self.every)
@@ -211,6 +215,13 @@ impl ChangeArchiver<'_> {
                 return Ok(());
             }
         }
+    }
+
+    fn add_hash(&mut self, hash: Option<HashKvResponse>) {
+        if let Some(hash) = hash {
+            self.recorder.add_hash(hash);
+        }
+        self.last_hashed = Some(Instant::now());
     }
 
     async fn receive(&mut self, watch: &mut impl ChangeWatch) -> anyhow::Result<()> {
@@ -283,6 +294,7 @@ impl ChangeArchiver<'_> {
             let kind = LossKind::Diverged;
             return Err(HistoryLost { kind, message }.into());
         }
+        source.confirm_history(archived).await?;
         let mut watch = source.watch(archived).await?;
         let start = if end.newest.is_some() || archived > probe.compact_revision.max(FIRST_REVISION)
         {

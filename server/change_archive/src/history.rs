@@ -129,9 +129,8 @@ impl<'e> HistoryCheck<'e> {
         )
     }
 
-    /// Compares the last hash that the engine, which ends at `newest`, has the records for. Returns whether anything has
-    /// connected the archive with the snapshot.
-    pub(crate) fn finish(&self, newest: i64) -> anyhow::Result<bool> {
+    /// Compares the last hash that the engine, which ends at `newest`, has the records for. Returns its revision.
+    pub(crate) fn finish(&self, newest: i64) -> anyhow::Result<Option<i64>> {
         // A member that is past the snapshot has applied its compaction.
         let lacks_compaction = self.hashes.iter().any(|hash| {
             hash.hash_revision > self.snapshot && hash.compact_revision.max(0) < self.compacted
@@ -142,11 +141,16 @@ impl<'e> HistoryCheck<'e> {
                 && (self.compacted..=hash.hash_revision).contains(&hash.compact_revision)
         });
         let Some(hash) = comparable.max_by_key(|hash| hash.hash_revision) else {
-            return Ok(self.is_snapshot_compared);
+            return Ok(None);
         };
         compare_hashes(self.engine, hash).with_context(|| {
             format!("the result does not have the cluster's hash, as with changes from another history; {ADVICE}")
         })?;
-        Ok(self.is_snapshot_compared || hash.hash_revision >= self.snapshot)
+        Ok(Some(hash.hash_revision))
+    }
+
+    /// Returns whether a change, or the hash at `hash_revision`, connects the archive with the snapshot.
+    pub(crate) fn is_compared(&self, hash_revision: Option<i64>) -> bool {
+        self.is_snapshot_compared || hash_revision >= Some(self.snapshot)
     }
 }

@@ -17,6 +17,7 @@ mod coverage;
 mod files;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+mod hash;
 mod history;
 mod lineage;
 mod observation;
@@ -34,6 +35,7 @@ pub use archiver::{ArchiveProgress, HistoryLost, LossKind, ProgressCallback, arc
 pub use change_times::ChangeTimes;
 pub use coverage::{Branch, Coverage, read_coverage};
 pub use files::{ArchiveDirectory, ArchiveReader, disk_bytes};
+pub use hash::hash_archived;
 pub use observation::PRECISION_MS;
 pub use replay::Replayed;
 pub use restore::{RestoreStage, Restored, restore, restore_all_revisions};

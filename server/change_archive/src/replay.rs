@@ -43,6 +43,8 @@ pub struct Replayed {
     pub found_history: Option<usize>,
     /// Whether a common change or a hash has shown that the archive continues the snapshot.
     pub is_history_compared: bool,
+    /// The revision at which the result has an archived hash of the cluster, if one was compared.
+    pub hash_revision: Option<i64>,
     /// Whether an earlier version has written some of the files, without checksums.
     pub has_legacy_files: bool,
 }
@@ -406,7 +408,7 @@ impl<'e> ChangeReplay<'e> {
             }
         }
         self.write_batch()?;
-        let is_history_compared = self.history.finish(complete)?;
+        let hash_revision = self.history.finish(complete)?;
         let compactions = state_of(self.engine)?.compactions()?;
         let scheduled = self.compact_revision.min(complete);
         if scheduled > compactions.scheduled.max(0) {
@@ -424,7 +426,8 @@ impl<'e> ChangeReplay<'e> {
             revision: complete,
             time,
             found_history,
-            is_history_compared,
+            is_history_compared: self.history.is_compared(hash_revision),
+            hash_revision,
             has_legacy_files: self.has_legacy_files,
         })
     }

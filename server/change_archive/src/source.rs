@@ -22,6 +22,17 @@ pub trait ChangeSource {
     /// Returns the hash of everything up to a revision; with 0, up to the member's newest.
     fn hash_kv(&self, revision: i64) -> impl Future<Output = anyhow::Result<HashKvResponse>>;
 
+    /// Called before each watch, with the revision at which the archive ends. Fails with
+    /// `HistoryLost` if the source knows better than by the last change that it does not continue it.
+    fn confirm_history(&self, _archived: i64) -> impl Future<Output = anyhow::Result<()>> {
+        async { Ok(()) }
+    }
+
+    /// Returns a hash for the end of the archive, if the source wants one when the archiver stops.
+    fn final_hash(&self) -> impl Future<Output = Option<HashKvResponse>> {
+        async { None }
+    }
+
     /// Called after an error.
     fn use_next_endpoint(&mut self) {}
 }

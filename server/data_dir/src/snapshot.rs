@@ -25,12 +25,14 @@ pub fn save(engine: &Arc<dyn Engine>, path: &Path) -> anyhow::Result<()> {
 }
 
 /// Saves the state that `fill` writes to an empty engine, whose files are beside `path` meanwhile.
+/// The file names the `storage_version` of its origin, so that the same version of etcd accepts it.
 ///
 /// # Errors
 /// `fill` has failed, or the file cannot be written; then no files remain.
 pub fn save_built<T>(
     kind: Kind,
     path: &Path,
+    storage_version: Option<&str>,
     fill: impl FnOnce(&Arc<dyn Engine>) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     let name = || format!("write {}", path.display());
@@ -38,7 +40,16 @@ pub fn save_built<T>(
     let scratch = Copies::create(path)?;
     let engine = metastore_engine::open(kind, &scratch.empty("state")?, Default::default())?;
     let result = fill(&engine)?;
-    save(&engine, path).with_context(name)?;
+
+    let save = || {
+        let (store, _writer) = Store::open(engine.clone(), metastore_mvcc::Options::default())?;
+        let state = store.persisted_snapshot()?;
+        write_export(
+            &Export::with_storage_version(state, storage_version, &|| true)?,
+            path,
+        )
+    };
+    save().with_context(name)?;
     Ok(result)
 }
 
@@ -52,7 +63,10 @@ pub fn check_writable(path: &Path) -> io::Result<()> {
 }
 
 pub(crate) fn write_file(state: Snapshot, path: &Path) -> anyhow::Result<()> {
-    let export = Export::new(state, &|| true)?;
+    write_export(&Export::new(state, &|| true)?, path)
+}
+
+fn write_export(export: &Export, path: &Path) -> anyhow::Result<()> {
     let (file, part) = create_part(path)?;
     let result = (|| {
         let mut file = BufWriter::new(file);

@@ -9,8 +9,8 @@ use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use metastore_proto::etcdserverpb::{
     AuthStatusRequest, HashKvRequest, HashKvResponse, LeaseLeasesRequest, LeaseTimeToLiveRequest,
-    LeaseTimeToLiveResponse, RangeRequest, SnapshotRequest, SnapshotResponse, WatchCreateRequest,
-    WatchResponse,
+    LeaseTimeToLiveResponse, RangeRequest, SnapshotRequest, SnapshotResponse, StatusRequest,
+    StatusResponse, WatchCreateRequest, WatchResponse,
 };
 use metastore_proto::requests::{get, watch};
 use metastore_state_machine::Lease;
@@ -51,6 +51,11 @@ impl SourceCluster {
     /// Returns the number of endpoints.
     pub(super) fn members(&self) -> usize {
         self.remote.members()
+    }
+
+    /// Returns the URL of the current endpoint, with `https` once it has turned out to speak TLS.
+    pub fn url(&self) -> String {
+        self.remote.url()
     }
 
     /// Switches to the next endpoint. To be called within a runtime.
@@ -138,16 +143,34 @@ impl SourceCluster {
 
     /// Returns whether authentication is enabled, and the auth revision. That grows with every change of users and
     /// roles, but not when authentication is enabled. Returns none for etcd 3.4, which does not have this request.
-    pub(super) async fn auth_status(&self) -> anyhow::Result<Option<(bool, u64)>> {
-        let token = self.remote.authenticate().await?;
-        let response = AuthClient::new(self.remote.channel())
-            .auth_status(self.remote.unary_request(&token, AuthStatusRequest {}))
-            .await;
-        let status = match response {
-            Err(status) if status.code() == Code::Unimplemented => return Ok(None),
-            response => response?.into_inner(),
-        };
-        Ok(Some((status.enabled, status.auth_revision)))
+    pub async fn auth_status(&self) -> anyhow::Result<Option<(bool, u64)>> {
+        self.with_token(|token| async move {
+            let response = AuthClient::new(self.remote.channel())
+                .auth_status(self.remote.unary_request(&token, AuthStatusRequest {}))
+                .await;
+            let status = match response {
+                Err(status) if status.code() == Code::Unimplemented => return Ok(None),
+                response => response?.into_inner(),
+            };
+            Ok(Some((status.enabled, status.auth_revision)))
+        })
+        .await
+    }
+
+    /// Returns the status of the member, for which it needs no quorum.
+    pub async fn status(&self) -> anyhow::Result<StatusResponse> {
+        self.with_token(|token| async move {
+            let response = MaintenanceClient::new(self.remote.channel())
+                .status(self.remote.unary_request(&token, StatusRequest {}))
+                .await?;
+            Ok(response.into_inner())
+        })
+        .await
+    }
+
+    /// Opens a stream that lasts as long as the connection. It watches a key that clients do not use.
+    pub async fn open_idle_stream(&self) -> anyhow::Result<Streaming<WatchResponse>> {
+        self.remote.watch(watch(ALL_KEYS)).await
     }
 
     /// Sends the requests that end a migration, so that a problem shows before the clients are stopped.
@@ -164,7 +187,8 @@ impl SourceCluster {
         Ok(())
     }
 
-    pub(super) async fn snapshot(&self) -> anyhow::Result<Streaming<SnapshotResponse>> {
+    /// Requests a snapshot of everything that the member has applied.
+    pub async fn snapshot(&self) -> anyhow::Result<Streaming<SnapshotResponse>> {
         let token = self.remote.authenticate().await?;
         let request = stream_request(&token, SnapshotRequest {});
         let response = MaintenanceClient::new(self.remote.channel())

@@ -19,7 +19,8 @@ use crate::{Error, STORAGE_VERSION};
 pub struct Export {
     snapshot: Snapshot,
     head: FileHeader,
-    storage_version: String,
+    /// None in a file for etcd 3.5.
+    storage_version: Option<String>,
 }
 
 /// Receives the entries of a bucket in the order of their keys.
@@ -35,12 +36,22 @@ impl Export {
     /// # Errors
     /// Fails if the data cannot be read, or when `should_continue` returns false.
     pub fn new(snapshot: Snapshot, should_continue: &dyn Fn() -> bool) -> Result<Self, Error> {
-        let (_, head) = write_pages(&snapshot, NullWriter { should_continue })?;
-        let storage_version = storage_version(&ClusterState::read_from(&snapshot)?);
+        let version = storage_version(&ClusterState::read_from(&snapshot)?);
+        Self::with_storage_version(snapshot, Some(&version), should_continue)
+    }
+
+    /// Like [`Self::new`], for a file that names this version, or none like those of etcd 3.5. The
+    /// supported versions have the same schema, but etcd 3.6 refuses a file that names a later one.
+    pub fn with_storage_version(
+        snapshot: Snapshot,
+        version: Option<&str>,
+        should_continue: &dyn Fn() -> bool,
+    ) -> Result<Self, Error> {
+        let (_, head) = write_pages(&snapshot, version, NullWriter { should_continue })?;
         Ok(Self {
             snapshot,
             head,
-            storage_version,
+            storage_version: version.map(str::to_owned),
         })
     }
 
@@ -51,7 +62,7 @@ impl Export {
 
     /// Returns the version of etcd's storage format in the file.
     pub fn storage_version(&self) -> String {
-        self.storage_version.clone()
+        self.storage_version.clone().unwrap_or_default()
     }
 
     /// Writes the file and returns the checksum that the caller must append. Can block on the disk.
@@ -61,7 +72,7 @@ impl Export {
             sum: Sha256::new(),
         };
         out.write_all(&self.head.encode())?;
-        let (out, head) = write_pages(&self.snapshot, out)?;
+        let (out, head) = write_pages(&self.snapshot, self.storage_version.as_deref(), out)?;
         if head != self.head {
             // Cannot happen, because a snapshot is immutable.
             return Err(io::Error::other("the state has changed while it was written").into());
@@ -73,13 +84,9 @@ impl Export {
 /// Returns the hash that etcd computes for the same file (`Hash` in `server/storage/backend/backend.go`). It includes
 /// all buckets except the position in the log. Can block on the disk.
 pub fn hash(snapshot: &Snapshot) -> Result<u32, Error> {
-    let ignored = [
-        schema::CONSISTENT_INDEX,
-        schema::TERM,
-        schema::STORAGE_VERSION,
-    ];
+    let ignored = [schema::CONSISTENT_INDEX, schema::TERM];
     let mut hash = 0;
-    for_each_bucket(snapshot, &mut |name, fill| {
+    for_each_bucket(snapshot, None, &mut |name, fill| {
         hash = crc32c::crc32c_append(hash, name.as_bytes());
         fill(&mut |key, value| {
             if name != bucket::META || !ignored.contains(&key) {
@@ -93,9 +100,13 @@ pub fn hash(snapshot: &Snapshot) -> Result<u32, Error> {
 }
 
 /// Writes all pages except the first two.
-fn write_pages<W: Write>(snapshot: &Snapshot, out: W) -> Result<(W, FileHeader), Error> {
+fn write_pages<W: Write>(
+    snapshot: &Snapshot,
+    version: Option<&str>,
+    out: W,
+) -> Result<(W, FileHeader), Error> {
     let mut writer = Writer::new(out)?;
-    for_each_bucket(snapshot, &mut |name, fill| {
+    for_each_bucket(snapshot, version, &mut |name, fill| {
         writer.bucket(name.as_bytes(), |entries| {
             fill(&mut |key, value| entries.put(key, value))
         })
@@ -103,7 +114,11 @@ fn write_pages<W: Write>(snapshot: &Snapshot, out: W) -> Result<(W, FileHeader),
     Ok(writer.finish()?)
 }
 
-fn for_each_bucket(snapshot: &Snapshot, put_bucket: &mut BucketSink<'_>) -> Result<(), Error> {
+fn for_each_bucket(
+    snapshot: &Snapshot,
+    storage_version: Option<&str>,
+    put_bucket: &mut BucketSink<'_>,
+) -> Result<(), Error> {
     let cluster = ClusterState::read_from(snapshot)?;
     put_bucket(bucket::ALARM, &|put| {
         let alarms = cluster.alarms.iter();
@@ -141,7 +156,7 @@ fn for_each_bucket(snapshot: &Snapshot, put_bucket: &mut BucketSink<'_>) -> Resu
         let row = |id: &u64| (schema::member_key(*id), schema::REMOVED.to_vec());
         put_sorted(removed.map(row), put)
     })?;
-    let meta = meta_rows(snapshot, &cluster)?;
+    let meta = meta_rows(snapshot, &cluster, storage_version)?;
     put_bucket(bucket::META, &|put| put_sorted(meta.iter().cloned(), put))
 }
 
@@ -190,17 +205,18 @@ fn continue_if(result: &io::Result<()>) -> ControlFlow<()> {
 
 type Row = (Vec<u8>, Vec<u8>);
 
-fn meta_rows(snapshot: &Snapshot, cluster: &ClusterState) -> Result<Vec<Row>, Error> {
-    let mut rows = vec![
-        (
-            schema::CONF_STATE.to_vec(),
-            schema::conf_state(&cluster.members),
-        ),
-        (
-            schema::STORAGE_VERSION.to_vec(),
-            storage_version(cluster).into(),
-        ),
-    ];
+fn meta_rows(
+    snapshot: &Snapshot,
+    cluster: &ClusterState,
+    storage_version: Option<&str>,
+) -> Result<Vec<Row>, Error> {
+    let mut rows = vec![(
+        schema::CONF_STATE.to_vec(),
+        schema::conf_state(&cluster.members),
+    )];
+    if let Some(version) = storage_version {
+        rows.push((schema::STORAGE_VERSION.to_vec(), version.into()));
+    }
     if let Some(applied) = cluster.applied {
         // The first index of etcd's log is 1.
         let index = (applied.index + 1).to_be_bytes();

@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use metastore_mvcc::{KeyValue, Revision};
+use metastore_mvcc::{KeyValue, Revision, is_deletion};
 use serde::Serialize;
 
 use crate::import::compactions;
@@ -34,12 +34,54 @@ pub fn hash_kv(
     progress: ProgressCallback<'_>,
 ) -> Result<HashKv, Error> {
     let compact_revision = compactions(source)?.scheduled;
+    let read = |visit: &mut Visit<'_>| for_each_record(source, progress, visit);
+    hash_records(&read, revision, compact_revision)
+}
+
+/// Called with the position and the content of each record after a snapshot, in order.
+pub type RecordVisitor<'v> = dyn FnMut(Revision, KeyValue<'_>) + 'v;
+
+/// Computes the hash that a store has at a revision, if it has the records of the file and those
+/// that `read_later` visits, and is compacted at `compact_revision`. Reads both like [`hash_kv`].
+///
+/// # Errors
+/// The records cannot be read, or they do not reach from `compact_revision` to `revision`.
+pub fn hash_kv_with_later_records<E: From<Error>>(
+    source: &SnapshotFile,
+    read_later: &dyn Fn(&mut RecordVisitor<'_>) -> Result<(), E>,
+    revision: i64,
+    compact_revision: i64,
+    progress: ProgressCallback<'_>,
+) -> Result<HashKv, E> {
+    if compact_revision.max(0) < compactions(source)?.scheduled {
+        return Err(Error::Compacted.into());
+    }
+
+    let read = |visit: &mut Visit<'_>| {
+        for_each_record(source, progress, visit)?;
+        let mut value = Vec::new();
+        read_later(&mut |at, record| {
+            value.clear();
+            record.encode(&mut value);
+            let deletion = is_deletion(&value);
+            let key = schema::record_key(at, deletion);
+            visit(at, deletion, &key, record.key, &value);
+        })
+    };
+    hash_records(&read, revision, compact_revision)
+}
+
+fn hash_records<E: From<Error>>(
+    read: &dyn Fn(&mut Visit<'_>) -> Result<(), E>,
+    revision: i64,
+    compact_revision: i64,
+) -> Result<HashKv, E> {
     let mut newest = NewestVersions::default();
     // The keys that the last main revision has deleted. etcd ignores whether the same revision also put them again.
     let (mut last, mut deleted) = (0, HashSet::<Box<[u8]>>::new());
     let mut current = compact_revision.max(1);
     let max_revision = if revision == 0 { i64::MAX } else { revision };
-    for_each_record(source, progress, &mut |at, deletion, _, record_key, _| {
+    read(&mut |at, deletion, _, record_key, _| {
         current = current.max(at.main);
         if at.main > max_revision {
             return;
@@ -54,10 +96,10 @@ pub fn hash_kv(
         }
     })?;
     if revision > 0 && revision < compact_revision {
-        return Err(Error::Compacted);
+        return Err(Error::Compacted.into());
     }
     if revision > current {
-        return Err(Error::FutureRevision);
+        return Err(Error::FutureRevision.into());
     }
     let hash_revision = if revision == 0 { current } else { revision };
     if last == hash_revision {
@@ -65,26 +107,21 @@ pub fn hash_kv(
     }
     if newest.0.is_empty() {
         // etcd then includes all that the compaction keeps. The file may have more, if the compaction was not finished.
-        for_each_record(source, progress, &mut |at, deletion, _, record_key, _| {
+        read(&mut |at, deletion, _, record_key, _| {
             if at.main <= compact_revision {
                 newest.add(at, deletion, record_key);
             }
         })?;
     }
     let mut hash = crc32c::crc32c(bucket::KEY.as_bytes());
-    for_each_record(
-        source,
-        progress,
-        &mut |at, deletion, key, record_key, value| {
-            let is_superseded =
-                at.main <= compact_revision && newest.0.get(record_key) != Some(&at);
-            let is_omitted = deletion && at.main == compact_revision;
-            if at.main <= hash_revision && !is_superseded && !is_omitted {
-                hash = crc32c::crc32c_append(hash, key);
-                hash = crc32c::crc32c_append(hash, value);
-            }
-        },
-    )?;
+    read(&mut |at, deletion, key, record_key, value| {
+        let is_superseded = at.main <= compact_revision && newest.0.get(record_key) != Some(&at);
+        let is_omitted = deletion && at.main == compact_revision;
+        if at.main <= hash_revision && !is_superseded && !is_omitted {
+            hash = crc32c::crc32c_append(hash, key);
+            hash = crc32c::crc32c_append(hash, value);
+        }
+    })?;
     Ok(HashKv {
         hash,
         hash_revision,

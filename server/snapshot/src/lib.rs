@@ -26,7 +26,7 @@ mod tests;
 pub use cluster::EtcdCluster;
 pub use error::Error;
 pub use export::{Export, hash};
-pub use hash_kv::{HashKv, hash_kv};
+pub use hash_kv::{HashKv, RecordVisitor, hash_kv, hash_kv_with_later_records};
 pub use import::{Imported, RevisionBump, bump_revision, import, read_auth, read_revision};
 pub use source::{Integrity, ProgressCallback, SnapshotFile};
 pub use status::Status;

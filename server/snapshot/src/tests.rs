@@ -216,6 +216,20 @@ fn hash_matches_the_written_file() {
 }
 
 #[test]
+fn file_names_the_requested_storage_version() {
+    let (folder, store) = filled_store(1);
+    let path = folder.path().join("version.db");
+    for version in [None, Some("3.6.0")] {
+        let state = store.snapshot().unwrap();
+        let export = Export::with_storage_version(state, version, &|| true).unwrap();
+        export.write(fs::File::create(&path).unwrap()).unwrap();
+
+        let file = SnapshotFile::open(&path, Integrity::Ignored, &ignore_progress).unwrap();
+        assert_eq!(file.storage_version(), version);
+    }
+}
+
+#[test]
 fn cancelled_export_stops_early() {
     let (_folder, store) = filled_store(2_000);
     let calls = Cell::new(0);

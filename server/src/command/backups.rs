@@ -131,7 +131,7 @@ pub(super) fn save(
     } else {
         Kind::Memory
     };
-    let restored = save_built(kind, file, |engine| {
+    let restored = save_built(kind, file, snapshot.storage_version(), |engine| {
         recovery.restore(engine, &snapshot, archive, &progress)
     })?;
     let revision = restored.revision;

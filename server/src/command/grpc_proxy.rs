@@ -1,7 +1,6 @@
 //! `metastore grpc-proxy start`: serves clients in front of the members; follows `server/etcdmain/grpc_proxy.go`.
 
 mod flags;
-mod port;
 mod profile_pages;
 
 use std::process::ExitCode;
@@ -18,13 +17,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::client_discovery::ClientDiscovery;
 use super::gateway::{endpoint, reject_own_address};
+use super::port::{self, Port};
 use super::print;
 use crate::file_budget::proxy_clients;
 use crate::logging::{self, Level, LogOptions};
 use crate::signal::{Signals, exit_by_signal};
 use crate::{init_daemon, process, profiles};
 use flags::{DEFAULT_PING_TIMEOUT, Start};
-use port::Port;
 
 /// Serve clients in front of the members, and combine their watches and lease renewals.
 #[derive(Parser)]

@@ -7,6 +7,7 @@ use metastore_backup::{Limits, Options};
 use metastore_data_dir::Location;
 
 use super::ConfigError;
+use crate::duration::GoDuration;
 use crate::flag::values::Values;
 
 /// The default size holds this many full stores, because one snapshot may have half of it.
@@ -24,49 +25,77 @@ pub(super) fn options(
     let Some(directory) = values.some_text("backup-dir").map(PathBuf::from) else {
         return Ok(None);
     };
-    let invalid = |flag, value: &dyn ToString, reason| ConfigError::InvalidValue {
-        flag,
-        value: value.to_string(),
-        reason,
-    };
     check_place(&directory, data)
         .map_err(|reason| invalid("backup-dir", &directory.display(), reason))?;
-    let retention = values.duration("backup-retention");
-    if retention.0 != 0 && retention.to_std() < Some(MIN_RETENTION) {
-        let reason = "it is less than a second; add a unit, as in 72h";
-        return Err(invalid("backup-retention", &retention, reason));
-    }
-    let of_quota = quota.unwrap_or_default().saturating_mul(STORES_BY_DEFAULT);
-    let max_bytes = size(values, "backup-max-bytes")?.unwrap_or(of_quota.max(MIN_DEFAULT_BYTES));
+    let flags = LimitFlags {
+        retention: values.duration("backup-retention"),
+        max_bytes: values.unsigned("backup-max-bytes"),
+        reserve_bytes: values.unsigned("backup-reserve-bytes"),
+    };
     Ok(Some(Options {
         directory,
-        limits: Limits {
-            retention: retention.positive().unwrap_or(Duration::MAX),
-            max_bytes,
-            reserve_bytes: size(values, "backup-reserve-bytes")?,
-        },
+        limits: flags.limits(quota.unwrap_or_default())?,
         member: data.clone(),
     }))
 }
 
-/// Returns the value of a flag for which 0 means the default.
-fn size(values: &Values, flag: &'static str) -> Result<Option<u64>, ConfigError> {
-    match values.unsigned(flag) {
-        0 => Ok(None),
-        bytes @ ..MIN_BYTES => Err(ConfigError::InvalidValue {
-            flag,
-            value: bytes.to_string(),
-            reason: "it is less than 1 MiB; add a unit, as in 20Gi",
-        }),
-        bytes => Ok(Some(bytes)),
+/// The flags that a member shares with `metastore backup`.
+pub(crate) struct LimitFlags {
+    pub(crate) retention: GoDuration,
+    pub(crate) max_bytes: u64,
+    pub(crate) reserve_bytes: u64,
+}
+
+impl LimitFlags {
+    /// Returns the limits for a store with this quota.
+    pub(crate) fn limits(&self, quota_bytes: u64) -> Result<Limits, ConfigError> {
+        let retention = self.retention;
+        if retention.0 != 0 && retention.to_std() < Some(MIN_RETENTION) {
+            let reason = "it is less than a second; add a unit, as in 72h";
+            return Err(invalid("backup-retention", &retention, reason));
+        }
+
+        let of_quota = quota_bytes.saturating_mul(STORES_BY_DEFAULT);
+        let max_bytes = size("backup-max-bytes", self.max_bytes)?;
+        Ok(Limits {
+            retention: retention.positive().unwrap_or(Duration::MAX),
+            max_bytes: max_bytes.unwrap_or(of_quota.max(MIN_DEFAULT_BYTES)),
+            reserve_bytes: size("backup-reserve-bytes", self.reserve_bytes)?,
+        })
     }
 }
 
-fn check_place(backups: &Path, data: &Location) -> Result<(), &'static str> {
+fn invalid(flag: &'static str, value: &dyn ToString, reason: &'static str) -> ConfigError {
+    ConfigError::InvalidValue {
+        flag,
+        value: value.to_string(),
+        reason,
+    }
+}
+
+/// Returns the value of a flag for which 0 means the default.
+fn size(flag: &'static str, bytes: u64) -> Result<Option<u64>, ConfigError> {
+    match bytes {
+        0 => Ok(None),
+        1..MIN_BYTES => Err(invalid(
+            flag,
+            &bytes,
+            "it is less than 1 MiB; add a unit, as in 20Gi",
+        )),
+        _ => Ok(Some(bytes)),
+    }
+}
+
+pub(crate) fn check_local(backups: &Path) -> Result<(), &'static str> {
     let text = backups.to_string_lossy();
     if text.contains("://") || text.starts_with('~') {
         return Err("name a local directory, without a scheme or ~");
     }
+    Ok(())
+}
+
+fn check_place(backups: &Path, data: &Location) -> Result<(), &'static str> {
+    check_local(backups)?;
     data.check_backup_path(backups)
 }
 

@@ -61,7 +61,8 @@ impl Collector for Exporter {
     }
 }
 
-pub(super) fn to_prometheus(scrape: Scrape) -> Vec<MetricFamily> {
+/// Converts metrics for the encoders of Prometheus.
+pub fn to_prometheus(scrape: Scrape) -> Vec<MetricFamily> {
     let families = scrape.families.iter();
     let families = families.filter(|family| !family.series.is_empty());
     families.map(convert_family).collect()

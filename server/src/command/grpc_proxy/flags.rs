@@ -7,7 +7,7 @@ use anyhow::{bail, ensure};
 use clap::{ArgAction, Args};
 use metastore_transport::tls::{TlsOptions, Version, cipher};
 
-use super::port::ConnectionOptions;
+use crate::command::port::ConnectionOptions;
 use crate::duration::GoDuration;
 
 /// The timeout of grpc-go if a flag is 0.

@@ -78,7 +78,7 @@ pub(crate) async fn wait_for_snapshot(directory: &Path, number: u64) -> Result<(
 }
 
 /// Runs `metastore snapshot` on backups, which take the place of `DIR`. Returns the output of `status`, and otherwise the messages.
-fn snapshot(backups: &Path, arguments: &str) -> Result<String> {
+pub(crate) fn snapshot(backups: &Path, arguments: &str) -> Result<String> {
     let backups = backups.to_str().context("a path")?;
     let replace = |argument| if argument == "DIR" { backups } else { argument };
     let arguments = Vec::from_iter(

@@ -3,6 +3,7 @@
 //! `make soak` runs the ignored cases: those that are long, need the previous release, or limit real time. The names of
 //! the last start with `soak_timing_`. All other cases only have deadlines against a hang.
 
+mod backup_command;
 mod backups;
 mod change_archive;
 mod cluster;

@@ -36,7 +36,7 @@ const SERVING_CALLS: [&str; 4] = [
 const SERVING_FILES: [&str; 7] = [
     // It only copies bytes, and has no guards.
     "command/gateway.rs",
-    "command/grpc_proxy/port.rs",
+    "command/port.rs",
     "serve.rs",
     "serve/client_ports.rs",
     "serve/peer_port.rs",
@@ -73,6 +73,8 @@ fn the_page_names_each_flag_of_a_listener_or_a_guard() -> Result<()> {
     let opens_port = |flag: &&str| flag.starts_with("--listen-") || flag.ends_with("-addr");
     required.extend(listed_flags(&member).filter(opens_port));
     required.extend(listed_flags(&proxy).filter(opens_port));
+    let backup = read_help(&["backup"])?;
+    required.extend(listed_flags(&backup).filter(opens_port));
     ensure!(required.contains("--metrics-addr"), "{proxy}");
 
     let named = flags_of_page();

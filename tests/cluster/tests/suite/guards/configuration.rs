@@ -116,6 +116,20 @@ impl Configuration {
         flags
     }
 
+    /// Returns the flags of the metrics port of `metastore backup`.
+    pub(super) fn backup_flags(&self) -> Vec<String> {
+        let mut flags = self.shared_flags();
+        flags.retain(|flag| !flag.starts_with("--enable-pprof"));
+        flags.extend(match self.variant {
+            Variant::First => vec![format!("--client-cert-allowed-cn={ALLOWED_NAME}")],
+            Variant::Second => vec![
+                format!("--client-cert-allowed-hostname={ALLOWED_HOST}"),
+                format!("--cipher-suites={ALLOWED_SUITE}"),
+            ],
+        });
+        flags
+    }
+
     /// Returns the flags that have the same names in a member and in the proxy.
     fn shared_flags(&self) -> Vec<String> {
         let version = match self.variant {

@@ -14,6 +14,7 @@ use metastore_proto::peerpb::OfferRequest;
 use super::configuration::{Configuration, Variant};
 use super::probes::{Listener, Observation, PASSWORD, ROOT, observe};
 use super::table::{Cell, Column, Guard, Table};
+use crate::backup_command::start_backup;
 use crate::damage_while_running::etcdctl;
 
 const WAIT: Duration = Duration::from_secs(90);
@@ -124,6 +125,14 @@ async fn observe_member_and_proxy(configuration: &Configuration) -> Result<Vec<O
     let plain_url = |listener: &Listener| listener.plain_url.clone().unwrap_or_default();
     let _plain = start_proxy(&cluster, &plain_url(&clients), &plain_url(&metrics), &[]).await?;
     listeners.extend([clients, metrics]);
+
+    let metrics = ports.reserve(Column::Metrics, "backup --listen-metrics-urls")?;
+    let urls = format!("{},{}", plain_url(&metrics), metrics.secure_url);
+    let mut flags = configuration.backup_flags();
+    flags.push(format!("--listen-metrics-urls={urls}"));
+    flags.push(format!("--user={ROOT}:{PASSWORD}"));
+    let _backup = start_backup(&cluster, &flags).await?;
+    listeners.push(metrics);
 
     observe(configuration, &listeners, |_| true).await
 }

@@ -1,6 +1,6 @@
-//! A port of the gRPC proxy: gRPC and HTTP, with or without TLS.
+//! A port of the gRPC proxy, or the metrics port of `backup`: gRPC and HTTP, with or without TLS.
 //!
-//! Guarantees: when the proxy stops, the port is closed at once, and requests in progress have a limited time to finish.
+//! Guarantees: when the process stops, the port is closed at once, and requests in progress have a limited time to finish.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::memory_limit::MemoryLimit;
 
-/// Time for finishing requests when the proxy stops.
+/// Time for finishing requests when the process stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Options of the connections of clients.

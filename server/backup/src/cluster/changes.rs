@@ -1,0 +1,232 @@
+//! Archives the changes of one backup through the network.
+//!
+//! Guarantees that an archive has one history. Changes are taken from the connection that has
+//! delivered the snapshot, or from one whose member has the hash of the backup at its last
+//! revision. A restore keeps the ids and revisions of a cluster, and can repeat its last change.
+
+use std::cell::Cell;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use metastore_change_archive::{
+    ArchiveProgress, ArchiveReader, ChangeSource, HistoryLost, LossKind, ProgressCallback,
+    archive_changes, hash_archived,
+};
+use metastore_migration::SourceCluster;
+use metastore_proto::etcdserverpb::{HashKvResponse, WatchResponse};
+use metastore_snapshot::{Integrity, SnapshotFile};
+use metastore_state_machine::Lease;
+use tokio::time::sleep;
+use tonic::Streaming;
+
+use super::connection::{Connection, REQUEST_TIMEOUT, is_out_of_range};
+use crate::errors::{LOG_INTERVAL, Throttle};
+use crate::source::{ArchiveRequest, STOP_TIMEOUT, Start, WRITE_INTERVAL};
+
+/// A member reads all its keys for a hash.
+const HASH_TIMEOUT: Duration = Duration::from_secs(300);
+/// The writer of the backups waits for the last hash of an archive.
+const FINAL_HASH_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// When an archive gets a hash, besides at its beginning and once an hour.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FinalHash {
+    Never,
+    /// When the next backup takes over, so that a verification covers all changes.
+    AtHandover,
+}
+
+/// Archives changes until the request stops. Succeeds only if the archive has all up to then.
+pub(super) async fn archive(
+    connection: Arc<Connection>,
+    request: &ArchiveRequest,
+    final_hash: FinalHash,
+    observe: &mut ProgressCallback<'_>,
+) -> anyhow::Result<()> {
+    let mut changes = ClusterChanges {
+        connection,
+        request,
+        final_hash,
+        is_confirmed: Cell::new(request.start != Start::Resume),
+        revision_after_stop: Cell::new(None),
+    };
+    let mut throttle = Throttle::default();
+    let mut observe = |update| match update {
+        // The metric of errors is for the directory. A member that is down shows in the lag.
+        ArchiveProgress::Retrying(error) if !is_about_file(&error, request) => {
+            if !request.stop.is_cancelled() && throttle.try_pass(LOG_INTERVAL) {
+                tracing::warn!(
+                    error,
+                    "failed to watch the cluster; trying the next endpoint"
+                );
+            }
+            observe(ArchiveProgress::Idle)
+        }
+        update => observe(update),
+    };
+    let archive = &request.archive;
+    archive_changes(
+        &mut changes,
+        archive,
+        request.after(),
+        WRITE_INTERVAL,
+        &mut observe,
+    )
+    .await?;
+
+    let archived = archive.last_revision()?;
+    let revision = changes.revision_after_stop.get();
+    ensure!(
+        changes.is_confirmed.get() && revision.is_some_and(|revision| revision <= archived),
+        "the archiver has stopped at revision {archived}, and the cluster may have later changes"
+    );
+    Ok(())
+}
+
+/// Returns whether the error of an archiver names a file of its backup.
+fn is_about_file(error: &str, request: &ArchiveRequest) -> bool {
+    error.contains(&request.backup.name)
+}
+
+/// Returns the last part of the names of a cluster's backups.
+pub(super) fn log_id_of(cluster_id: u64) -> u32 {
+    cluster_id as u32
+}
+
+struct ClusterChanges<'r> {
+    connection: Arc<Connection>,
+    request: &'r ArchiveRequest,
+    final_hash: FinalHash,
+    /// Whether the member of this connection is known to have the history of the backup.
+    is_confirmed: Cell<bool>,
+    /// The result of the first linearizable read that has begun after the stop.
+    revision_after_stop: Cell<Option<i64>>,
+}
+
+impl ClusterChanges<'_> {
+    /// Sends a small request, for which an archiver that stops does not wait long.
+    async fn call<T>(
+        &self,
+        send: impl AsyncFn(&SourceCluster) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let stopped = async {
+            self.request.stop.cancelled().await;
+            sleep(STOP_TIMEOUT).await;
+        };
+        tokio::select! {
+            result = self.connection.call(REQUEST_TIMEOUT, send) => result,
+            () = stopped => bail!("{} does not respond", self.connection.endpoint()),
+        }
+    }
+
+    /// Returns the hash of the backup at the revisions of a member's hash.
+    fn hash_backup(&self, other: &HashKvResponse) -> anyhow::Result<u32> {
+        let unless_exiting = |_| {
+            if self.request.exit.is_cancelled() {
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
+        };
+        // A damaged file must not count as a loss of the cluster's data.
+        let backup = &self.request.backup;
+        let snapshot = SnapshotFile::open(&backup.snapshot, Integrity::Required, &unless_exiting)?;
+        let archive = ArchiveReader::open(&backup.changes)?;
+        hash_archived(&snapshot, &archive, other, &unless_exiting)
+    }
+}
+
+impl ChangeSource for ClusterChanges<'_> {
+    type Watch = Streaming<WatchResponse>;
+
+    async fn watch(&self, revision: i64) -> anyhow::Result<Self::Watch> {
+        self.call(async |client| client.watch(revision).await).await
+    }
+
+    async fn revision_range(&self, compacted: i64) -> anyhow::Result<(i64, i64)> {
+        let is_after_stop = self.request.stop.is_cancelled();
+        let (compacted, newest) = self
+            .call(async |client| client.revision_range(compacted).await)
+            .await?;
+        if is_after_stop && self.revision_after_stop.get().is_none() {
+            self.revision_after_stop.set(Some(newest));
+        }
+        Ok((compacted, newest))
+    }
+
+    async fn existing_leases(&self, ids: &[i64]) -> anyhow::Result<Vec<Lease>> {
+        self.call(async |client| client.existing_leases(ids.iter().copied()).await)
+            .await
+    }
+
+    async fn hash_kv(&self, revision: i64) -> anyhow::Result<HashKvResponse> {
+        let send = async |client: &SourceCluster| client.hash_kv(revision).await;
+        self.connection.call(HASH_TIMEOUT, send).await
+    }
+
+    async fn confirm_history(&self, archived: i64) -> anyhow::Result<()> {
+        if self.is_confirmed.get() {
+            return Ok(());
+        }
+        let lost = |kind, message| Err(HistoryLost::new(kind, message).into());
+
+        let hash = self
+            .request
+            .exit
+            .run_until_cancelled(self.hash_kv(archived));
+        let hash = match hash.await.context("the process stops")? {
+            Err(error) if is_out_of_range(&error) => {
+                let message = format!("the cluster has compacted revision {archived}");
+                return lost(LossKind::Unverifiable, message);
+            }
+            result => result?,
+        };
+
+        match self.hash_backup(&hash) {
+            Ok(own) if own == hash.hash => {}
+            Ok(_) => {
+                let endpoint = self.connection.endpoint();
+                let message = format!("{endpoint} has another hash at revision {archived}");
+                return lost(LossKind::Diverged, message);
+            }
+            Err(error) => {
+                let message =
+                    format!("the hash at revision {archived} cannot be compared: {error:#}");
+                return lost(LossKind::Unverifiable, message);
+            }
+        }
+
+        // Backups overlap only if their names have the same id.
+        let log_id = hash.header.map(|header| log_id_of(header.cluster_id));
+        if log_id != Some(self.request.name.log_id) {
+            return lost(
+                LossKind::Unverifiable,
+                "the cluster has a new id".to_owned(),
+            );
+        }
+
+        tracing::info!(
+            backup = self.request.backup.name,
+            endpoint = self.connection.endpoint(),
+            revision = archived,
+            "continuing a backup, because the member has its hash"
+        );
+        self.is_confirmed.set(true);
+        Ok(())
+    }
+
+    async fn final_hash(&self) -> Option<HashKvResponse> {
+        if self.final_hash == FinalHash::Never {
+            return None;
+        }
+        let send = async |client: &SourceCluster| client.hash_kv(0).await;
+        let hash = self.connection.call(FINAL_HASH_TIMEOUT, send);
+        self.request.exit.run_until_cancelled(hash).await?.ok()
+    }
+
+    fn use_next_endpoint(&mut self) {
+        self.connection = self.connection.next();
+        self.is_confirmed.set(false);
+    }
+}

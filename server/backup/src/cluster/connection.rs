@@ -1,0 +1,164 @@
+//! One connection to one member of a cluster.
+//!
+//! Guarantees that all responses come from one process of that member, and so from one history. A
+//! gRPC channel reconnects silently, and could reach a restored cluster with the same revisions.
+//! So an idle stream is opened first, and a response counts only if that is still open afterwards.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use anyhow::{anyhow, ensure};
+use futures::FutureExt;
+use metastore_migration::SourceCluster;
+use metastore_proto::etcdserverpb::WatchResponse;
+use metastore_transport::remote::{ClusterAccess, connect_error};
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::OnceCell;
+use tokio::time::{sleep, timeout};
+use tonic::{Code, Status, Streaming};
+
+/// Timeout for a small request. An election is shorter, and then leaves no gap in the times.
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// What all connections to a cluster share.
+struct Endpoints {
+    access: ClusterAccess,
+    /// Set for an endpoint once it has used TLS, so that it never returns to plain text.
+    secure_urls: Vec<OnceLock<String>>,
+    /// Drives the sockets, because the threads of the backups block.
+    runtime: Handle,
+}
+
+/// Connects on first use.
+pub(super) struct Connection {
+    endpoints: Arc<Endpoints>,
+    /// The position of its member in the endpoints.
+    position: usize,
+    opened: OnceCell<Opened>,
+}
+
+struct Opened {
+    client: SourceCluster,
+    idle_stream: Mutex<Streaming<WatchResponse>>,
+}
+
+impl Connection {
+    /// Returns one connection for each endpoint.
+    pub(super) fn to_all(access: ClusterAccess, runtime: Handle) -> Vec<Arc<Self>> {
+        let count = access.endpoints.len();
+        let endpoints = Arc::new(Endpoints {
+            access,
+            secure_urls: vec![OnceLock::new(); count],
+            runtime,
+        });
+        (0..count)
+            .map(|position| Self::new(&endpoints, position))
+            .collect()
+    }
+
+    fn new(endpoints: &Arc<Endpoints>, position: usize) -> Arc<Self> {
+        Arc::new(Self {
+            endpoints: endpoints.clone(),
+            position,
+            opened: OnceCell::new(),
+        })
+    }
+
+    /// Returns a new connection to the next endpoint.
+    pub(super) fn next(&self) -> Arc<Self> {
+        let count = self.endpoints.access.endpoints.len();
+        Self::new(&self.endpoints, (self.position + 1) % count)
+    }
+
+    pub(super) fn endpoint(&self) -> &str {
+        let secure_url = self.endpoints.secure_urls[self.position].get();
+        secure_url.unwrap_or(&self.endpoints.access.endpoints[self.position])
+    }
+
+    /// Sends a request, and repeats it within `limit` while the member reports an election.
+    pub(super) async fn call<T>(
+        &self,
+        limit: Duration,
+        send: impl AsyncFn(&SourceCluster) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let call = async {
+            loop {
+                match self.call_once(&send).await {
+                    Err(error) if is_election(&error) => sleep(RETRY_INTERVAL).await,
+                    result => return result,
+                }
+            }
+        };
+        let result = timeout(limit, call).await.unwrap_or_else(|_| {
+            Err(anyhow!(
+                "no response within {limit:?}; the member may hang, lag or lack a quorum"
+            ))
+        });
+        result.map_err(|error| match connect_error(&error) {
+            // It names the endpoint itself.
+            Some(_) => error,
+            None => error.context(self.endpoint().to_owned()),
+        })
+    }
+
+    async fn call_once<T>(
+        &self,
+        send: &impl AsyncFn(&SourceCluster) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let opened = self.opened.get_or_try_init(|| self.open()).await?;
+        opened.check_uninterrupted()?;
+        let result = send(&opened.client).await;
+        opened.check_uninterrupted()?;
+        result
+    }
+
+    /// Reads the files for TLS again, so that a renewed certificate needs no restart.
+    async fn open(&self) -> anyhow::Result<Opened> {
+        let access = ClusterAccess {
+            endpoints: vec![self.endpoint().to_owned()],
+            ..self.endpoints.access.clone()
+        };
+        let client = {
+            let _runtime = self.endpoints.runtime.enter();
+            SourceCluster::new(access)?
+        };
+        let idle_stream = client.open_idle_stream().await;
+
+        let url = client.url();
+        if url.starts_with("https://") {
+            self.endpoints.secure_urls[self.position].get_or_init(|| url);
+        }
+        Ok(Opened {
+            client,
+            idle_stream: Mutex::new(idle_stream?),
+        })
+    }
+}
+
+impl Opened {
+    fn check_uninterrupted(&self) -> anyhow::Result<()> {
+        let mut stream = self.idle_stream.lock();
+        while let Some(message) = stream.message().now_or_never() {
+            ensure!(matches!(message, Ok(Some(_))), "the connection has ended");
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a request has failed for a revision that is compacted, or in the future.
+pub(super) fn is_out_of_range(error: &anyhow::Error) -> bool {
+    status_of(error).is_some_and(|status| status.code() == Code::OutOfRange)
+}
+
+fn status_of(error: &anyhow::Error) -> Option<&Status> {
+    error.chain().find_map(|cause| cause.downcast_ref())
+}
+
+/// Returns whether the member itself has responded that it cannot serve the request right now.
+fn is_election(error: &anyhow::Error) -> bool {
+    status_of(error).is_some_and(|status| {
+        status.code() == Code::Unavailable && status.message().starts_with("etcdserver:")
+    })
+}

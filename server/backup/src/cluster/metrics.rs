@@ -1,0 +1,20 @@
+//! The metrics of `metastore backup`. The first three have the names of a member's.
+
+use metastore_metrics::{Collect, Scrape, metrics};
+
+metrics! {
+    pub struct ClusterMetrics {
+        lag: Gauge = "metastore_backup_lag_seconds", "Time since the backups were last up to date.";
+        bytes: Gauge = "metastore_backup_bytes", "Disk space of the backups.";
+        errors: Counter = "metastore_backup_errors_total", "Failed attempts to save a snapshot or changes.";
+        verified: Counter = "metastore_backup_verified_total", "Backups that --verify has restored with the hash of the cluster.";
+        unverified: Counter = "metastore_backup_unverified_total", "Finished backups for which --verify has failed or was not possible.";
+    }
+}
+
+impl ClusterMetrics {
+    /// Returns the current values.
+    pub fn read(&self) -> Scrape {
+        self.scrape()
+    }
+}

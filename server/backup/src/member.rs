@@ -1,0 +1,259 @@
+//! The member itself as the source of backups, which therefore need neither a port nor credentials.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use anyhow::ensure;
+use bytes::Bytes;
+use futures::future::LocalBoxFuture;
+use metastore_change_archive::{ChangeSource, ChangeWatch, ProgressCallback, archive_changes};
+use metastore_node::Node;
+use metastore_proto::etcdserverpb::{AlarmType, HashKvResponse, WatchCreateRequest, WatchResponse};
+use metastore_snapshot::Export;
+use metastore_state_machine::Lease;
+use metastore_watch::{self as watch, StreamOptions, WatchStream};
+use prost::Message;
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use crate::layout::Name;
+use crate::snapshot::{Part, PartSender, SnapshotReader};
+use crate::source::{
+    ArchiveRequest, ArchiveTask, Position, Refresh, STOP_TIMEOUT, Source, Terms, Users,
+    WRITE_INTERVAL,
+};
+
+const ALL_KEYS: Bytes = Bytes::from_static(b"\0");
+const FRAGMENT_BYTES: usize = 256 << 10;
+/// A watch that is up to date collects changes for this long, so that a write wakes no thread.
+const BATCH_INTERVAL: Duration = Duration::from_millis(100);
+/// A watch counts as up to date if it lacks fewer revisions.
+const MAX_REVISIONS_BEHIND: i64 = 16;
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(crate) struct Member {
+    pub(crate) node: Node,
+    pub(crate) log_id: u32,
+}
+
+impl Source for Member {
+    fn terms(&self) -> &'static Terms {
+        &Terms {
+            store: "this member",
+            directory: "--backup-dir",
+            process: "member",
+        }
+    }
+
+    fn refresh(&self, _: Refresh) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
+    fn read_position(&self) -> LocalBoxFuture<'_, anyhow::Result<Position>> {
+        Box::pin(async {
+            let min_snapshot_revision = self.node.store().revision();
+            self.node.wait_all_applied().await?;
+            Ok(Position {
+                log_id: self.log_id,
+                revision: self.node.store().revision(),
+                min_snapshot_revision,
+            })
+        })
+    }
+
+    fn has_leader(&self) -> bool {
+        self.node.status().has_leader()
+    }
+
+    fn revision(&self) -> Option<i64> {
+        Some(self.node.store().revision())
+    }
+
+    fn snapshot_bytes(&self) -> u64 {
+        self.node.store().logical_bytes()
+    }
+
+    fn users(&self) -> Option<Users> {
+        let view = self.node.view();
+        Some(Users {
+            is_auth_enabled: view.is_auth_enabled(),
+            revision: view.auth().revision(),
+        })
+    }
+
+    fn may_be_damaged(&self) -> bool {
+        let node = &self.node;
+        // A member that has stopped by itself may have failed because of its files.
+        node.damage().is_some() || node.view().has_alarm(AlarmType::Corrupt) || node.is_stopped()
+    }
+
+    /// The last change of the backup is not enough to tell, because two histories can have the same.
+    fn can_resume(&self, name: Name) -> bool {
+        name.log_id == self.log_id
+    }
+
+    fn read_snapshot(&self) -> io::Result<SnapshotReader> {
+        let node = self.node.clone();
+        SnapshotReader::start(move |sender| send_snapshot(&node, sender))
+    }
+
+    fn prepare_archiver(&self, request: ArchiveRequest) -> ArchiveTask {
+        let node = self.node.clone();
+        Box::new(move |runtime, observe| runtime.block_on(archive(&node, &request, observe)))
+    }
+
+    fn set_lag(&self, lag: Duration) {
+        self.node.metrics().set_backup_lag(lag);
+    }
+
+    fn set_backup_bytes(&self, bytes: u64) {
+        self.node.metrics().set_backup_bytes(bytes);
+    }
+
+    fn count_error(&self) {
+        self.node.metrics().count_backup_error();
+    }
+}
+
+/// Reads everything that the member has applied.
+fn send_snapshot(node: &Node, sender: PartSender) -> anyhow::Result<()> {
+    let state = node.store().snapshot()?;
+    let max_revision = Some(node.store().revision());
+    let export = Export::new(state, &|| !sender.cancel.is_cancelled())?;
+    sender.send(Part::Start {
+        bytes: export.bytes(),
+        max_revision,
+    })?;
+
+    let mut chunks = sender.into_writer();
+    let checksum = export.write(&mut chunks)?;
+    chunks.write_all(&checksum)?;
+    Ok(chunks.flush()?)
+}
+
+async fn archive(
+    node: &Node,
+    request: &ArchiveRequest,
+    observe: &mut ProgressCallback<'_>,
+) -> anyhow::Result<()> {
+    let mut changes = MemberChanges {
+        node: node.clone(),
+        stop: request.stop.clone(),
+    };
+    let mut revision_at_stop = None;
+    let mut observe = |update| {
+        if !observe(update) && revision_at_stop.is_none() {
+            revision_at_stop = Some(node.store().revision());
+        }
+        revision_at_stop.is_none()
+    };
+    let archive = &request.archive;
+    archive_changes(
+        &mut changes,
+        archive,
+        request.after(),
+        WRITE_INTERVAL,
+        &mut observe,
+    )
+    .await?;
+
+    let archived = archive.last_revision()?;
+    ensure!(
+        revision_at_stop <= Some(archived),
+        "the archiver has stopped at revision {archived}, before the member's last change"
+    );
+    Ok(())
+}
+
+struct MemberChanges {
+    node: Node,
+    stop: CancellationToken,
+}
+
+impl ChangeSource for MemberChanges {
+    type Watch = MemberWatch;
+
+    async fn watch(&self, revision: i64) -> anyhow::Result<MemberWatch> {
+        let mut stream = self.node.watchable().stream(StreamOptions {
+            fragment_bytes: FRAGMENT_BYTES,
+            ..StreamOptions::default()
+        });
+        stream.create(WatchCreateRequest {
+            key: ALL_KEYS,
+            range_end: ALL_KEYS,
+            start_revision: revision,
+            fragment: true,
+            ..WatchCreateRequest::default()
+        })?;
+        let next_read = Instant::now();
+        Ok(MemberWatch { stream, next_read })
+    }
+
+    /// Waits for a quorum instead of failing, because an archiver ends its watch after an error, and so leaves a gap.
+    async fn revision_range(&self, _: i64) -> anyhow::Result<(i64, i64)> {
+        let barrier = async {
+            while self.node.read_barrier().await.is_err() {
+                sleep(RETRY_INTERVAL).await;
+            }
+        };
+        let stopped = async {
+            self.stop.cancelled().await;
+            sleep(STOP_TIMEOUT).await;
+        };
+        tokio::select! {
+            () = barrier => {}
+            () = stopped => anyhow::bail!("the member has no quorum"),
+        }
+        let store = self.node.store();
+        Ok((store.compact_revision().max(0), store.revision()))
+    }
+
+    async fn existing_leases(&self, ids: &[i64]) -> anyhow::Result<Vec<Lease>> {
+        let view = self.node.view();
+        Ok(ids.iter().filter_map(|id| view.lease(*id)).collect())
+    }
+
+    async fn hash_kv(&self, revision: i64) -> anyhow::Result<HashKvResponse> {
+        let hash = self.node.hash_kv(revision).await?;
+        Ok(HashKvResponse {
+            header: None,
+            hash: hash.hash,
+            compact_revision: hash.compact_revision,
+            hash_revision: hash.hash_revision,
+        })
+    }
+}
+
+struct MemberWatch {
+    stream: WatchStream,
+    next_read: Instant,
+}
+
+impl ChangeWatch for MemberWatch {
+    async fn next(&mut self) -> anyhow::Result<WatchResponse> {
+        if self.next_read > Instant::now() {
+            sleep_until(self.next_read).await;
+        }
+        let mut response = WatchResponse::default();
+        match self.stream.next().await {
+            watch::WatchResponse::Events {
+                events,
+                revision,
+                fragment,
+                ..
+            } => {
+                if !fragment && self.stream.revision() - revision < MAX_REVISIONS_BEHIND {
+                    self.next_read = Instant::now() + BATCH_INTERVAL;
+                }
+                response.merge(Bytes::from(events.to_vec()))?;
+                response.fragment = fragment;
+            }
+            watch::WatchResponse::Compacted {
+                compact_revision, ..
+            } => response.compact_revision = compact_revision,
+            watch::WatchResponse::Cancelled { reason, .. } => anyhow::bail!(reason),
+            watch::WatchResponse::Progress { .. } => {}
+        }
+        Ok(response)
+    }
+}
