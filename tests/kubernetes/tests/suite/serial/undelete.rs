@@ -25,6 +25,12 @@ fn a_namespace_returns_from_the_backups_of_a_member() -> Result<()> {
     delete_and_undelete(Store::MetaStore)
 }
 
+#[test]
+#[ignore = "needs the lab's binaries: it starts a control plane of its own"]
+fn a_namespace_returns_from_the_backups_of_etcd() -> Result<()> {
+    delete_and_undelete(Store::Etcd)
+}
+
 fn delete_and_undelete(store: Store) -> Result<()> {
     let mut cluster = LoopbackCluster::start(store, Key::First)?;
     let shop = Shop("shop");
