@@ -35,7 +35,7 @@ pub use change_times::ChangeTimes;
 pub use coverage::{Branch, Coverage, read_coverage};
 pub use files::{ArchiveDirectory, ArchiveReader, disk_bytes};
 pub use observation::PRECISION_MS;
-pub use replay::Replayed;
+pub use replay::{AllRevisions, Replayed};
 pub use restore::{RestoreStage, Restored, restore, restore_all_revisions};
 pub use selection::{History, Part, RecoveryTarget, Selection, Target, Window, select};
 pub use source::{ChangeSource, ChangeWatch};

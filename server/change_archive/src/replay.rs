@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use metastore_engine::{Batch, Engine};
-use metastore_mvcc::{CompactionState, Store, put_compaction_state};
+use metastore_mvcc::{CompactionState, Snapshot, Store, put_compaction_state};
 use metastore_proto::changespb::Piece;
 use metastore_proto::etcdserverpb::{AlarmType, LeaseGrantRequest, WatchResponse};
 use metastore_state_machine::Lease;
@@ -61,18 +61,24 @@ pub(crate) fn replay<P: Iterator<Item = anyhow::Result<Piece>>>(
     target: Target,
     observe: &mut dyn FnMut(i64) -> ControlFlow<()>,
 ) -> anyhow::Result<Replayed> {
-    let (replayed, _) = replay_with_times(engine, snapshot, read, target, observe)?;
+    let (replayed, _) = replay_with_revisions(engine, snapshot, read, target, observe)?;
     Ok(replayed)
 }
 
-/// As [`replay`], and also returns when the changes were made.
-pub(crate) fn replay_with_times<P: Iterator<Item = anyhow::Result<Piece>>>(
+/// All records of a snapshot and of the changes after it, and when they were written.
+pub struct AllRevisions {
+    pub state: Snapshot,
+    pub times: ChangeTimes,
+}
+
+/// As [`replay`], and also returns the records from before any compaction.
+pub(crate) fn replay_with_revisions<P: Iterator<Item = anyhow::Result<Piece>>>(
     engine: &Arc<dyn Engine>,
     snapshot: i64,
     read: impl Fn() -> P,
     target: Target,
     observe: &mut dyn FnMut(i64) -> ControlFlow<()>,
-) -> anyhow::Result<(Replayed, ChangeTimes)> {
+) -> anyhow::Result<(Replayed, AllRevisions)> {
     let pieces = read().take_while(|_| observe(snapshot).is_continue());
     let coverage = read_coverage(snapshot, pieces);
     ensure!(observe(snapshot).is_continue(), "interrupted");
@@ -104,7 +110,11 @@ pub(crate) fn replay_with_times<P: Iterator<Item = anyhow::Result<Piece>>>(
     if coverage.branches.len() > 1 && target.history.is_none() {
         found_history = Some(selection.history);
     }
-    Ok((replay.finish(found_history)?, times))
+
+    // The comparison with the cluster's hash opens a store, which begins to compact.
+    replay.write_batch()?;
+    let state = state_of(engine)?;
+    Ok((replay.finish(found_history)?, AllRevisions { state, times }))
 }
 
 /// Selects the history that has the target before any damage.

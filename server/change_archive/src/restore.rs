@@ -3,12 +3,13 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use metastore_data_dir::state_of;
 use metastore_engine::Engine;
 use metastore_snapshot::{Imported, RevisionBump, SnapshotFile, bump_revision, import};
 
 use crate::change_times::ChangeTimes;
 use crate::files::ArchiveReader;
-use crate::replay::{Replayed, compact_replayed, replay, replay_with_times};
+use crate::replay::{AllRevisions, Replayed, compact_replayed, replay, replay_with_revisions};
 use crate::selection::Target;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,8 +69,8 @@ pub fn restore(
     })
 }
 
-/// As [`restore`], but the engine keeps the records that the cluster has compacted since the
-/// snapshot. Also returns when they were written.
+/// As [`restore`], and returns all records, with those that the cluster has compacted since the
+/// snapshot. The engine itself may lack them.
 ///
 /// # Errors
 /// As for [`restore`].
@@ -78,15 +79,17 @@ pub fn restore_all_revisions(
     source: &SnapshotFile,
     changes: Option<(ArchiveReader, Target)>,
     observe: &mut dyn FnMut(RestoreStage) -> ControlFlow<()>,
-) -> anyhow::Result<(Restored, ChangeTimes)> {
+) -> anyhow::Result<(Restored, AllRevisions)> {
     let imported = restore(engine, source, None, None, observe)?;
     let Some((archive, target)) = changes else {
-        return Ok((imported, ChangeTimes::default()));
+        let state = state_of(engine)?;
+        let times = ChangeTimes::default();
+        return Ok((imported, AllRevisions { state, times }));
     };
 
     let snapshot = imported.revision;
     let read = || archive.pieces();
-    let (replayed, times) = replay_with_times(engine, snapshot, read, target, &mut |revision| {
+    let (replayed, all) = replay_with_revisions(engine, snapshot, read, target, &mut |revision| {
         observe(RestoreStage::Replaying(revision))
     })?;
     let restored = Restored {
@@ -94,5 +97,5 @@ pub fn restore_all_revisions(
         revision: replayed.revision,
         replayed: Some(replayed),
     };
-    Ok((restored, times))
+    Ok((restored, all))
 }

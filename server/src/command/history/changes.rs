@@ -8,7 +8,6 @@ use std::ops::{ControlFlow, RangeInclusive};
 use anyhow::{Context, ensure};
 use metastore_backup::catalog::{Backup, Catalog};
 use metastore_change_archive::{ChangeTimes, ReachedTime, RestoreStage, restore_all_revisions};
-use metastore_data_dir::state_of;
 use metastore_mvcc::{KeyValue, Snapshot};
 use metastore_past::{Change, Deletions, MAX_BURST_MS, Roots, Versions, When};
 use metastore_snapshot::Integrity;
@@ -142,7 +141,7 @@ impl Reader<'_> {
         let mut observe = |stage| progress.report(|| describe_stage(stage));
         let restored = restore_all_revisions(&engine, &file, changes, &mut observe);
         let name = || recovery.snapshot.display().to_string();
-        let (restored, times) = restored.with_context(name)?;
+        let (restored, all) = restored.with_context(name)?;
         self.copy.check_reserve()?;
 
         let snapshot = restored
@@ -155,7 +154,7 @@ impl Reader<'_> {
                  those that the cluster had compacted are not listed"
             ));
         }
-        self.visit_records(&state_of(&engine)?, snapshot, &times)?;
+        self.visit_records(&all.state, snapshot, &all.times)?;
 
         self.range.extend(snapshot..=restored.revision);
         if let Some(history) = restored.replayed.and_then(|it| it.found_history) {
@@ -163,6 +162,7 @@ impl Reader<'_> {
         }
         let reached = describe_reached(restored.replayed, restored.revision, &recovery.snapshot);
         progress.print(&reached);
+        drop(all);
         drop(engine);
         Ok(fs::remove_dir_all(directory)?)
     }
