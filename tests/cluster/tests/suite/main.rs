@@ -34,6 +34,7 @@ mod mistakes;
 mod names_and_certificates;
 mod offline;
 mod one_way;
+mod past;
 mod privileged;
 mod quota_recovery;
 mod repair;
