@@ -10,9 +10,10 @@ use clap::{ArgGroup, Parser};
 use metastore_files::shell_word;
 use metastore_past::{Deletions, Filter, Versions};
 
-use super::past_state::{Output, PastArgs, print_json};
+use super::past_state::PastArgs;
+use super::print::{self, OutputArgs};
 use super::progress::ProgressPrinter;
-use super::{print, values, write_line};
+use super::{values, write_line};
 use changes::{Range, read_changes};
 use report::{BurstRow, Report, Row, VersionRow};
 
@@ -47,9 +48,8 @@ pub(super) struct Arguments {
     limit: u32,
     #[command(flatten)]
     past: PastArgs,
-    /// The output's format.
-    #[arg(short, long, value_enum, default_value = "simple")]
-    write_out: Output,
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 pub(super) fn run(arguments: &[String]) -> ExitCode {
@@ -101,16 +101,12 @@ fn print_report<R: Row>(
     arguments: &Arguments,
     progress: &ProgressPrinter,
 ) {
-    if arguments.write_out == Output::Json {
-        return print_json(report);
-    }
+    write_line(
+        io::stdout(),
+        &arguments.output.select(report.text(), report),
+    );
     if report.items.is_empty() {
-        return progress.print(R::NOTHING_FOUND);
-    }
-
-    write_line(io::stdout(), &report::heading::<R>());
-    for row in &report.items {
-        write_line(io::stdout(), &report::line(row));
+        progress.print(R::NOTHING_FOUND);
     }
     for note in report.notes() {
         progress.print(&note);

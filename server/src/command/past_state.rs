@@ -1,22 +1,20 @@
 //! The arguments that name a state of the past, for the commands that only read it.
 
-use std::io;
 use std::path::PathBuf;
 
 use anyhow::ensure;
-use clap::{Args, ValueEnum};
+use clap::Args;
 use metastore_backup::Hold;
 use metastore_backup::catalog::is_backup_directory;
 use metastore_change_archive::{ArchiveReader, Target};
 use metastore_engine::Kind;
 use metastore_files::shell_word;
 use metastore_snapshot::{Integrity, SnapshotFile};
-use serde::Serialize;
 
+use super::backups;
 use super::private_copy::{CopyArgs, PrivateCopy};
 use super::progress::ProgressPrinter;
 use super::recovery::{Recovery, TargetArgs};
-use super::{backups, write_line};
 
 /// The engine of a copy. Its memory must not grow with the data.
 pub(super) const ENGINE: Kind = if cfg!(feature = "rocksdb") {
@@ -24,18 +22,6 @@ pub(super) const ENGINE: Kind = if cfg!(feature = "rocksdb") {
 } else {
     Kind::Memory
 };
-
-/// `--write-out`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum Output {
-    Simple,
-    Json,
-}
-
-pub(super) fn print_json(value: &impl Serialize) {
-    let text = serde_json::to_string(value).expect("texts and numbers are JSON");
-    write_line(io::stdout(), &(text + "\n"));
-}
 
 #[derive(Args)]
 pub(super) struct PastArgs {

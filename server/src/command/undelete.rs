@@ -20,11 +20,12 @@ use prost::Message;
 use serde::Serialize;
 
 use super::cluster::ClusterArgs;
-use super::past_state::{ENGINE, Output, PastArgs, open_files, print_json};
+use super::past_state::{ENGINE, PastArgs, open_files};
+use super::print::{self, OutputArgs};
 use super::private_copy::PrivateCopy;
 use super::progress::ProgressPrinter;
 use super::recovery::describe_reached;
-use super::{print, write_line};
+use super::write_line;
 use live::LiveCluster;
 
 /// The size of the past's keys and values that are in memory at once.
@@ -33,7 +34,7 @@ const MAX_CONCURRENT_REQUESTS: usize = 16;
 
 /// Put the keys of a past state that are missing now into the live cluster.
 ///
-/// Without --yes the command only prints its plan. It changes no key that exists, skips keys that had a lease, and refuses a store of Kubernetes. If it is interrupted, run it again.
+/// Without --yes the command only prints its plan. It changes no key that exists, skips keys that had a lease, and refuses a store of Kubernetes. If it is interrupted, run it again. With -w json it prints one line for each key.
 #[derive(Parser)]
 #[command(after_help = "Example:
   metastore undelete /var/lib/metastore/backups --until-revision 81233 --prefix /app/ --endpoints 127.0.0.1:2379 --yes")]
@@ -48,14 +49,13 @@ pub(super) struct Arguments {
     past: PastArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// The output's format. JSON has one line for each key.
-    #[arg(short, long, value_enum, default_value = "simple")]
-    write_out: Output,
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 /// What happens to a key of the past.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
+#[serde(rename_all = "camelCase")]
 enum Outcome {
     Missing,
     Created,
@@ -222,7 +222,7 @@ async fn visit_keys(
         while let Some((key, outcome)) = outcomes.next().await {
             let outcome = outcome.with_context(|| format!("the key \"{key}\""))?;
             counts.0[outcome as usize] += 1;
-            print_line(&Line { key, outcome }, arguments.write_out);
+            print_line(&Line { key, outcome }, &arguments.output);
 
             let flow =
                 progress.report(|| format!("compared {} keys", counts.0.iter().sum::<u64>()));
@@ -248,14 +248,14 @@ async fn visit_key(
     Ok(Outcome::ExistsAgain)
 }
 
-fn print_line(line: &Line, output: Output) {
+fn print_line(line: &Line, output: &OutputArgs) {
     let action = match line.outcome {
         Outcome::Exists => return,
-        _ if output == Output::Json => return print_json(line),
         Outcome::Missing => "create",
         Outcome::Created => "created",
         Outcome::ExistsAgain => "skip, exists again",
         Outcome::HadLease => "skip, had a lease",
     };
-    write_line(io::stdout(), &format!("{action:19} {}\n", line.key));
+    let text = format!("{action:19} {}\n", line.key);
+    write_line(io::stdout(), &output.select(text, line));
 }

@@ -33,6 +33,15 @@ impl<R: Row> Report<R> {
         }
     }
 
+    pub(super) fn text(&self) -> String {
+        if self.items.is_empty() {
+            return String::new();
+        }
+        let mut text = columns("TIME", "REVISION", "GO BACK TO", R::HEADING);
+        text.extend(self.items.iter().map(line));
+        text
+    }
+
     /// Explains what the lines cannot show.
     pub(super) fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
@@ -68,11 +77,7 @@ pub(super) trait Row: Serialize {
     fn describe(&self) -> String;
 }
 
-pub(super) fn heading<R: Row>() -> String {
-    columns("TIME", "REVISION", "GO BACK TO", R::HEADING)
-}
-
-pub(super) fn line(row: &impl Row) -> String {
+fn line(row: &impl Row) -> String {
     let time = match row.time() {
         Time::At(time) => time.clone(),
         Time::Before(time) => format!("<{time}"),
@@ -119,6 +124,7 @@ fn name_of(unreadable: Unreadable) -> &'static str {
 }
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct VersionRow {
     time: Time,
     revision: i64,
@@ -191,6 +197,7 @@ impl Row for VersionRow {
 }
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct BurstRow {
     time: Time,
     last_time: Time,

@@ -121,7 +121,7 @@ fn the_revision_of_a_deletion_has_its_objects_without_marks() -> Result<()> {
             vec![definition, widget],
         ];
         for (burst, paths) in wait_for_bursts(directory).await?.iter().zip(deleted) {
-            let revision = format!("--until-revision={}", burst["go_back_to"]);
+            let revision = format!("--until-revision={}", burst["goBackTo"]);
             let flags = [
                 "snapshot",
                 "serve",

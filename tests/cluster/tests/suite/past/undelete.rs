@@ -58,17 +58,17 @@ async fn undelete_keys(target: Target) -> Result<()> {
     let newest = scene.archive().await?;
 
     let bursts = scene.history("--deleted --prefix=/app/")?;
-    let summary = |it: &Value| json!([it["go_back_to"], it["prefix"], it["keys"]]);
+    let summary = |it: &Value| json!([it["goBackTo"], it["prefix"], it["keys"]]);
     let bursts = Vec::from_iter(bursts.iter().map(summary));
     ensure!(bursts == [json!([before, "/app/", 4])], "{bursts:?}");
 
     let flags = format!("--until-revision={before}");
     let outcomes = |binary: &str, empty: &str| {
         [
-            "/app/again exists_again".to_owned(),
+            "/app/again existsAgain".to_owned(),
             format!("/app/binary {binary}"),
             format!("/app/empty {empty}"),
-            "/app/lock had_lease".to_owned(),
+            "/app/lock hadLease".to_owned(),
         ]
     };
     ensure!(undelete(&scene, &flags)? == outcomes("missing", "missing"));
@@ -77,8 +77,8 @@ async fn undelete_keys(target: Target) -> Result<()> {
     // An interrupted run has created one of the keys.
     scene.output(&format!("undelete --prefix=/app/b {flags} --yes"))?;
     let flags = format!("{flags} --yes");
-    ensure!(undelete(&scene, &flags)? == outcomes("exists_again", "created"));
-    ensure!(undelete(&scene, &flags)? == outcomes("exists_again", "exists_again"));
+    ensure!(undelete(&scene, &flags)? == outcomes("existsAgain", "created"));
+    ensure!(undelete(&scene, &flags)? == outcomes("existsAgain", "existsAgain"));
     let expected = [
         "/app/again=later",
         r"/app/binary=\x00\xff\n",
@@ -168,7 +168,7 @@ async fn a_store_of_kubernetes_is_listed_by_marks_and_never_written() -> Result<
     let burst = bursts.first().filter(|_| bursts.len() == 1);
     let burst = burst.with_context(|| format!("{bursts:?}"))?;
     ensure!(
-        burst["kind"] == "namespace" && burst["go_back_to"] == before,
+        burst["kind"] == "namespace" && burst["goBackTo"] == before,
         "{burst}"
     );
     ensure!(
