@@ -135,7 +135,9 @@ async fn compare_with_live_store(target: Target, hashes: usize) -> Result<()> {
     observed
         .add_changes(&scene, hashes / 2, &mut random)
         .await?;
-    let compacted = scene.archive().await?;
+    // The revision at which a store compacts has two hashes, so that one is not compared.
+    let compacted = scene.put("unwatched", "").await?;
+    scene.archive().await?;
     let mut clients = scene.clients().await?;
     clients.kv.compact(physical_compaction(compacted)).await?;
     scene.archive().await?;
