@@ -1,6 +1,6 @@
 //! The cached values of current keys.
 //!
-//! Guarantees that they exceed their budget by at most an eighth and one value.
+//! Guarantees that new values take the cache beyond its budget by at most an eighth and one value.
 
 use std::sync::Arc;
 

@@ -68,7 +68,7 @@ pub(super) fn add(past: &mut Past, text: &str, fields: Value) {
     past.objects.insert(id, object);
 }
 
-/// Adds an object that somebody else has created in the live cluster.
+/// Adds an object that another client has created in the live cluster.
 pub(super) fn add_live(live: &mut Live, text: &str, fields: Value) {
     let mut object = object(text, &fields);
     object.metadata.uid = Some(format!("other-{}", object.name_any()));
