@@ -90,7 +90,8 @@ impl Election {
     /// The stream ends after an error. It waits while the cluster is unreachable.
     pub fn observe(&self) -> impl Stream<Item = Result<KeyValue, Error>> + Send + Unpin + use<> {
         let (sender, receiver) = mpsc::channel(OBSERVED);
-        let (client, prefix) = (self.session.client().clone(), self.prefix.clone());
+        let client = self.session.client().clone();
+        let prefix = self.prefix.clone();
         tokio::spawn(async move {
             let observer = Observer {
                 client,

@@ -48,7 +48,9 @@ impl QueueKey {
         value: &[u8],
         turn: tokio::sync::OwnedMutexGuard<()>,
     ) -> Result<JoinedQueue, Error> {
-        let (session, prefix, value) = (session.clone(), prefix.to_vec(), value.to_vec());
+        let session = session.clone();
+        let prefix = prefix.to_vec();
+        let value = value.to_vec();
         // The request is completed even if the caller has cancelled it, because only then the key to delete is known.
         let task = tokio::spawn(async move {
             let joined = Self::join_now(&session, &prefix, &value, turn);
@@ -83,7 +85,8 @@ impl QueueKey {
             .or_else([TxnOp::get(key, None), first]);
         let response = execute_txn(session.client(), txn).await?;
         let mut responses = response.op_responses().into_iter();
-        let (existing, first) = (responses.next(), responses.next());
+        let existing = responses.next();
+        let first = responses.next();
         let revision = response.header().map_or(0, |header| header.revision());
         let existing = match existing {
             Some(TxnOpResponse::Get(existing)) => existing.kvs().first().cloned(),
@@ -202,8 +205,11 @@ impl Drop for QueueKey {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else {
             return;
         };
-        let (client, key) = (self.session.client().clone(), std::mem::take(&mut self.key));
-        let (revision, session, turn) = (self.revision, self.session.clone(), self.turn.take());
+        let client = self.session.client().clone();
+        let key = std::mem::take(&mut self.key);
+        let revision = self.revision;
+        let session = self.session.clone();
+        let turn = self.turn.take();
         runtime.spawn(async move {
             let deletion = async {
                 while let Err(error) = delete_key(client.clone(), key.clone(), revision).await {

@@ -101,7 +101,8 @@ impl Session {
         if response.ttl() <= 0 {
             return Err(Error::SessionLost);
         }
-        let (remaining, ttl) = (seconds(response.ttl()), seconds(response.granted_ttl()));
+        let remaining = seconds(response.ttl());
+        let ttl = seconds(response.granted_ttl());
         Ok(Self::keep(client, lease, sent_at + remaining, ttl))
     }
 

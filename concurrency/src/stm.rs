@@ -77,7 +77,8 @@ pub async fn transact<T>(
     isolation: Isolation,
     mut apply: impl for<'s> FnMut(&'s mut Stm) -> BoxFuture<'s, Result<T, Error>>,
 ) -> Result<(T, TxnResponse), Error> {
-    let (mut previous_reads, mut revision) = (BTreeMap::new(), 0);
+    let mut previous_reads = BTreeMap::new();
+    let mut revision = 0;
     loop {
         let mut stm = Stm {
             client: client.clone(),

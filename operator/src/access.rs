@@ -93,7 +93,8 @@ pub(crate) async fn run_controller(
         leases: leases.clone(),
         reconcile_cache: ReconcileCache::default(),
     });
-    let (event_context, result_context) = (context.clone(), &context.clone());
+    let event_context = context.clone();
+    let result_context = &context.clone();
     let controller = events.into_controller(arguments, move |change| {
         event_context.reconcile_cache.record_change(change)
     });
@@ -124,7 +125,8 @@ async fn reconcile(object: Arc<MetaStoreCluster>, context: Arc<Context>) -> Resu
         _ => reconcile_access(&context, &object).await,
     };
     if let Err(error @ (Error::Members(_) | Error::Essential(_))) = &result {
-        let (type_, reason) = (EventType::Warning, "AccessNotAsWanted");
+        let type_ = EventType::Warning;
+        let reason = "AccessNotAsWanted";
         publish_event(&context, &object, type_, reason, error.to_string()).await;
     }
     // A changed Secret triggers no pass, because the operator may not be allowed to watch Secrets. A changed password
@@ -145,7 +147,8 @@ async fn reconcile_access(
     context: &Context,
     object: &MetaStoreCluster,
 ) -> Result<Option<Arc<IdleAccess>>, Error> {
-    let (client, spec) = (context.client.clone(), &object.spec);
+    let client = context.client.clone();
+    let spec = &object.spec;
     if object.metadata.deletion_timestamp.is_some() {
         return Ok(None);
     }
@@ -269,10 +272,8 @@ async fn sync_access(
     let planned = stored.covering_pending_changes(&desired, &actual);
     let target = (client.clone(), object, cluster);
     record::write_if_changed(target.clone(), &stored, &planned).await?;
-    let (calls, mut record) = (
-        plan_auth_calls(&desired, &actual, &planned),
-        planned.clone(),
-    );
+    let calls = plan_auth_calls(&desired, &actual, &planned);
+    let mut record = planned.clone();
     let call_errors = store
         .run_calls(&calls, &logins.passwords, &mut record)
         .await?;
@@ -347,7 +348,8 @@ async fn publish_event(
 }
 
 fn error_policy(object: Arc<MetaStoreCluster>, error: &Error, context: Arc<Context>) -> Action {
-    let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+    let namespace = object.namespace().unwrap_or_default();
+    let name = object.name_any();
     context
         .metrics
         .reconcile_failed(&namespace, &name, "access");

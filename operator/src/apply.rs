@@ -50,7 +50,8 @@ pub(crate) enum Error {
 
 #[allow(clippy::too_many_lines, reason = "one line or two for each step")]
 pub(crate) async fn execute_step(pass: &Pass<'_>, step: &Step) -> Result<(), Error> {
-    let (cluster, members) = (pass.cluster(), &pass.observation.members);
+    let cluster = pass.cluster();
+    let members = &pass.observation.members;
     // Simulates a crash between the two writes of a step.
     let between_writes = || failpoint::hit("within", step);
     match step {

@@ -64,7 +64,8 @@ async fn reconcile(backup: Arc<MetaStoreBackup>, context: Arc<JobContext>) -> ku
     let before = status_for_spec(&backup);
     let is_done =
         before.completed_at.is_some() && !ChangeArchive::for_backup(&backup).may_continue();
-    let (client, now) = (&context.client, Time(Timestamp::now()));
+    let client = &context.client;
+    let now = Time(Timestamp::now());
     if backup.metadata.deletion_timestamp.is_some() {
         return Ok(Action::await_change());
     }
@@ -199,7 +200,8 @@ async fn job(
     object: &MetaStoreCluster,
     context: &JobContext,
 ) -> kube::Result<Option<(Value, ClusterObject)>> {
-    let (reader, image) = (Reader::new(context.client.clone()), &context.member_image);
+    let reader = Reader::new(context.client.clone());
+    let image = &context.member_image;
     if backup.spec.copy_of.is_some() {
         let cluster = cluster_for_jobs(&reader, object, image, context.assigns_ids).await?;
         return Ok(original.map(|original| (copy_job(&cluster, backup, original), cluster)));

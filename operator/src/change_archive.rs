@@ -33,10 +33,8 @@ pub(crate) async fn backups_of_schedule(
     client: Client,
     schedule: &MetaStoreBackupSchedule,
 ) -> kube::Result<(Vec<MetaStoreBackup>, Vec<MetaStoreBackup>)> {
-    let (namespace, name) = (
-        schedule.namespace().unwrap_or_default(),
-        schedule.name_any(),
-    );
+    let namespace = schedule.namespace().unwrap_or_default();
+    let name = schedule.name_any();
     let api: Api<MetaStoreBackup> = Api::namespaced(client, &namespace);
     let parameters = ListParams::default().labels(&format!("{SCHEDULE_LABEL}={name}"));
     let backups = api.list(&parameters).await?.items.into_iter();
@@ -135,7 +133,8 @@ async fn delete_outdated_job(
     object: &MetaStoreCluster,
     state: &BackupJob,
 ) -> kube::Result<()> {
-    let (cluster, name) = (cluster(object, ""), &state.name);
+    let cluster = cluster(object, "");
+    let name = &state.name;
     let jobs: Api<Job> = Api::namespaced(client, &cluster.namespace);
     let job = jobs.get_opt(name).await?;
     let Some(job) = job.filter(|job| needs_new_job(state) || has_former_certificate(&cluster, job))
@@ -168,7 +167,8 @@ async fn archive_end_reason(
     let namespace = backup.namespace().unwrap_or_default();
     let schedules: Api<MetaStoreBackupSchedule> = Api::namespaced(client.clone(), &namespace);
     let schedule = schedules.get_opt(name).await?.filter(|schedule| {
-        let (spec, cluster) = (&schedule.spec, &backup.spec.cluster_name);
+        let spec = &schedule.spec;
+        let cluster = &backup.spec.cluster_name;
         spec.continuous.is_some() && !spec.suspended && spec.cluster_name == *cluster
     });
     let Some(schedule) = schedule else {

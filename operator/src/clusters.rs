@@ -104,7 +104,8 @@ pub(crate) async fn run_controller(
         metrics,
         client,
     });
-    let (event_context, result_context) = (context.clone(), &context.clone());
+    let event_context = context.clone();
+    let result_context = &context.clone();
     events
         .into_controller(arguments, move |change| {
             event_context.reconcile_cache.record_change(change)
@@ -128,7 +129,8 @@ pub(crate) async fn run_controller(
 
 /// Reconciles a cluster if that is due. The metrics are updated even if the pass fails.
 async fn reconcile(object: Arc<MetaStoreCluster>, context: Arc<Context>) -> Result<Action, Error> {
-    let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+    let namespace = object.namespace().unwrap_or_default();
+    let name = object.name_any();
     if !context.leases.is_managed(&namespace).await {
         // The other operator also exports the metrics of the cluster.
         context.forget_cluster(&namespace, &name);
@@ -170,7 +172,8 @@ async fn reconcile_cluster(
     namespace: &str,
     name: &str,
 ) -> Result<Action, Error> {
-    let (client, metrics) = (context.client.clone(), &context.metrics);
+    let client = context.client.clone();
+    let metrics = &context.metrics;
     // The status contains the operator's record, so the pass needs the latest version, not that of the watch.
     let clusters: Api<MetaStoreCluster> = Api::namespaced(client.clone(), namespace);
     let Some(mut object) = clusters
@@ -190,7 +193,8 @@ async fn reconcile_cluster(
     // Must come before the first request to members: after a long downtime the operator's certificate has expired.
     let renewed = apply::renew_operator_certificate(client.clone(), &desired, &mut tls).await;
     renewed.map_err(Error::Certificates)?;
-    let (known, runbooks) = (&context.known, &context.runbooks);
+    let known = &context.known;
+    let runbooks = &context.runbooks;
     let observation = &observe(&reader, &object, desired, &tls, known, runbooks).await?;
     metrics.clusters.set_members(&object, observation);
 
@@ -319,7 +323,8 @@ impl Context {
 
     /// Counts a consecutive failure, and returns the pause before the next retry, which increases with each failure.
     fn record_failure(&self, object: &MetaStoreCluster, reason: &str) -> Duration {
-        let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+        let namespace = object.namespace().unwrap_or_default();
+        let name = object.name_any();
         self.metrics.reconcile_failed(&namespace, &name, reason);
         let mut failures = self.failures.lock();
         let failures = failures.entry((namespace, name)).or_default();
@@ -329,7 +334,8 @@ impl Context {
 }
 
 fn error_policy(object: Arc<MetaStoreCluster>, error: &Error, context: Arc<Context>) -> Action {
-    let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+    let namespace = object.namespace().unwrap_or_default();
+    let name = object.name_any();
     context.reconcile_cache.remove(&namespace, &name);
     tracing::warn!(namespace, cluster = name, %error, "reconcile failed");
     Action::requeue(context.record_failure(&object, error.reason()))

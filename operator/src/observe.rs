@@ -138,7 +138,9 @@ pub(crate) async fn observe(
         backup_schedules::backups_of(reader, &cluster),
         restore::restore_progress(reader, &cluster, &record)
     )?;
-    let (set, pods, terminating) = (workload.set, workload.pods, workload.terminating);
+    let set = workload.set;
+    let pods = workload.pods;
+    let terminating = workload.terminating;
     let in_place_restore = restore::in_place_restore(reader, &cluster, &record, &tasks).await?;
     cluster.tls_rollout = tls_rollout::tls_state_from_pods(object, set.as_ref(), &pods);
     cluster.has_assigned_ids = has_assigned_ids(cluster.has_assigned_ids, set.as_ref(), &pods);

@@ -52,7 +52,8 @@ pub(crate) async fn dry_run_status_update(
     object: &MetaStoreCluster,
     manager: String,
 ) -> kube::Result<()> {
-    let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+    let namespace = object.namespace().unwrap_or_default();
+    let name = object.name_any();
     let clusters: Api<MetaStoreCluster> = Api::namespaced(client.clone(), &namespace);
     let parameters = PostParams {
         dry_run: true,

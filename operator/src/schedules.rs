@@ -92,7 +92,8 @@ async fn reconcile(
     if schedule.metadata.deletion_timestamp.is_some() {
         return Ok(Action::await_change());
     }
-    let (client, now) = (&context.jobs.client, Timestamp::now());
+    let client = &context.jobs.client;
+    let now = Timestamp::now();
     let api = Api::namespaced(client.clone(), &schedule.namespace().unwrap_or_default());
     let (backups, copies) = backups_of_schedule(client.clone(), &schedule).await?;
     let all: Vec<_> = backups.iter().chain(&copies).collect();
@@ -103,7 +104,9 @@ async fn reconcile(
     let mut status = schedule.status.clone().unwrap_or_default();
     let condition = schedule_condition(&states, now.as_second());
     let mut condition = with_blocked_backup(condition, backups.iter().chain(&copies));
-    let (mut pause, mut invalid, mut rejection) = (RESYNC_INTERVAL, None, None);
+    let mut pause = RESYNC_INTERVAL;
+    let mut invalid = None;
+    let mut rejection = None;
     match next(&schedule.spec.schedule, last(&schedule, now)) {
         Err(error) => {
             let message = format!("`schedule` is no valid cron schedule: {error}");

@@ -335,10 +335,8 @@ fn operation_status(
     plan: &Plan,
     now: &Time,
 ) -> Option<Operation> {
-    let (former, member) = (
-        before.operation.as_ref(),
-        member_of(observation, &plan.step),
-    );
+    let former = before.operation.as_ref();
+    let member = member_of(observation, &plan.step);
     current_operation(&observation.observed, plan, former, member, now)
 }
 

@@ -42,7 +42,8 @@ fn error_policy(task: Arc<MetaStoreTask>, error: &kube::Error, _: Arc<Client>) -
 }
 
 async fn reconcile(task: Arc<MetaStoreTask>, client: Arc<Client>) -> kube::Result<Action> {
-    let (namespace, name) = (task.namespace().unwrap_or_default(), task.name_any());
+    let namespace = task.namespace().unwrap_or_default();
+    let name = task.name_any();
     let tasks: Api<MetaStoreTask> = Api::namespaced(Client::clone(&client), &namespace);
     let now = Time(Timestamp::now());
     let remaining = seconds_until_deletion(&task, &now);

@@ -139,7 +139,8 @@ pub(crate) fn fake_api(
 /// Returns a client of an API server that has only these objects, and the bodies of its writes. The server echoes them, and
 /// does not store them.
 pub(crate) fn api_with(objects: &[Value]) -> (Client, Arc<Mutex<Vec<Value>>>) {
-    let (objects, written) = (objects.to_vec(), Arc::<Mutex<Vec<Value>>>::default());
+    let objects = objects.to_vec();
+    let written = Arc::<Mutex<Vec<Value>>>::default();
     let log = written.clone();
     let client = fake_api(move |method, uri, body| {
         if method == Method::GET {

@@ -26,10 +26,8 @@ pub(crate) fn services(pool: &DescriptorPool) -> String {
     );
     for service in pool.services().filter(known) {
         for method in service.methods() {
-            let (input, output) = (
-                needed.message(&method.input()),
-                needed.message(&method.output()),
-            );
+            let input = needed.message(&method.input());
+            let output = needed.message(&method.output());
             needed.add(format_args!(
                 "Method {{ service: {:?}, name: {:?}, request: &{input}, response: &{output} }},\n",
                 service.full_name(),
@@ -115,7 +113,8 @@ impl Needed {
     }
 
     fn field(&mut self, field: &FieldDescriptor) -> String {
-        let (number, json_name) = (field.number(), field.json_name());
+        let number = field.number();
+        let json_name = field.json_name();
         // A separate JSON name means that it is etcd's name, and that the other one was chosen for the generated code.
         let name = if json_name == camel_case(field.name()) {
             field.name()

@@ -130,7 +130,8 @@ pub(crate) async fn store(
     let last_message = tokio::spawn(metastore::forward_stderr(stderr));
     let stdout = child.stdout.take().context("its stdout")?;
     let mut lines = BufReader::new(stdout).lines();
-    let (mut stop, mut is_stopped) = (pin!(stop.fuse()), false);
+    let mut stop = pin!(stop.fuse());
+    let mut is_stopped = false;
     loop {
         let line = tokio::select! {
             line = lines.next_line() => line?,

@@ -71,7 +71,8 @@ impl ChangeArchive {
     pub(crate) async fn copy(&self, from: &Self) -> anyhow::Result<()> {
         let names = from.names().await?;
         let copied = names.iter().map(|name| {
-            let (original, copy) = (from.file_location(name), self.file_location(name));
+            let original = from.file_location(name);
+            let copy = self.file_location(name);
             async move { copy.copy(&original).await }
         });
         let mut copied = stream::iter(copied).buffer_unordered(MAX_CONCURRENT_DOWNLOADS);

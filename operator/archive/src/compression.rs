@@ -65,7 +65,8 @@ pub(crate) async fn compress(
         header = header.comment(comment).mtime(origin.time);
     }
     let mut encoder = header.write(Vec::new(), Compression::new(COMPRESSION_LEVEL));
-    let (mut hash, mut bytes) = (Sha256::new(), 0);
+    let mut hash = Sha256::new();
+    let mut bytes = 0;
     let mut chunk = vec![0; CHUNK_BYTES];
     loop {
         let length = from.read(&mut chunk).await?;

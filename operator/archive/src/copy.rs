@@ -32,7 +32,8 @@ pub(crate) struct DownloadArgs {
 
 /// Downloads the backup. Returns its size.
 pub(crate) async fn download(args: &DownloadArgs, scratch: &Path) -> anyhow::Result<String> {
-    let (from, to) = (&args.location, downloaded_backup(scratch));
+    let from = &args.location;
+    let to = downloaded_backup(scratch);
     let digest = if args.without_changes {
         copy_without_changes(from, &to).await?
     } else {

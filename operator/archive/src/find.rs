@@ -63,7 +63,8 @@ fn select(
     let Some((last, error)) = unreadable.clone().max_by_key(|(file, _)| file.modified) else {
         return Ok((found?.1, None));
     };
-    let (count, last_name) = (unreadable.count(), &last.name);
+    let count = unreadable.count();
+    let last_name = &last.name;
     match found {
         Ok((time, name)) if last.modified + MAX_CLOCK_SKEW_SECONDS < i64::from(time) => {
             let error: String = error

@@ -114,7 +114,8 @@ impl HttpService for BucketClient {
         let response = wait_for_response(response, &sent, self.idle_timeout).await?;
         let mut response = response.map_err(http_error)?;
         check_region(&response)?;
-        let (status, headers) = (response.status(), take(response.headers_mut()));
+        let status = response.status();
+        let headers = take(response.headers_mut());
         let mut http_response = HttpResponse::new(HttpResponseBody::new(ResponseBody {
             body: response.into(),
             idle_timeout: self.idle_timeout,

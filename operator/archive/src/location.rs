@@ -148,7 +148,8 @@ impl BackupLocation {
     /// Copies the file to a stream. Returns its size and hash.
     async fn copy_to(&self, to: &mut (impl AsyncWrite + Unpin)) -> anyhow::Result<FileDigest> {
         let reading = || format!("reading {}", self.path);
-        let (mut hash, mut bytes) = (Sha256::new(), 0);
+        let mut hash = Sha256::new();
+        let mut bytes = 0;
         let object = self.store.get(&self.path).await.with_context(reading)?;
         let mut chunks = object.into_stream();
         while let Some(chunk) = chunks.try_next().await.with_context(reading)? {
@@ -194,7 +195,8 @@ impl BackupLocation {
     pub(crate) async fn read(&self, to: &Path) -> anyhow::Result<String> {
         let reading = || format!("reading {}", self.path);
         let mut file = File::create(to).await?;
-        let (mut hash, mut decompressor) = (Sha256::new(), Decompressor::new());
+        let mut hash = Sha256::new();
+        let mut decompressor = Decompressor::new();
         let object = self.store.get(&self.path).await.with_context(reading)?;
         let mut chunks = object.into_stream();
         while let Some(chunk) = chunks.try_next().await.with_context(reading)? {

@@ -60,7 +60,8 @@ pub(crate) fn tls_config(directory: &Path) -> anyhow::Result<ClientTlsConfig> {
 /// writes.
 pub(crate) async fn choose_member(cluster: &ClusterArgs) -> anyhow::Result<Member> {
     let tls = cluster.tls.as_deref().map(tls_config).transpose()?;
-    let (mut candidates, mut errors) = (Vec::new(), Vec::new());
+    let mut candidates = Vec::new();
+    let mut errors = Vec::new();
     for url in &cluster.members {
         match Member::connect(url, tls.as_ref()).await {
             Ok(candidate) => candidates.push(candidate),

@@ -40,7 +40,8 @@ pub(crate) fn follow(cluster: &ClusterArgs, after: i64, every: u32, directory: &
 
 /// Copies the stderr of a child process to that of this one. Returns the last line.
 pub(crate) async fn forward_stderr(from: impl AsyncRead + Unpin) -> String {
-    let (mut lines, mut last) = (BufReader::new(from).lines(), String::new());
+    let mut lines = BufReader::new(from).lines();
+    let mut last = String::new();
     while let Ok(Some(line)) = lines.next_line().await {
         eprintln!("{line}");
         last = line;

@@ -69,7 +69,8 @@ fn compare(expected: &KeysHash, actual: &HashKvResponse) -> anyhow::Result<Strin
     if actual.compact_revision != expected.compact_revision {
         return Ok(unverifiable_result());
     }
-    let (hash, revision) = (actual.hash, expected.revision);
+    let hash = actual.hash;
+    let revision = expected.revision;
     ensure!(
         hash == expected.hash,
         "the restored member has the hash {hash} at revision {revision}, and the cluster has {}",

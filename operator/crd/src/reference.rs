@@ -81,7 +81,8 @@ fn page(language: &Language) -> String {
         let spec = &definition["spec"];
         let kind = spec["names"]["kind"].as_str().unwrap_or_default();
         let schema = &spec["versions"][0]["schema"]["openAPIV3Schema"];
-        let (description, table_header) = (description(schema, language), language.head);
+        let description = description(schema, language);
+        let table_header = language.head;
         page += &format!("\n## {kind}\n\n{description}\n\n{table_header}\n|---|---|---|\n");
         for part in ["spec", "status"] {
             add_fields(&mut page, part, &schema["properties"][part], language);

@@ -192,7 +192,8 @@ impl fmt::Display for AuthCall {
         match self {
             Self::AddRole(role) => write!(f, "role add {role}"),
             Self::GrantPermission(role, keys, grant) => {
-                let (grant, keys) = (format!("{grant:?}").to_lowercase(), range(keys));
+                let grant = format!("{grant:?}").to_lowercase();
+                let keys = range(keys);
                 write!(
                     f,
                     "role grant-permission {role} {grant} {}",
@@ -222,7 +223,8 @@ impl fmt::Display for AuthCall {
 /// Returns the keys that a permission covers; `None` if the range ends before it starts.
 pub fn range(permission: &Permission) -> Option<KeyRange> {
     let bytes = |text: &Option<String>| text.clone().unwrap_or_default().into_bytes();
-    let (key, end) = (bytes(&permission.key), bytes(&permission.range_end));
+    let key = bytes(&permission.key);
+    let end = bytes(&permission.range_end);
     match &permission.prefix {
         Some(prefix) if prefix.is_empty() => {
             Some((END_OF_KEY_SPACE.to_vec(), END_OF_KEY_SPACE.to_vec()))

@@ -473,7 +473,8 @@ fn stalled_condition(backups: &[ScheduledBackup], now: i64) -> Option<ConditionU
     let timeout = timeouts.fold(STALL_TIMEOUT_SECONDS, i64::max);
     backups.iter().find_map(|backup| match &backup.progress {
         BackupPhase::Running { since, message } if now - since >= timeout => {
-            let (name, minutes) = (&backup.name, timeout / 60);
+            let name = &backup.name;
+            let minutes = timeout / 60;
             let message = format!("{name} has made no progress for {minutes} minutes: {message}");
             Some(backup_condition(
                 Some(false),

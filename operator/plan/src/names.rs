@@ -31,7 +31,8 @@ pub(crate) fn peer_service(cluster: &ClusterObject) -> String {
 
 /// Returns the DNS suffix of the members' pods.
 pub(crate) fn peer_domain(cluster: &ClusterObject) -> String {
-    let (namespace, domain) = (&cluster.namespace, &cluster.spec.cluster_domain);
+    let namespace = &cluster.namespace;
+    let domain = &cluster.spec.cluster_domain;
     let service = peer_service(cluster);
     format!("{service}.{namespace}.svc.{domain}")
 }

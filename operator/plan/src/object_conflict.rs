@@ -11,7 +11,8 @@ pub(crate) const MAX_MESSAGE_CHARS: usize = 30_000;
 
 impl ObjectConflict {
     fn message(&self) -> String {
-        let (kind, name) = (&self.kind, &self.name);
+        let kind = &self.kind;
+        let name = &self.name;
         match &self.cause {
             ConflictCause::NameTaken => format!("the {kind} {name} does not belong to the cluster"),
             ConflictCause::Terminating => {
@@ -66,10 +67,8 @@ pub(crate) fn has_refused_claims(observed: &ObservedCluster) -> bool {
 /// Returns the reason if a conflict prevents all further steps.
 pub fn blocking_reason<'a>(input: impl Into<PlanInput<'a>>) -> Option<Reason> {
     let input @ PlanInput { observed, .. } = input.into();
-    let (is_bootstrapped, headless_service) = (
-        observed.record.is_bootstrapped(),
-        peer_service(&observed.cluster),
-    );
+    let is_bootstrapped = observed.record.is_bootstrapped();
+    let headless_service = peer_service(&observed.cluster);
     // The other objects of a bootstrapped cluster exist already, or are not essential.
     let is_relevant =
         |conflict: &&ObjectConflict| !is_bootstrapped || conflict.kind == "StatefulSet";

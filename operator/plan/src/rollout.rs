@@ -38,7 +38,8 @@ pub(crate) fn is_rolled_out(observed: &ObservedCluster) -> bool {
 
 /// Returns the template to revert to and the failure that requires it; `None` without a failure or a recorded template.
 pub(crate) fn revert_target(observed: &ObservedCluster) -> Option<(String, FailedTemplate)> {
-    let (set, rollout) = (observed.set.as_ref()?, &observed.record.rollout);
+    let set = observed.set.as_ref()?;
+    let rollout = &observed.record.rollout;
     let former = rollout
         .template
         .clone()
@@ -228,7 +229,8 @@ fn deferred_template(
     operator: &str,
     same_spec: bool,
 ) -> Option<String> {
-    let (previous, desired) = (&observed.record.rollout, &observed.template);
+    let previous = &observed.record.rollout;
+    let desired = &observed.template;
     // A StatefulSet that is being recreated keeps its template.
     let set = observed.set.as_ref().map(|set| &set.template);
     let current = set.or(previous.held.as_ref())?;

@@ -27,7 +27,8 @@ pub fn parse_quantity(size: &str) -> Option<i64> {
 }
 
 fn unit_factor(unit: &str) -> Option<i128> {
-    let (binary, decimal) = (1024_i128, 10_i128);
+    let binary = 1024_i128;
+    let decimal = 10_i128;
     match unit {
         "" => Some(1),
         "Ki" => Some(binary),

@@ -296,7 +296,8 @@ fn propose_objects(
     writes.extend(patches.map(|(ordinal, patch)| Write::PatchClaim { ordinal, patch }));
     writes.extend(propose_extra_metadata(observed, objects));
     writes.extend(objects.secret_metadata.iter().filter_map(|metadata| {
-        let (secret, patch) = (metadata.name.clone()?, owner_patch(cluster, metadata)?);
+        let secret = metadata.name.clone()?;
+        let patch = owner_patch(cluster, metadata)?;
         Some(Write::PatchSecret { secret, patch })
     }));
     let monitoring = monitoring_objects(cluster, runbooks).into_iter();
@@ -318,7 +319,8 @@ fn propose_extra_metadata(observed: &ObservedCluster, objects: &ObservedObjects)
         .claim_metadata
         .iter()
         .filter_map(|(ordinal, claim)| {
-            let (ordinal, patch) = (*ordinal, metadata_patch(&extra.claims, claim)?);
+            let ordinal = *ordinal;
+            let patch = metadata_patch(&extra.claims, claim)?;
             Some(Write::PatchClaim { ordinal, patch })
         });
     let secrets = objects.secret_metadata.iter().filter_map(|metadata| {
@@ -405,7 +407,8 @@ pub fn ca_rotations(
     started: &BTreeMap<bool, RotationPhase>,
 ) -> Vec<CaRotation> {
     let rotation = |ca: &ObservedCa| {
-        let (current, following) = (ca.state.phase, started.get(&ca.peer).copied());
+        let current = ca.state.phase;
+        let following = started.get(&ca.peer).copied();
         let is_in_progress = current != RotationPhase::Stable || following.is_some();
         is_in_progress.then(|| CaRotation {
             secret: ca_secret(cluster, ca.peer),

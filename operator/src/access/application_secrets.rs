@@ -86,7 +86,8 @@ impl ApplicationSecrets {
         secret: &Secret,
         files: Option<BTreeMap<String, ByteString>>,
     ) -> kube::Result<()> {
-        let (location, name) = (location(secret), user.name_any());
+        let location = location(secret);
+        let name = user.name_any();
         // The record comes first, so that the operator can remove the certificate after a crash between the two writes.
         if self.users.get(&location) != Some(&name) {
             self.users.insert(location, name);
@@ -160,7 +161,8 @@ impl ApplicationSecrets {
         secret: &Secret,
         files: Option<BTreeMap<String, ByteString>>,
     ) -> kube::Result<()> {
-        let (namespace, name) = (secret.namespace().unwrap_or_default(), secret.name_any());
+        let namespace = secret.namespace().unwrap_or_default();
+        let name = secret.name_any();
         let desired = Secret {
             metadata: ObjectMeta {
                 name: Some(name.clone()),
@@ -252,7 +254,8 @@ pub(super) fn check_consent(
     existing: Option<&Secret>,
 ) -> Result<(), ConditionUpdate> {
     let spec = &user.spec;
-    let (namespace, name) = (user.namespace().unwrap_or_default(), user.name_any());
+    let namespace = user.namespace().unwrap_or_default();
+    let name = user.name_any();
     let secret = format!(
         "{}/{}",
         spec.certificate_secret_namespace

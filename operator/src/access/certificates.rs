@@ -32,7 +32,8 @@ impl UserCertificates {
         let mut certificates = Self::default();
         let current = &observe::cluster(object, "");
         let cached = Reader::cached(client.clone(), caches.clone());
-        let (namespace, name) = (current.namespace.as_str(), current.name.as_str());
+        let namespace = current.namespace.as_str();
+        let name = current.name.as_str();
         let objects = AccessObjects::read(&cached, namespace, name).await?;
         let mut stored = ApplicationSecrets::read(client, namespace, name).await?;
         let mut users = objects.users.iter();
@@ -88,7 +89,8 @@ impl UserCertificates {
         let Some(secret) = &user.spec.certificate_secret_name else {
             return Ok(());
         };
-        let (reader, cluster) = (&issuer.reader, issuer.cluster);
+        let reader = &issuer.reader;
+        let cluster = issuer.cluster;
         let other_namespace = user.application_namespace();
         // Secrets of several namespaces can have the same name, and that of cert-manager is in the user's namespace.
         let name = match other_namespace {
@@ -132,7 +134,8 @@ impl UserCertificates {
         reader: &Reader,
         cluster: &ClusterObject,
     ) -> kube::Result<Option<Ca>> {
-        let (namespace, name) = (&cluster.namespace, ca_secret(cluster, false));
+        let namespace = &cluster.namespace;
+        let name = ca_secret(cluster, false);
         let secret = reader.get::<Secret>(namespace, &name).await?;
         let version = secret.as_ref().and_then(|secret| secret.resource_version());
         self.versions.insert((namespace.clone(), name), version);

@@ -87,7 +87,9 @@ impl Issuance<'_> {
 
     /// Returns a new certificate of the operator's CA; `None` if the current one is valid.
     fn sign(&self) -> Result<Option<Secret>, Error> {
-        let (desired, cluster, now) = (&self.desired, self.issuer.cluster, SystemTime::now());
+        let desired = &self.desired;
+        let cluster = self.issuer.cluster;
+        let now = SystemTime::now();
         let Some(ca) = self.issuer.ca else {
             let message = missing_secret(&ca_secret(cluster, false));
             return Err(Error::Unready(secret_missing_condition(&message)));
@@ -217,7 +219,8 @@ impl Issuance<'_> {
         let version = issued.resource_version();
         let metadata = json!({ "resourceVersion": version, "ownerReferences": owners });
         let patch = json!({ "metadata": metadata });
-        let (client, namespace) = (self.issuer.client.clone(), &self.issuer.cluster.namespace);
+        let client = self.issuer.client.clone();
+        let namespace = &self.issuer.cluster.namespace;
         patch_secret(client, namespace, &issued.name_any(), &patch).await
     }
 

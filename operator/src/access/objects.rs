@@ -257,9 +257,11 @@ async fn write_condition(
     object: AccessObject<'_>,
     condition: ConditionUpdate,
 ) -> kube::Result<()> {
-    let (before, metadata) = (object.status.cloned().unwrap_or_default(), object.metadata);
+    let before = object.status.cloned().unwrap_or_default();
+    let metadata = object.metadata;
     let generation = metadata.generation.unwrap_or_default();
-    let (readiness, now) = (Readiness::of_access(&condition), Time(Timestamp::now()));
+    let readiness = Readiness::of_access(&condition);
+    let now = Time(Timestamp::now());
     let after = ObjectStatus {
         observed_generation: Some(generation),
         conditions: readiness_conditions(&before.conditions, readiness, generation, &now),

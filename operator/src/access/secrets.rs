@@ -104,7 +104,8 @@ fn password(secret: &Secret, key: &str) -> Option<String> {
 
 /// Returns a text that changes with every change of the password, and possibly without one.
 fn version(secret: &Secret, key: &str) -> String {
-    let (uid, version) = (secret.uid(), secret.resource_version());
+    let uid = secret.uid();
+    let version = secret.resource_version();
     format!(
         "{}/{}/{key}",
         uid.unwrap_or_default(),

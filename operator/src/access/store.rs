@@ -90,7 +90,9 @@ impl AccessClient {
         passwords: &BTreeMap<String, String>,
         record: &mut AccessRecord,
     ) -> Result<CallErrors, Status> {
-        let (mut call_errors, mut rejected, mut changes) = (CallErrors::default(), Vec::new(), 0);
+        let mut call_errors = CallErrors::default();
+        let mut rejected = Vec::new();
+        let mut changes = 0;
         for call in calls {
             if call_errors.blocks_call(call) {
                 continue;

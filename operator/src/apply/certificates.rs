@@ -134,11 +134,13 @@ pub(super) async fn rotate_ca(
 /// Replaces the operator's CAs at once, with CAs that nothing connects to them. No member may run. The next pass issues new
 /// certificates.
 pub(super) async fn replace_cas(pass: &Pass<'_>) -> Result<(), Error> {
-    let (tls, namespace) = (&pass.outcome.tls, &pass.cluster().namespace);
+    let tls = &pass.outcome.tls;
+    let namespace = &pass.cluster().namespace;
     let other = tls.other.iter().flat_map(|other| &other.cas);
     let former: Vec<_> = tls.cas.iter().chain(other).collect();
     for former in former {
-        let (name, requested) = (&former.name, rotation_request(pass.object));
+        let name = &former.name;
+        let requested = rotation_request(pass.object);
         let next = Ca::create(name, former.peer, requested, SystemTime::now())?;
         patch_secret(pass.client(), namespace, name, &next.patch()).await?;
     }

@@ -40,10 +40,8 @@ pub(super) async fn patch(
     patch: &Value,
 ) -> kube::Result<()> {
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client, &cluster.namespace);
-    let (name, patch) = (
-        format!("data-{}", cluster.name_of(ordinal)),
-        Patch::Merge(patch),
-    );
+    let name = format!("data-{}", cluster.name_of(ordinal));
+    let patch = Patch::Merge(patch);
     claims
         .patch(&name, &PatchParams::default(), &patch)
         .await

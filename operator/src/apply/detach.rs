@@ -18,7 +18,8 @@ use crate::observe::{TOKEN_KEY, active_task};
 pub(super) async fn prepare_detach(pass: &Pass<'_>, incarnation: i64) -> Result<(), Error> {
     let task = active_task(&pass.observation.tasks).ok_or(Error::Outdated)?;
     let request = task.spec.detach_copy.as_ref().ok_or(Error::Outdated)?;
-    let (observed, operator) = (pass.observed(), operator_user(pass)?);
+    let observed = pass.observed();
+    let operator = operator_user(pass)?;
     let job = detach_job(observed, (task, request), incarnation, &operator);
     Ok(create_job(pass.client(), &observed.cluster, &job).await?)
 }

@@ -45,7 +45,8 @@ async fn record_in_status(
     pass: &Pass<'_>,
     change: impl Fn(&mut MetaStoreClusterStatus),
 ) -> kube::Result<()> {
-    let (object, clusters) = (pass.object, pass.api::<MetaStoreCluster>());
+    let object = pass.object;
+    let clusters = pass.api::<MetaStoreCluster>();
     let mut latest = object.clone();
     // A new cluster with the same name must not get this record.
     while latest.uid() == object.uid() {

@@ -47,7 +47,8 @@ pub(super) async fn remove(pass: &Pass<'_>, member: u64) -> Result<(), Error> {
 /// Returns whether a pod has been deleted, or is terminating, since the cluster was observed. The pod of the `removed`
 /// member does not count.
 async fn is_pod_missing(pass: &Pass<'_>, removed: u64) -> kube::Result<bool> {
-    let (observed, cluster) = (pass.observed(), pass.cluster());
+    let observed = pass.observed();
+    let cluster = pass.cluster();
     let pods: Api<Pod> = pass.api();
     let parameters = ListParams::default().labels(&format!("{CLUSTER_LABEL}={}", cluster.name));
     let existing = pods.list_metadata(&parameters).await?;

@@ -67,7 +67,8 @@ pub(crate) async fn apply(client: Client, object: &Value) -> kube::Result<()> {
 pub(super) async fn apply_object(client: Client, object: &Value) -> kube::Result<ObjectMeta> {
     let existing = owned_object(client.clone(), object).await?;
     let (api, name) = api_and_name(client, object);
-    let (mut desired, mut parameters) = (object.clone(), PatchParams::apply(FIELD_MANAGER));
+    let mut desired = object.clone();
+    let mut parameters = PatchParams::apply(FIELD_MANAGER);
     // An object that is created by another client meanwhile is not overwritten. A POST would also prevent that, but
     // later applies could not remove the fields that it sets.
     if let Some(existing) = existing {
@@ -85,7 +86,8 @@ pub(crate) async fn patch_secret(
     patch: &Value,
 ) -> kube::Result<()> {
     let secrets: Api<Secret> = Api::namespaced(client, namespace);
-    let (parameters, patch) = (PatchParams::default(), Patch::Merge(patch));
+    let parameters = PatchParams::default();
+    let patch = Patch::Merge(patch);
     secrets.patch(name, &parameters, &patch).await.map(drop)
 }
 

@@ -86,7 +86,8 @@ impl Pass<'_> {
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
         K: Clone + Debug + DeserializeOwned,
     {
-        let (api, parameters) = (self.api::<K>(), PatchParams::default());
+        let api = self.api::<K>();
+        let parameters = PatchParams::default();
         api.patch(name, &parameters, &Patch::Merge(patch)).await?;
         Ok(())
     }

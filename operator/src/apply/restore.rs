@@ -38,7 +38,8 @@ pub(super) async fn switch_over(pass: &Pass<'_>, pod: &str) -> kube::Result<()> 
 
 /// Creates the Job that tests whether a backup can replace the cluster's data.
 pub(super) async fn try_restore(pass: &Pass<'_>, incarnation: i64) -> Result<(), Error> {
-    let (observed, operator) = (pass.observed(), operator_user(pass)?);
+    let observed = pass.observed();
+    let operator = operator_user(pass)?;
     let (task, source) = ready_backup(pass, |restore| &restore.trial)?;
     let job = restore_trial_job(observed, task, source, incarnation, &operator);
     Ok(create_job(pass.client(), &observed.cluster, &job).await?)
@@ -47,7 +48,8 @@ pub(super) async fn try_restore(pass: &Pass<'_>, incarnation: i64) -> Result<(),
 /// Creates the Job that restores a backup next to the first member's data, and the first member's claim if that is
 /// missing.
 pub(super) async fn prepare_restore(pass: &Pass<'_>, incarnation: i64) -> Result<(), Error> {
-    let (observed, operator) = (pass.observed(), operator_user(pass)?);
+    let observed = pass.observed();
+    let operator = operator_user(pass)?;
     let (task, source) = ready_backup(pass, |restore| &restore.restoration)?;
     let is_missing = !observed.claims.contains_key(&0);
     let claim = is_missing.then(|| first_claim(&observed.cluster));

@@ -28,7 +28,8 @@ pub(super) async fn restore_template(
     source: TemplateSource,
     known: &KnownObjects,
 ) -> Result<Option<StatefulSet>, Error> {
-    let (observed, cluster) = (&observation.observed, &observation.observed.cluster);
+    let observed = &observation.observed;
+    let cluster = &observation.observed.cluster;
     let set = observation.set.as_ref().ok_or(Error::Outdated)?;
     let template = match source {
         TemplateSource::Spec => Some(stateful_set(cluster, 0)["spec"]["template"].take()),

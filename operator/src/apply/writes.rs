@@ -37,7 +37,8 @@ pub(crate) async fn execute_writes(
     writes: &[Write],
     known: &KnownObjects,
 ) -> Result<Outcome, Error> {
-    let (observed, cluster) = (&observation.observed, &observation.observed.cluster);
+    let observed = &observation.observed;
+    let cluster = &observation.observed.cluster;
     let mut outcome = Outcome {
         tls,
         ..Outcome::default()
@@ -81,7 +82,8 @@ async fn execute_write(
     write: &Write,
     known: &KnownObjects,
 ) -> Result<(), Error> {
-    let (cluster, tls) = (&observation.observed.cluster, &mut outcome.tls);
+    let cluster = &observation.observed.cluster;
+    let tls = &mut outcome.tls;
     match write {
         Write::CreateCa { .. } | Write::IssueCertificate(_) | Write::RequestCertificate(_) => {
             write_certificate(client, object, (cluster, tls), write, known).await

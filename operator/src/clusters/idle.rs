@@ -139,7 +139,8 @@ pub(super) async fn check_idle(
     let desired = context.desired_cluster(object);
     let tls = Certificates::read(&reader, &desired).await;
     let tls = tls.map_err(Error::Certificates)?;
-    let (known, runbooks) = (&context.known, &context.runbooks);
+    let known = &context.known;
+    let runbooks = &context.runbooks;
     let observation = &observe(&reader, object, desired, &tls, known, runbooks).await?;
     if !writes(&observation.observed, &observation.objects, runbooks).is_empty() {
         return Ok(None);
@@ -171,7 +172,8 @@ fn record_idle_pass(
     pause: Duration,
     idle: Arc<IdleCluster>,
 ) {
-    let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+    let namespace = object.namespace().unwrap_or_default();
+    let name = object.name_any();
     let metrics = &context.metrics;
     metrics.reconcile_succeeded(&namespace, &name, unix_seconds());
     context

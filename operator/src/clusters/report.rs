@@ -27,11 +27,9 @@ pub(super) async fn publish_step(
     if plan.step == Step::NoOp {
         return;
     }
-    let (namespace, name, reason) = (
-        object.namespace().unwrap_or_default(),
-        object.name_any(),
-        plan.reason.name(),
-    );
+    let namespace = object.namespace().unwrap_or_default();
+    let name = object.name_any();
+    let reason = plan.reason.name();
     let step = plan.step.to_string();
     let description = plan.step.description(&observation.observed);
     let (type_, note) = match result {

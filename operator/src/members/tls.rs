@@ -93,7 +93,8 @@ impl Service<Uri> for MemberConnector {
     }
 
     fn call(&mut self, address: Uri) -> Self::Future {
-        let (tls, name) = (self.tls.clone(), self.name.clone());
+        let tls = self.tls.clone();
+        let name = self.name.clone();
         let connected = self.tcp.call(address);
         async move {
             let socket = connected.await.map_err(io::Error::other)?;

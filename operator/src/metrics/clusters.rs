@@ -148,7 +148,8 @@ impl ClusterMetric {
     fn description(&self) -> prometheus::Result<Desc> {
         let cluster = ["namespace", "name"].iter();
         let labels = cluster.chain(self.labels).map(|&label| label.to_owned());
-        let (name, help) = (self.name.to_owned(), self.help.to_owned());
+        let name = self.name.to_owned();
+        let help = self.help.to_owned();
         Desc::new(name, help, labels.collect(), HashMap::new())
     }
 

@@ -28,7 +28,8 @@ pub(crate) async fn backups_of(
     let active = schedules
         .iter()
         .filter(|schedule| schedule.spec.cluster_name == cluster.name && !schedule.spec.suspended);
-    let (mut states, mut deadlines) = (Vec::new(), Vec::new());
+    let mut states = Vec::new();
+    let mut deadlines = Vec::new();
     let mut newest: Option<i64> = None;
     for schedule in active {
         states.push(health(schedule));

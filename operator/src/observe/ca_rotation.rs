@@ -24,7 +24,8 @@ pub(super) async fn observe_cas(
     existing: &[Ca],
     request: Option<&String>,
 ) -> (Vec<ObservedCa>, Vec<ObjectConflict>) {
-    let (mut cas, mut conflicts) = (Vec::new(), Vec::new());
+    let mut cas = Vec::new();
+    let mut conflicts = Vec::new();
     for ca in existing {
         let now = SystemTime::now();
         let state = ca.rotation_state(request, now);
@@ -78,8 +79,10 @@ async fn probe_members(
         let prober = TlsProber::new(&ca.signer.certificate, &pair);
         prober.map_err(|error| error.to_string())
     };
-    let (signer, other) = (new_prober(&ca.signer)?, new_prober(other)?);
-    let (signer, other) = (&signer, &other);
+    let signer = new_prober(&ca.signer)?;
+    let other = new_prober(other)?;
+    let signer = &signer;
+    let other = &other;
     let url = if ca.peer { peer_url } else { client_url };
     let mut probes = Vec::new();
     for ordinal in observed.pods.keys() {

@@ -82,10 +82,8 @@ impl Caches {
         namespace: &str,
         nodes: Option<Arc<NodeCache>>,
     ) -> (Self, ControllerEvents, BoxFuture<'static, ()>) {
-        let (clusters, access) = (
-            mpsc::channel(MAX_WAITING_CHANGES),
-            mpsc::channel(MAX_WAITING_CHANGES),
-        );
+        let clusters = mpsc::channel(MAX_WAITING_CHANGES);
+        let access = mpsc::channel(MAX_WAITING_CHANGES);
         let mut reflectors = Reflectors {
             client,
             namespace,

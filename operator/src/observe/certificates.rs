@@ -151,7 +151,8 @@ impl Certificates {
 
     /// Returns which of an issuer's certificates have expired.
     pub(super) fn expired(&self, cluster: &ClusterObject) -> Option<ExpiredCertificates> {
-        let (names, now) = (secrets(cluster), SystemTime::now());
+        let names = secrets(cluster);
+        let now = SystemTime::now();
         let is_expired = |name: &String| {
             let certificate = self
                 .secrets
@@ -207,7 +208,8 @@ impl Certificates {
                 other.unissued(&cluster)
             }
         });
-        let (errors, missing) = (self.errors(cluster), missing.unwrap_or_default());
+        let errors = self.errors(cluster);
+        let missing = missing.unwrap_or_default();
         if let Some(expired) = expired_before_change_condition(cluster, &errors, &missing) {
             return Some(expired);
         }

@@ -165,7 +165,8 @@ pub(super) trait ObjectWriter<K> {
 
 impl<K: Watched + Serialize> ObjectWriter<K> for CompactCache<K> {
     fn has_version(&self, object: &K) -> Option<bool> {
-        let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+        let namespace = object.namespace().unwrap_or_default();
+        let name = object.name_any();
         let version = self.version(&namespace, &name)?;
         Some(version.is_some() && version.as_deref() == object.meta().resource_version.as_deref())
     }
@@ -197,7 +198,8 @@ impl<K: Watched + Serialize> ObjectWriter<K> for CompactCache<K> {
 
 impl<K: Watched> ObjectWriter<K> for (Store<K>, Writer<K>) {
     fn has_version(&self, object: &K) -> Option<bool> {
-        let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+        let namespace = object.namespace().unwrap_or_default();
+        let name = object.name_any();
         let cached = caches::find(&self.0, &namespace, &name)?;
         Some(
             cached.is_some_and(|cached| {

@@ -87,7 +87,8 @@ pub(crate) fn combined_trust(cluster: &ClusterObject, tls: &Certificates) -> Opt
     let stored = tls.secrets.get(&trust_secret(cluster)?);
     // Before the change starts, the Secret may be that of another change, which was cancelled.
     let stored = stored.filter(|_| cluster.issuer_change.phase.is_some());
-    let (names, other_names) = (secrets(cluster), secrets(&other));
+    let names = secrets(cluster);
+    let other_names = secrets(&other);
     let combine = |file: &'static str, name: &str, other_name: &str| {
         let trusted = |tls: &Certificates, name: &str| text_value(tls.secrets.get(name)?, "ca.crt");
         let stored = stored.and_then(|stored| text_value(stored, file));
@@ -145,7 +146,8 @@ async fn accept_other_issuer(
     }
     let names = secrets(other);
     let prober = |name: &str, trust: &str| {
-        let (secret, trusted) = (other_tls.secrets.get(name)?, trust_secret(cluster)?);
+        let secret = other_tls.secrets.get(name)?;
+        let trusted = trust_secret(cluster)?;
         let pair = PemKeyPair {
             certificate: text_value(secret, "tls.crt")?,
             key: text_value(secret, "tls.key")?,

@@ -77,7 +77,8 @@ async fn pending_cause(reader: &Reader, job: &Job, pods: &[Pod]) -> kube::Result
             None => Ok(None),
         };
     };
-    let (age, status) = (now - created(pod), pod.status.as_ref());
+    let age = now - created(pod);
+    let status = pod.status.as_ref();
     let is_pending = status.is_some_and(|status| status.phase.as_deref() == Some("Pending"));
     if !is_pending || age < START_GRACE_SECONDS {
         return Ok(None);

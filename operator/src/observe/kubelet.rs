@@ -293,10 +293,8 @@ fn startup_seconds(pod: &Pod) -> Option<i64> {
     let mut containers = containers.iter();
     let member = containers.find(|container| container.name == MEMBER_CONTAINER)?;
     let running = member.state.as_ref()?.running.as_ref()?;
-    let (started, ready) = (
-        running.started_at.as_ref()?,
-        ready.last_transition_time.as_ref()?,
-    );
+    let started = running.started_at.as_ref()?;
+    let ready = ready.last_transition_time.as_ref()?;
     Some(ready.0.as_second() - started.0.as_second())
 }
 

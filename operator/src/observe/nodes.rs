@@ -126,10 +126,8 @@ async fn node_of_backup(
     let RestoreProgress::Ready(backup) = &observed.in_place_restore.as_ref()?.restoration else {
         return None;
     };
-    let (namespace, name) = (
-        &observed.cluster.namespace,
-        &backup.file.claim.as_ref()?.name,
-    );
+    let namespace = &observed.cluster.namespace;
+    let name = &backup.file.claim.as_ref()?.name;
     let claim: PersistentVolumeClaim = reader.get(namespace, name).await.ok()??;
     let volume = claim.spec.as_ref()?.volume_name.as_ref()?;
     let label = reader.node_watch()?.cache.local_volume(volume)?.label;

@@ -34,7 +34,8 @@ pub(crate) async fn is_password_port_open(
     reader: &Reader,
     cluster: &ClusterObject,
 ) -> kube::Result<bool> {
-    let (reader, namespace) = (reader.without_caches(), &cluster.namespace);
+    let reader = reader.without_caches();
+    let namespace = &cluster.namespace;
     let set = reader.get::<StatefulSet>(namespace, &cluster.name).await?;
     let label = format!("{CLUSTER_LABEL}={}", cluster.name);
     let pods = reader.list::<Pod>(namespace, &label).await?;

@@ -149,8 +149,10 @@ impl Reader {
     /// Returns the metadata of the existing object with the kind and name of `object`, whatever its owner.
     pub(crate) async fn metadata(&self, object: &Value) -> kube::Result<Option<ObjectMeta>> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let (kind, metadata) = (text(&object["kind"]), &object["metadata"]);
-        let (namespace, name) = (text(&metadata["namespace"]), text(&metadata["name"]));
+        let kind = text(&object["kind"]);
+        let metadata = &object["metadata"];
+        let namespace = text(&metadata["namespace"]);
+        let name = text(&metadata["name"]);
         let caches = self.usable_caches(&namespace);
         if let Some(existing) = caches.and_then(|caches| caches.metadata(&kind, &namespace, &name))
         {

@@ -129,7 +129,8 @@ fn next_claim(set: &StatefulSet, ordinal: Ordinal) -> Option<PersistentVolumeCla
 
 /// Returns the pod that the StatefulSet controller creates for an ordinal, with all that quotas and policies evaluate.
 fn next_pod(set: &StatefulSet, ordinal: Ordinal) -> Option<Pod> {
-    let (name, set_spec) = (format!("{}-{ordinal}", set.name_any()), set.spec.as_ref()?);
+    let name = format!("{}-{ordinal}", set.name_any());
+    let set_spec = set.spec.as_ref()?;
     let template = set_spec.template.metadata.clone().unwrap_or_default();
     let mut labels = template.labels.unwrap_or_default();
     labels.extend([

@@ -37,7 +37,8 @@ pub(crate) async fn restore_progress(
     else {
         return Ok(None);
     };
-    let (namespace, job) = (&cluster.namespace, restore_name(cluster));
+    let namespace = &cluster.namespace;
+    let job = restore_name(cluster);
     let progress = match &bootstrap.restore {
         Some(source) => job_progress(reader, namespace, &job, source).await,
         None => migration_progress(reader, namespace, &job).await,

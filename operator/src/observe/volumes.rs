@@ -69,7 +69,8 @@ fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
     let owners = claim.owner_references().iter();
     let mut clusters = owners.filter(|owner| owner.kind == CLUSTER_KIND);
     let owner = clusters.next().map(|owner| owner.uid == cluster);
-    let (status, annotations) = (claim.status.as_ref(), claim.annotations());
+    let status = claim.status.as_ref();
+    let annotations = claim.annotations();
     let mut conditions = status
         .iter()
         .flat_map(|status| status.conditions.iter().flatten());

@@ -34,7 +34,8 @@ impl Workload {
         is_bootstrapped: bool,
     ) -> kube::Result<Self> {
         let labels = format!("{CLUSTER_LABEL}={}", cluster.name);
-        let (namespace, isolation) = (&cluster.namespace, isolation_pod_name(cluster));
+        let namespace = &cluster.namespace;
+        let isolation = isolation_pod_name(cluster);
         let (set, isolation_pod, pods, claims) = tokio::try_join!(
             reader.get::<StatefulSet>(namespace, &cluster.name),
             reader.get::<Pod>(namespace, &isolation),

@@ -129,7 +129,8 @@ pub(super) async fn delete_backup(
     cluster: &ClusterObject,
     backup: &MetaStoreBackup,
 ) -> kube::Result<Option<ConditionUpdate>> {
-    let (namespace, uid) = (&cluster.namespace, backup.uid().unwrap_or_default());
+    let namespace = &cluster.namespace;
+    let uid = backup.uid().unwrap_or_default();
     let name = backup.name_any();
     let file_problem =
         |error: String| backup_problem(format!("the file of {name} could not be deleted: {error}"));

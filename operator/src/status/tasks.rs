@@ -18,7 +18,8 @@ pub(crate) async fn record_tasks(
     object: MetaStoreCluster,
     tasks: &[MetaStoreTask],
 ) -> kube::Result<MetaStoreCluster> {
-    let (next, now) = (active_task(tasks), Time(Timestamp::now()));
+    let next = active_task(tasks);
+    let now = Time(Timestamp::now());
     let history = history::updated(history_of(&object), tasks, next, &now);
     if history == history_of(&object) {
         return Ok(object);
@@ -78,7 +79,8 @@ fn status(
     let before = task.status.clone().unwrap_or_default();
     let started = task::start_task(&observation.observed, &task_state(task));
     let condition = task::task_condition(&observation.observed, &started);
-    let (is_finished, is_rejected) = (condition.status.is_some(), condition.status == Some(false));
+    let is_finished = condition.status.is_some();
+    let is_rejected = condition.status == Some(false);
     let survivor = task.spec.recover_quorum.as_ref().filter(|_| !is_rejected);
     let generation = task.metadata.generation.unwrap_or_default();
     TaskStatus {

@@ -76,7 +76,8 @@ impl Ca {
                 key: text_value(secret, &format!("{name}.key"))?,
             })
         };
-        let (other, annotations) = (pair("other"), secret.annotations());
+        let other = pair("other");
+        let annotations = secret.annotations();
         let phase = annotations
             .get(PHASE_ANNOTATION)
             .and_then(|name| RotationPhase::from_name(name));

@@ -20,8 +20,10 @@ struct Certificate {
 /// Returns the validity of `tls.crt` and of `ca.crt`, if the Secret has them.
 pub(crate) fn validities(secret: &Secret) -> Vec<CertificateValidity> {
     let read = |file| text_value(secret, file).map(|text| certificates(&text));
-    let (presented, trusted) = (read("tls.crt"), read("ca.crt"));
-    let (presented, trusted) = (presented.unwrap_or_default(), trusted.unwrap_or_default());
+    let presented = read("tls.crt");
+    let trusted = read("ca.crt");
+    let presented = presented.unwrap_or_default();
+    let trusted = trusted.unwrap_or_default();
     // During a CA rotation both CAs are trusted, but only the expiry of the issuing one matters.
     let has_issued = |ca: &&Certificate| presented.iter().any(|leaf| leaf.issuer == ca.subject);
     let cas = trusted.iter().filter(has_issued);

@@ -40,7 +40,8 @@ pub(crate) async fn handle_request(
     }
     let (head, body) = request.into_parts();
     let text = BodyText::of(body, connection_info.state.requests.clone());
-    let (path, connection) = (head.uri.path(), &connection_info.state);
+    let path = head.uri.path();
+    let connection = &connection_info.state;
     respond(
         interceptor,
         &head.method,

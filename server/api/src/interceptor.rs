@@ -200,7 +200,8 @@ impl Interceptor {
         call: &mut AcceptedCall,
         message: impl Future<Output = Result<Bytes, grpc::Status>>,
     ) -> LargeReply {
-        let (method, call_metadata) = (call.method, &call.call_metadata);
+        let method = call.method;
+        let call_metadata = &call.call_metadata;
         let request_metrics = &mut call.request_metrics;
         let credentials = &call_metadata.credentials;
         let mut slow_log =
@@ -267,7 +268,8 @@ impl Interceptor {
             mut request_metrics,
         } = call;
         if call_metadata.requires_leader {
-            let (status, checks) = (self.status.clone(), self.leaderless_checks.clone());
+            let status = self.status.clone();
+            let checks = self.leaderless_checks.clone();
             if !leader_monitor::wait_for_election(status, checks).await {
                 request_metrics.finish(error::NO_LEADER.code());
                 return Err(error::NO_LEADER);

@@ -130,8 +130,9 @@ impl Reservation {
         &self,
         progress: &Arc<Progress>,
     ) -> impl Future<Output = ()> + Send + use<> {
-        let (budget, demand, progress) =
-            (self.budget.clone(), self.demand(), Arc::downgrade(progress));
+        let budget = self.budget.clone();
+        let demand = self.demand();
+        let progress = Arc::downgrade(progress);
         async move {
             progress::wait_stalled(progress, budget.stall_timeout, demand).await;
             budget.metrics.stalls.inc();
@@ -306,7 +307,8 @@ impl ResponseShare {
         T: Send + 'static,
         F: FnOnce() -> Result<T, RpcError> + Send + 'static,
     {
-        let (own, all) = (self.reader.clone(), self.budget.readers.clone());
+        let own = self.reader.clone();
+        let all = self.budget.readers.clone();
         let task = AbortOnDropHandle::new(tokio::spawn(async move {
             let turn = (own.acquire_owned().await, all.acquire_owned().await);
             let reading = metastore_blocking::spawn_blocking(move || {

@@ -83,7 +83,8 @@ impl<'a> SlowRequestGuard<'a> {
 
     #[cold]
     fn warn(&self, took: Duration, code: Code, response: Option<&UnaryResponse>) {
-        let (log, method) = (self.log, self.method);
+        let log = self.log;
+        let method = self.method;
         let message = self.request.as_ref();
         let request = message.and_then(|message| log.decode_for_log(method, message));
         let stats = match (&request, message) {
@@ -258,7 +259,8 @@ fn user(authorizer: &Authorizer, credentials: &Credentials) -> impl Display {
 fn write_range_response(f: &mut fmt::Formatter<'_>, response: &UnaryResponse) -> fmt::Result {
     let kvs = response_fields(response).filter(|field| field.tag == RANGE_KVS);
     let unread = response.unread().map_or(0, |unread| unread.count);
-    let (count, size) = (kvs.count() + unread, response.len());
+    let count = kvs.count() + unread;
+    let size = response.len();
     write!(f, "range_response_count:{count} size:{size}")
 }
 

@@ -96,7 +96,8 @@ impl Database {
 
     /// Returns the bucket with this name, if it exists.
     pub fn bucket(&self, name: &[u8]) -> Result<Option<Bucket<'_>>, Error> {
-        let (mut value, mut remaining_pages) = (None, self.pages);
+        let mut value = None;
+        let mut remaining_pages = self.pages;
         self.root().walk(&mut remaining_pages, &mut |element| {
             if element.flags & IS_BUCKET != 0 && element.key == name {
                 value = Some(element.value.to_vec());
@@ -116,7 +117,8 @@ impl Database {
     /// # Errors
     /// Fails like [`Bucket::for_each`], also if several buckets share a page.
     pub fn for_each(&self, visit: &mut BucketVisitor<'_>) -> Result<(), Error> {
-        let (mut buckets, mut remaining_pages) = (Vec::new(), self.pages);
+        let mut buckets = Vec::new();
+        let mut remaining_pages = self.pages;
         self.root().walk(&mut remaining_pages, &mut |element| {
             if element.flags & IS_BUCKET != 0 {
                 buckets.push((element.key.to_vec(), element.value.to_vec()));
@@ -315,8 +317,10 @@ impl Page {
             let number = u32_at(&self.bytes, start + at);
             number.ok_or(corrupt(self.id, "its elements exceed its size"))
         };
-        let (flags, position) = (number(0)?, number(4)? as usize);
-        let (key, value) = (number(8)? as usize, number(12)? as usize);
+        let flags = number(0)?;
+        let position = number(4)? as usize;
+        let key = number(8)? as usize;
+        let value = number(12)? as usize;
         let data = self.bytes.get(start + position..);
         let data = data.and_then(|data| data.split_at_checked(key));
         let (key, rest) = data.ok_or(corrupt(self.id, "a key extends beyond it"))?;

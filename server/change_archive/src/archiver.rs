@@ -156,10 +156,13 @@ impl ChangeArchiver<'_> {
         let mut hash = Box::pin(self.next_hash(source));
         let mut poll_interval = interval(POLL_INTERVAL);
         poll_interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut probing, mut last_probed) = (None, Instant::now());
-        let (mut last_written, mut stopping) = (None::<Instant>, None::<Instant>);
+        let mut probing = None;
+        let mut last_probed = Instant::now();
+        let mut last_written = None::<Instant>;
+        let mut stopping = None::<Instant>;
         // The last file must have the revision of the first probe that begins after the request to stop.
-        let (mut is_final_probe, mut final_revision) = (false, None);
+        let mut is_final_probe = false;
+        let mut final_revision = None;
         loop {
             let mut probed = None;
             tokio::select! {
@@ -287,7 +290,8 @@ impl ChangeArchiver<'_> {
     ) -> anyhow::Result<(S::Watch, i64)> {
         let probe = probe(source, 0, Vec::new()).await?;
         let end = self.recorder.end();
-        let (current, archived) = (probe.revision, end.file.revision);
+        let current = probe.revision;
+        let archived = end.file.revision;
         if current < archived {
             let message =
                 format!("the cluster is at revision {current}, and revision {archived} is kept");
@@ -328,10 +332,8 @@ impl ChangeArchiver<'_> {
         &self,
         source: &'s S,
     ) -> impl Future<Output = Option<HashKvResponse>> + use<'s, S> {
-        let (start, compacted) = (
-            self.recorder.end().file.revision,
-            self.recorder.compact_revision(),
-        );
+        let start = self.recorder.end().file.revision;
+        let compacted = self.recorder.compact_revision();
         let last_hashed = self.last_hashed;
         async move {
             if let Some(at) = last_hashed {

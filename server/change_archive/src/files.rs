@@ -277,7 +277,8 @@ pub struct ArchiveReader {
 impl ArchiveReader {
     /// Opens the directory of an archive, or its concatenated files. Each file may be compressed with gzip.
     pub fn open(path: &Path) -> anyhow::Result<Self> {
-        let (mut files, mut ignored) = (vec![(None, path.to_owned())], Vec::new());
+        let mut files = vec![(None, path.to_owned())];
+        let mut ignored = Vec::new();
         if path.is_dir() {
             files = list(path).with_context(|| path.display().to_string())?;
             let foreign = files.partition_point(|(name, _)| name.is_none());

@@ -53,7 +53,8 @@ impl<'e> HistoryCheck<'e> {
 
     /// Compares the last change of a revision that the engine has.
     pub(crate) fn compare_newest(&mut self, event: &Event) -> anyhow::Result<()> {
-        let (main, key) = (revision(event), record_of(event)?.key);
+        let main = revision(event);
+        let key = record_of(event)?.key;
         ensure!(main > 0, "a change without a revision");
         let [from, to] = [main, main + 1].map(|main| Revision::start_of(main).to_key());
         let mut stored = None;

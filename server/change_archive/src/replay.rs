@@ -378,7 +378,8 @@ impl<'e> ChangeReplay<'e> {
 
     /// Removes changes that are already applied or exceed the target. Returns whether any exceeded it.
     fn filter_changes(&mut self, response: &mut WatchResponse) -> anyhow::Result<bool> {
-        let (complete, end) = (self.changes.complete_through(), self.end);
+        let complete = self.changes.complete_through();
+        let end = self.end;
         let is_reached = response.events.iter().any(|event| revision(event) > end);
         response
             .events
@@ -386,7 +387,8 @@ impl<'e> ChangeReplay<'e> {
         // The last transaction before the target is complete if another one follows.
         response.fragment &= !is_reached;
         for event in &response.events {
-            let (last, next) = (self.last, revision(event));
+            let last = self.last;
+            let next = revision(event);
             ensure!(next == last || next == last + 1, missing_error(last, next));
             self.last = next;
         }

@@ -40,7 +40,8 @@ impl Copies {
 
     /// Copies a directory. Returns the copy, and the files in which zeros replace what the disk cannot read.
     pub(crate) fn copy(&self, from: &Path, name: &str) -> anyhow::Result<(PathBuf, Vec<PathBuf>)> {
-        let (to, mut unreadable) = (self.empty(name)?, Vec::new());
+        let to = self.empty(name)?;
+        let mut unreadable = Vec::new();
         copy_directory(from, &to, &mut unreadable)
             .with_context(|| format!("copy {} to {}", from.display(), to.display()))?;
         Ok((to, unreadable))
@@ -70,7 +71,8 @@ impl Drop for Copies {
 fn copy_directory(from: &Path, to: &Path, unreadable: &mut Vec<PathBuf>) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let name = entry?.file_name();
-        let (from, to) = (from.join(&name), to.join(&name));
+        let from = from.join(&name);
+        let to = to.join(&name);
         let is_table = from.extension().is_some_and(|extension| extension == "sst");
         if from.is_file() {
             let is_linked = is_table && fs::hard_link(&from, &to).is_ok();
@@ -93,7 +95,9 @@ fn copy_file(from: &Path, to: &Path) -> io::Result<bool> {
         Err(error) if error.raw_os_error() == Some(EIO) => {}
         copied => return copied.map(|_| true),
     }
-    let (mut target, bytes, mut is_whole) = (File::create(to)?, source.metadata()?.len(), true);
+    let mut target = File::create(to)?;
+    let bytes = source.metadata()?.len();
+    let mut is_whole = true;
     for offset in (0..bytes).step_by(PAGE_BYTES) {
         let page = &mut [0; PAGE_BYTES][..(bytes - offset).min(PAGE_BYTES as u64) as usize];
         is_whole &= source.read_exact_at(page, offset).is_ok();

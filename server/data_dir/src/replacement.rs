@@ -212,7 +212,8 @@ pub fn stage(location: &Location, identity: &Identity, unix_time: u64) -> anyhow
     let staged = building.join(STAGED);
     create_member(&staged.join("member"), location.engine)?;
     identity.save(&staged)?;
-    let (file, name) = (staged.join(NAME_FILE), Repair { number, unix_time }.name());
+    let file = staged.join(NAME_FILE);
+    let name = Repair { number, unix_time }.name();
     let inode = member_inode(location).map_or(0, |(_, inode)| inode);
     replace_file(
         &file,
@@ -237,10 +238,8 @@ pub fn finish(location: &Location) -> anyhow::Result<Option<PathBuf>> {
     }
     let repair = Repair::parse(name).context("the name of the repair is corrupt")?;
     let name = Path::new(DAMAGED_DIR).join(repair.name());
-    let (member, aside) = (
-        location.directory.join("member"),
-        location.directory.join(&name),
-    );
+    let member = location.directory.join("member");
+    let aside = location.directory.join(&name);
     create_private_dir(&aside)?;
     if member.exists() {
         let _stopped = lock(&member)?;

@@ -252,7 +252,8 @@ impl Saver<'_> {
     ) -> anyhow::Result<SavedMember> {
         let (store, writer) = Store::open(engine.clone(), metastore_mvcc::Options::default())?;
         let mut machine = StateMachine::open(store.clone(), writer, Default::default())?;
-        let (mut saved, mut has_end) = (SavedMember::default(), self.has_log_end);
+        let mut saved = SavedMember::default();
+        let mut has_end = self.has_log_end;
         let losses = &mut saved.losses;
         if let Some(known) = incomplete {
             losses.extend((!known.has_revisions).then_some(Loss::Revisions));

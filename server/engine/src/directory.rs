@@ -251,7 +251,8 @@ fn format_text(kind: Kind, version: u32) -> String {
 }
 
 fn write_format(path: &Path, kind: Kind, version: u32) -> Result<(), Error> {
-    let (temporary, name) = (path.join(FORMAT_TEMPORARY), path.join(FORMAT));
+    let temporary = path.join(FORMAT_TEMPORARY);
+    let name = path.join(FORMAT);
     let text = format_text(kind, version);
     replace_file(&name, &temporary, text.as_bytes()).map_err(Error::io("write", &name))
 }

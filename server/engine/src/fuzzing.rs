@@ -83,7 +83,9 @@ fn with_checksums(dump: &[u8]) -> Vec<u8> {
     let mut at = HEADER_BYTES;
     while let Some(header) = dump.get(at..at + BLOCK_HEADER_BYTES) {
         let number = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|byte| header[at + byte]));
-        let (payload_bytes, rows, space) = (number(0) as usize, number(4), header[8]);
+        let payload_bytes = number(0) as usize;
+        let rows = number(4);
+        let space = header[8];
         let end = at + BLOCK_HEADER_BYTES + payload_bytes;
         let Some(block) = dump.get_mut(at..end) else {
             break;

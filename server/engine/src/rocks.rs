@@ -155,10 +155,8 @@ impl RocksEngine {
 
     /// Adapts the size of the memtables to that of the database. Flushes before a write if they have nearly used up the memory budget.
     fn wait_for_memory(&self) -> Result<(), Error> {
-        let (used, max_bytes) = (
-            self.memtables.get_usage(),
-            options::max_memtable_bytes(&self.options.lock()),
-        );
+        let used = self.memtables.get_usage();
+        let max_bytes = options::max_memtable_bytes(&self.options.lock());
         if used > self.memtables.get_buffer_size() / 2 {
             self.resize_memtables();
         }

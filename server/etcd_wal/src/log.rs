@@ -57,7 +57,9 @@ impl RaftLog {
     pub fn read(directory: &Path, index: u64) -> Result<Self, Error> {
         let segments = select_segments(directory, index)?;
         let mut content = LogContent::default();
-        let (mut crc, mut offset, mut is_torn) = (0, 0, false);
+        let mut crc = 0;
+        let mut offset = 0;
+        let mut is_torn = false;
         for (at, segment) in segments.iter().enumerate() {
             let is_last = at + 1 == segments.len();
             let mut reader = SegmentReader::open(segment.path(directory), is_last)?;
@@ -93,7 +95,8 @@ impl RaftLog {
         let segments = select_segments(directory, u64::MAX)?;
         let last = segments.last().ok_or_else(|| missing_ids(directory))?;
         let mut reader = SegmentReader::open(last.path(directory), true)?;
-        let (mut content, mut crc) = (LogContent::default(), 0);
+        let mut content = LogContent::default();
+        let mut crc = 0;
         while let Some(record) = reader.next_record(&mut crc)? {
             let result = content.add(&record, u64::MAX, &mut crc);
             result.map_err(|reason| reader.corrupt(reason))?;

@@ -21,7 +21,8 @@ impl Writer {
         );
         store.flush()?;
         self.stop_threads();
-        let (engine, mut batch) = (store.engine(), Batch::new());
+        let engine = store.engine();
+        let mut batch = Batch::new();
         // A store has at most one empty record, as in etcd. The compaction revision is enough to raise the revision, so an
         // unreadable value does not prevent the recovery of a last copy.
         match find_empty_record(&*engine, store.compact_revision()) {

@@ -84,7 +84,8 @@ fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<Option<CompactionH
     // Their events are created from versions that this compaction removes. The engine has them.
     let runs = shared.recent.write().evict_runs(to);
     drop(runs);
-    let (since, mut locked) = (Instant::now(), Duration::ZERO);
+    let since = Instant::now();
+    let mut locked = Duration::ZERO;
     let metrics = &shared.metrics;
     let hash = shared.hash_before_compaction(from, to)?;
     let mut started = Instant::now();

@@ -235,7 +235,8 @@ impl StoreInner {
         if runs.is_empty() {
             return Some(events);
         }
-        let (mut tail, mut copied) = (Vec::new(), 0);
+        let mut tail = Vec::new();
+        let mut copied = 0;
         for (before, run) in runs {
             tail.extend_from_slice(&events[copied..before]);
             copied = before;

@@ -6,7 +6,8 @@ pub fn human_size(bytes: u64) -> String {
     if bytes < 10 {
         return format!("{bytes} B");
     }
-    let (mut unit, mut scale) = (0, 1_u64);
+    let mut unit = 0;
+    let mut scale = 1_u64;
     while bytes / scale >= 1000 {
         scale *= 1000;
         unit += 1;

@@ -130,7 +130,8 @@ impl IndexLoader {
 
 /// Adds a version to the index, which must have all earlier ones of the key.
 fn add_version(index: &mut Index, key: &[u8], row: &Row, compacted: i64) {
-    let (mut superseded, mut is_new) = (None, false);
+    let mut superseded = None;
+    let mut is_new = false;
     index.tree.edit(key, &mut |entry| match entry {
         Some(entry) => {
             superseded = Some(entry.current);
@@ -162,7 +163,8 @@ impl<'b> Iterator for BatchEntries<'b, '_> {
     type Item = (&'b [u8], KeyVersions);
 
     fn next(&mut self) -> Option<Self::Item> {
-        let (batch, mut item) = (self.batch, None::<Self::Item>);
+        let batch = self.batch;
+        let mut item = None::<Self::Item>;
         while let Some(((_, at), rest)) = self.order.split_first() {
             let row = &batch.rows[*at as usize];
             let key = batch.key(row);

@@ -163,7 +163,8 @@ impl RecentEvents {
 
     pub(crate) fn append_run(&mut self, run: DeletionRun) {
         self.assert_is_new(run.start);
-        let (first, bytes) = (self.next, size_of::<Chunk>() + run.memory_cost());
+        let first = self.next;
+        let bytes = size_of::<Chunk>() + run.memory_cost();
         self.next += u64::from(run.count);
         self.bytes += bytes;
         // A deletion of scattered keys can have a single event between two runs.

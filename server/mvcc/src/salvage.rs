@@ -154,7 +154,8 @@ fn scan_revisions(
     space: Keyspace,
     visit: Visitor<'_>,
 ) -> Result<bool, Error> {
-    let (mut from, mut is_complete) = (Some(0), source.is_complete[space as usize]);
+    let mut from = Some(0);
+    let mut is_complete = source.is_complete[space as usize];
     while let Some(mut main) = from.take() {
         let start = Revision::start_of(main).to_key();
         let read = scan(&*source.rows, space, &start, &mut |key, row| {

@@ -172,7 +172,8 @@ impl Store {
     /// Returns etcd's hash of all data up to `revision`. 0 stands for the newest revision; a negative revision includes
     /// no data.
     pub fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
-        let (shared, since) = (self.slot.load_full(), Instant::now());
+        let shared = self.slot.load_full();
+        let since = Instant::now();
         let hash = shared.hash_kv(revision)?;
         shared.metrics.hash_kv.observe_duration(since.elapsed());
         Ok(hash)
@@ -226,7 +227,8 @@ impl Store {
         let mut from: Vec<u8> = Vec::new();
         loop {
             let mut leased: Vec<(Box<[u8]>, i64)> = Vec::new();
-            let (mut keys, mut bytes) = (0, 0);
+            let mut keys = 0;
+            let mut bytes = 0;
             let mut next = None;
             let key_range = KeyRange {
                 from: from.as_slice(),
@@ -355,7 +357,8 @@ impl Collect for Store {
     fn collect_metrics(&self, scrape: &mut Scrape) {
         let shared = self.slot.load_full();
         shared.metrics.collect_metrics(scrape);
-        let (engine, persister) = (&shared.engine, shared.persister.counts());
+        let engine = &shared.engine;
+        let persister = shared.persister.counts();
         let stored = engine.stored_records().unwrap_or_default();
         let size = self.logical_bytes();
         let cached_bytes = shared.index.read().cached_bytes();

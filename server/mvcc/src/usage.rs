@@ -37,7 +37,8 @@ impl Grouping {
             Self::Resources(depth) => (depth, depth > 1),
             Self::Segments(depth) => (depth, false),
         };
-        let (mut end, mut remaining) = (0, depth);
+        let mut end = 0;
+        let mut remaining = depth;
         let mut may_extend = has_resources;
         while remaining > 0 {
             let start = end.max(1).min(key.len());

@@ -219,7 +219,8 @@ pub struct Txn<'w> {
 
 impl Txn<'_> {
     pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, lease: i64) -> PutResult {
-        let (key, value) = (key.as_ref(), value.as_ref());
+        let key = key.as_ref();
+        let value = value.as_ref();
         let revision = self.next_revision();
         self.operations.puts += 1;
         self.operations.put_bytes += (key.len() + value.len()) as u64;

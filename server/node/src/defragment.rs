@@ -8,8 +8,10 @@ use metastore_mvcc::{Store, human_size};
 /// Defragments the engine; blocks until it is done. The size of the database is that of `Status`, which only a
 /// compaction reduces, so the size on the disk is logged too.
 pub(crate) fn run(store: &Store) -> Result<(), metastore_engine::Error> {
-    let (engine, since) = (store.engine(), Instant::now());
-    let (before, disk_before) = (store.logical_bytes(), engine.disk_bytes());
+    let engine = store.engine();
+    let since = Instant::now();
+    let before = store.logical_bytes();
+    let disk_before = engine.disk_bytes();
     tracing::info!(
         current_db_size_bytes = before,
         current_db_size = human_size(before),
@@ -26,7 +28,8 @@ pub(crate) fn run(store: &Store) -> Result<(), metastore_engine::Error> {
         );
         ControlFlow::Continue(())
     })?;
-    let (after, disk_after) = (store.logical_bytes(), engine.disk_bytes());
+    let after = store.logical_bytes();
+    let disk_after = engine.disk_bytes();
     let difference = after.checked_signed_diff(before);
     tracing::info!(
         current_db_size_bytes_diff = difference,

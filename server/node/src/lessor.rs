@@ -96,7 +96,8 @@ impl Lessor {
             } else {
                 lease.ttl
             };
-            let (ttl, mut deadline) = (lease.ttl, now + seconds(remaining) + extension);
+            let ttl = lease.ttl;
+            let mut deadline = now + seconds(remaining) + extension;
             if revoking.contains(&lease.id) {
                 lessor.revoking.insert(lease.id);
                 deadline = now;

@@ -72,7 +72,8 @@ impl Membership {
     pub async fn remove_member(&self, id: u64) -> Result<Arc<Members>, Error> {
         if self.rules.strict {
             self.raft.probe_members().await;
-            let (is_reachable, is_healthy) = (|id| self.is_reachable(id), |id| self.is_healthy(id));
+            let is_reachable = |id| self.is_reachable(id);
+            let is_healthy = |id| self.is_healthy(id);
             may_remove(&self.view.members(), id, is_reachable, is_healthy)
                 .inspect_err(|error| self.warn_rejected_removal(id, error))?;
         }

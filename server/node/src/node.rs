@@ -306,7 +306,8 @@ impl Node {
 
     /// Returns the content of `/version` for the client and the peer port.
     pub fn versions_json(&self) -> String {
-        let (server, storage) = (&self.versions().server, self.storage_version());
+        let server = &self.versions().server;
+        let storage = self.storage_version();
         let members = self.view().members();
         let cluster = members.cluster_version().unwrap_or("not_decided");
         format!(r#"{{"etcdserver":"{server}","etcdcluster":"{cluster}","storage":"{storage}"}}"#)
@@ -322,7 +323,8 @@ impl Node {
 
     /// Returns the bytes of memory that this member needs with this number of client connections.
     pub fn required_memory(&self, connections: u64) -> u64 {
-        let (store, engine) = (self.store(), self.store().engine());
+        let store = self.store();
+        let engine = self.store().engine();
         let index = store.index_size();
         let sizes = store.changed_sizes().unwrap_or(self.inner.initial_sizes);
         let demand = MemoryDemand {
@@ -420,7 +422,8 @@ impl Node {
 
     /// Returns the hash of all data of this member, which equals that of its snapshot file.
     pub async fn hash(&self) -> Result<u32, Error> {
-        let (store, metrics) = (self.inner.store.clone(), self.inner.metrics.clone());
+        let store = self.inner.store.clone();
+        let metrics = self.inner.metrics.clone();
         let hashed = metastore_blocking::spawn_blocking(move || {
             let since = Instant::now();
             let hash = metastore_snapshot::hash(&store.snapshot()?)?;
@@ -538,7 +541,8 @@ impl Collect for Node {
             may_have_auth,
             scrape,
         );
-        let (status, members) = (self.status(), self.view().members());
+        let status = self.status();
+        let members = self.view().members();
         let indexes = self.reported_indexes(&status);
         let hex = |id: u64| format!("{id:x}");
         let alarms = self.view().alarms(AlarmType::None).into_iter();

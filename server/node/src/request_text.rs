@@ -103,7 +103,8 @@ fn write_request(f: &mut Formatter<'_>, request: &Request) -> fmt::Result {
         Request::LeaseRevoke(r) => write!(f, "lease_revoke:<id:{:016x}>", r.id),
         Request::LeaseCheckpoint(_) => f.write_str("lease_checkpoint:<>"),
         Request::Alarm(r) => {
-            let (action, alarm) = (r.action().as_str_name(), r.alarm().as_str_name());
+            let action = r.action().as_str_name();
+            let alarm = r.alarm().as_str_name();
             write!(f, "alarm:<action:{action} alarm:{alarm}>")
         }
         Request::MemberAttributes(r) => write!(f, "cluster_member_attr_set:<id:{:x}>", r.member_id),

@@ -111,7 +111,8 @@ impl SimpleTokens {
 
     /// Returns all tokens with their remaining TTL for the next start of this member.
     pub(crate) fn save(&self, auth: &Auth) -> SavedTokens {
-        let (now, unix_now) = (self.millis(Instant::now()), unix_millis());
+        let now = self.millis(Instant::now());
+        let unix_now = unix_millis();
         let tokens = self.by_hash.read();
         let saved = tokens.iter().filter_map(|(hash, token)| {
             let remaining = token.ends.load(Relaxed).saturating_sub(now);
@@ -253,7 +254,8 @@ impl Observer for TokenApplyObserver {
         match request {
             Request::Authentication(request) => {
                 if let Response::Authentication { index } = applied.response {
-                    let (user, hash) = (&request.user, &request.token_hash);
+                    let user = &request.user;
+                    let hash = &request.token_hash;
                     let remaining = tokens.remaining_millis(request.issued_ms);
                     tokens.insert_applied(&self.view.auth(), user, hash, index, remaining);
                 }

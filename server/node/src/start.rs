@@ -100,7 +100,8 @@ impl Node {
     /// [`Node::wait_ready`].
     pub async fn start(options: Options) -> Result<Self, StartError> {
         let (directory, store, mut machine) = open(&options).await?;
-        let (view, events) = (machine.view(), machine.events());
+        let view = machine.view();
+        let events = machine.events();
         let token_file = TokenFile::of(&options.state_directory);
         let (metrics, tokens) = observe(&mut machine, &options, &token_file);
         let peer_query = peer_query(&options);
@@ -225,10 +226,8 @@ fn observe(
     let metrics = Arc::new(NodeMetrics::default());
     let timer = ApplyTimer::new(metrics.clone(), options.raft.slow_apply);
     machine.add_observer(Box::new(timer));
-    let (tokens, view) = (
-        Arc::new(SimpleTokens::new(options.token_ttl)),
-        machine.view(),
-    );
+    let tokens = Arc::new(SimpleTokens::new(options.token_ttl));
+    let view = machine.view();
     tokens.restore(&token_file.read(), &view.auth());
     machine.add_observer(Box::new(TokenApplyObserver {
         tokens: tokens.clone(),
@@ -330,7 +329,8 @@ async fn initial_consistency_check(
 async fn open(options: &Options) -> Result<(StateDirectory, Store, StateMachine), StartError> {
     let path = options.state_directory.clone();
     let log = options.log_directory.clone();
-    let (kind, engine_options) = (options.engine, options.engine_options.clone());
+    let kind = options.engine;
+    let engine_options = options.engine_options.clone();
     let limited = options.quota_rules.prefixes.iter();
     let store_options = metastore_mvcc::Options {
         tracked_prefixes: limited.map(|quota| quota.prefix.clone()).collect(),

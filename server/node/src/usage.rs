@@ -75,7 +75,8 @@ pub(crate) fn report_groups(
         let is_stored = group.bytes + group.history_bytes > 0;
         (is_stored && policy.allows_all(may_have_auth)) || policy.is_public(&group.prefix, store)
     };
-    let (mut groups, mut other) = (Vec::new(), None);
+    let mut groups = Vec::new();
+    let mut other = None;
     for group in with_watchers(store.groups(), store.grouping(), store, watchable) {
         if !group.is_other && groups.len() < MAX_GROUPS_IN_METRICS && is_named(&group) {
             groups.push(group);

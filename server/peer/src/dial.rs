@@ -47,7 +47,8 @@ pub(crate) async fn first_reachable(
     urls: &[String],
 ) -> io::Result<Box<dyn PeerStream>> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "member has no peer url");
-    let (mut urls, mut attempts) = (urls.iter(), FuturesUnordered::new());
+    let mut urls = urls.iter();
+    let mut attempts = FuturesUnordered::new();
     loop {
         attempts.extend(urls.next().map(|url| connect(url.clone())));
         match tokio::time::timeout(NEXT_URL_DELAY, attempts.next()).await {

@@ -125,7 +125,8 @@ impl Peers {
         let urls = Arc::new(ArcSwap::from_pointee(urls.to_vec()));
         let metrics = Arc::new(PeerMetrics::new(self.on_lost.clone()));
         let [calls, bulk] = [1, BULK_IDLE_FACTOR].map(|factor| {
-            let (connect, runtime) = (self.connect.clone(), self.runtime.clone());
+            let connect = self.connect.clone();
+            let runtime = self.runtime.clone();
             CallChannel::new(connect, urls.clone(), self.idle_timeout * factor, runtime)
         });
         let links = PeerLinks {

@@ -118,7 +118,8 @@ impl KvProxy {
 
     /// Rejects a request above `--max-send-bytes` with the message of grpc-go.
     fn check_size(&self, request: &impl Message) -> Result<(), Status> {
-        let (size, max) = (request.encoded_len(), self.0.max_send_bytes);
+        let size = request.encoded_len();
+        let max = self.0.max_send_bytes;
         if size > max {
             let text = format!("trying to send message larger than max ({size} vs. {max})");
             return Err(Status::resource_exhausted(text));

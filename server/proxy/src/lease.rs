@@ -68,7 +68,8 @@ impl Lease for LeaseProxy {
         let renewals = self.renewals.clone();
         let responses = requests
             .map(move |request| {
-                let (renewals, caller) = (renewals.clone(), caller.clone());
+                let renewals = renewals.clone();
+                let caller = caller.clone();
                 async move { renewals.renew(request?.id, &caller).await }
             })
             .buffer_unordered(MAX_CONCURRENT_RENEWALS)

@@ -55,7 +55,8 @@ impl Namespace {
 
     /// Returns the range of a watch at the members.
     pub(crate) fn range(&self, range: &KeyRange) -> Result<KeyRange, Status> {
-        let (mut key, mut end) = (range.from.clone(), range.range_end());
+        let mut key = range.from.clone();
+        let mut end = range.range_end();
         self.add_to_range(&mut key, &mut end)?;
         Ok(KeyRange::new(&key, &end))
     }

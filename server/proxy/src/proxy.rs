@@ -175,7 +175,8 @@ impl Proxy {
 
 /// Registers the proxy and follows the list of proxies until the tasks are dropped.
 fn keep_registered(registry: &Arc<Registry>) -> Vec<AbortOnDropHandle<()>> {
-    let (registering, watching) = (registry.clone(), registry.clone());
+    let registering = registry.clone();
+    let watching = registry.clone();
     vec![
         spawn(async move { registering.register().await }),
         spawn(async move { watching.watch().await }),

@@ -83,7 +83,8 @@ impl Registry {
         loop {
             match self.register_once().await {
                 Ok(lease) => {
-                    let (address, ttl) = (self.address.as_str(), self.registration.ttl);
+                    let address = self.address.as_str();
+                    let ttl = self.registration.ttl;
                     tracing::info!(
                         addr = address,
                         lease_ttl = ttl,

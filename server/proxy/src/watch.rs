@@ -82,7 +82,8 @@ impl Watches {
             streams, namespace, ..
         } = &*self.0;
         let range = namespace.range(range)?;
-        let (streams, namespace) = (streams.clone(), namespace.clone());
+        let streams = streams.clone();
+        let namespace = namespace.clone();
         Ok(ResumingWatch::new(
             streams,
             namespace,
@@ -110,7 +111,8 @@ impl Watches {
             watches.retain(|_, shared| shared.strong_count() > 0);
         }
         let watch = self.open(range, revision, caller)?;
-        let (total_bytes, metrics) = (self.0.total_bytes.clone(), self.0.metrics.clone());
+        let total_bytes = self.0.total_bytes.clone();
+        let metrics = self.0.metrics.clone();
         let shared = SharedWatch::start(watch, revision, total_bytes, metrics);
         watches.insert(key, Arc::downgrade(&shared));
         Ok(shared)

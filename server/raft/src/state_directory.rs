@@ -200,7 +200,8 @@ fn io_error(path: &Path) -> impl FnOnce(io::Error) -> StateError {
 }
 
 fn write_current(path: &Path, number: u64) -> io::Result<()> {
-    let (name, new) = (path.join(CURRENT), path.join("CURRENT.new"));
+    let name = path.join(CURRENT);
+    let new = path.join("CURRENT.new");
     replace_file(&name, &new, number.to_string().as_bytes())
 }
 

@@ -65,8 +65,9 @@ impl Sender {
     /// Returns an offer that only describes the cluster.
     fn describe(&self, receiver: u64) -> OfferRequest {
         let node = &self.node;
-        let (header, members, engine) =
-            (node.header(0), node.view().members(), node.store().engine());
+        let header = node.header(0);
+        let members = node.view().members();
+        let engine = node.store().engine();
         OfferRequest {
             cluster_id: header.cluster_id,
             sender: header.member_id,
@@ -81,7 +82,8 @@ impl Sender {
     }
 
     async fn call(self: Arc<Self>, member: Member) -> Option<()> {
-        let (node, replacer) = (&self.node, self.node.replacer());
+        let node = &self.node;
+        let replacer = self.node.replacer();
         // Most suspects are down, and need no survey. An emptied founder must hear of its cluster at once.
         node.peer_query()
             .offer_repair(&member, self.describe(member.id))

@@ -302,7 +302,8 @@ fn is_unused_founder(node: &Node) -> bool {
 
 /// Returns whether a member has applied its own replacement.
 fn has_successor(node: &Node, peer_urls: &[String]) -> bool {
-    let (own_id, members) = (node.header(0).member_id, node.view().members());
+    let own_id = node.header(0).member_id;
+    let members = node.view().members();
     members.iter().any(|member| {
         member.id != own_id && id::is_of_repair(member.id) && member.peer_urls == peer_urls
     })

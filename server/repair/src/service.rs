@@ -250,7 +250,8 @@ impl Service {
 
 /// Returns what a node knows about its files.
 pub(crate) fn describe(node: &Node) -> OldMember {
-    let (own, state) = (node.header(0), node.replacer().history());
+    let own = node.header(0);
+    let state = node.replacer().history();
     OldMember {
         ids: state.origin.map(|_| (own.cluster_id, own.member_id)),
         histories: vec![KnownHistory {

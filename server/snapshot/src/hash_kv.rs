@@ -78,7 +78,8 @@ fn hash_records<E: From<Error>>(
 ) -> Result<HashKv, E> {
     let mut newest = NewestVersions::default();
     // The keys that the last main revision has deleted. etcd ignores whether the same revision also put them again.
-    let (mut last, mut deleted) = (0, HashSet::<Box<[u8]>>::new());
+    let mut last = 0;
+    let mut deleted = HashSet::<Box<[u8]>>::new();
     let mut current = compact_revision.max(1);
     let max_revision = if revision == 0 { i64::MAX } else { revision };
     read(&mut |at, deletion, _, record_key, _| {

@@ -195,7 +195,8 @@ fn verify_checksum(
     progress: ProgressCallback<'_>,
 ) -> Result<(), Error> {
     let mut content = (&mut *file).take(bytes);
-    let (mut sum, mut reading) = (Sha256::new(), ReadProgress::begin(progress));
+    let mut sum = Sha256::new();
+    let mut reading = ReadProgress::begin(progress);
     let mut step = vec![0; STEP_BYTES];
     loop {
         let read = content.read(&mut step)?;

@@ -29,7 +29,8 @@ impl Status {
     /// Reads the whole file and reports the `progress`. Keeps all keys in memory.
     pub fn of(source: &SnapshotFile, progress: ProgressCallback<'_>) -> Result<Self, Error> {
         let mut reading = ReadProgress::begin(progress);
-        let (mut hash, mut revision) = (0, 0);
+        let mut hash = 0;
+        let mut revision = 0;
         let mut keys: HashSet<Box<[u8]>> = HashSet::new();
         let mut add = |name: &[u8], entry: Option<(&[u8], &[u8])>| -> Result<(), Error> {
             let Some((key, value)) = entry else {

@@ -127,7 +127,8 @@ pub(crate) fn is_version(text: &str) -> bool {
 /// Logs the differences between two states of the members (etcd: `api/membership/cluster.go`).
 pub(crate) fn log_member_changes(local_id: u64, previous: &Members, next: &Members) {
     let hex = |id: u64| format!("{id:x}");
-    let (cluster_id, local_member_id) = (hex(next.cluster_id()), hex(local_id));
+    let cluster_id = hex(next.cluster_id());
+    let local_member_id = hex(local_id);
     for member in previous.iter().filter(|old| next.get(old.id).is_none()) {
         tracing::info!(
             cluster_id,

@@ -73,7 +73,8 @@ impl WaitingMember {
         if request.metadata().contains_key(SENDER_KEY) {
             return Err(Status::unavailable("the member waits for a majority"));
         }
-        let (record, asker_id) = (self.record(), request.get_ref().member_id);
+        let record = self.record();
+        let asker_id = request.get_ref().member_id;
         let asker = record.members.iter().find(|member| member.id == asker_id);
         Ok(tonic::Response::new(HelloResponse {
             cluster_id: record.cluster_id,

@@ -69,7 +69,8 @@ impl<K: Clone + Eq + Hash, V: Clone + Send + Sync + 'static> LookupCache<K, V> {
         if !previous.is_running {
             state
                 .send_modify(|state| (state.is_running, state.started_at) = (true, Instant::now()));
-            let (sender, previous) = (state.clone(), previous.clone());
+            let sender = state.clone();
+            let previous = previous.clone();
             let run = move || {
                 let result = look_up(previous);
                 sender.send_modify(|state| state.finish(result));

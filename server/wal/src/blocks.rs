@@ -15,10 +15,8 @@ const ZERO_AHEAD_BYTES: u64 = 128 << 10;
 /// The next record would write the last block again. Skipping the rest of that block costs the zeros that were written there,
 /// so on average it pays if less than half is left, and a record of the same length would not fit.
 pub(super) fn padded_end(record: Range<u64>, capacity: u64) -> u64 {
-    let (bytes, block_end) = (
-        record.end - record.start,
-        record.end.next_multiple_of(BLOCK_BYTES),
-    );
+    let bytes = record.end - record.start;
+    let block_end = record.end.next_multiple_of(BLOCK_BYTES);
     let is_rest_small = block_end - record.end < bytes.min(BLOCK_BYTES / 2);
     if is_rest_small && bytes <= MAX_SMALL_RECORD_BYTES && block_end <= capacity {
         block_end

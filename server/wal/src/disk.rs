@@ -76,7 +76,8 @@ pub(super) struct SegmentMark {
 impl SegmentMark {
     fn parse(name: &str) -> Option<Self> {
         let (log, segment) = name.strip_suffix(MARK_SUFFIX)?.split_once('.')?;
-        let (log, segment) = (parse_id(log)?, parse_id(segment)?);
+        let log = parse_id(log)?;
+        let segment = parse_id(segment)?;
         Some(Self { log, segment })
     }
 

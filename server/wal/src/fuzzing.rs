@@ -86,7 +86,8 @@ fn correct_records(segment: &mut [u8]) {
     let mut at = 0;
     while let Some(header) = segment.get(at..at + HEADER_BYTES) {
         let number = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|byte| header[at + byte]));
-        let (body_bytes, mask) = (number(40) as usize, number(48));
+        let body_bytes = number(40) as usize;
+        let mask = number(48);
         let end = at + record_bytes(body_bytes);
         if is_zero(header) || end > segment.len() {
             return;

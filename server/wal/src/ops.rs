@@ -196,7 +196,8 @@ pub(super) fn peek(header: &[u8]) -> Option<(bool, usize, u64)> {
 }
 
 fn decode_position(input: &mut ByteReader<'_>) -> Option<Position> {
-    let (term, index) = (input.u64()?, input.u64()?);
+    let term = input.u64()?;
+    let index = input.u64()?;
     // Every position has a next index.
     (index < u64::MAX).then_some(Position { term, index })
 }

@@ -267,7 +267,8 @@ impl SegmentScan {
                     self.log_summary
                         .append(at)
                         .map_err(|error| self.corrupt(error.to_string()))?;
-                    let (segment, mask) = (self.reader.file().id, verified.header.mask);
+                    let segment = self.reader.file().id;
+                    let mask = verified.header.mask;
                     self.locations.push(EntryLocation {
                         index: at.index,
                         segment,
@@ -426,7 +427,8 @@ fn read_state(file: &SegmentFile, log: u64) -> Result<SegmentState, Error> {
 
 /// Verifies that a segment has the length that its first record names.
 fn check_length(file: &SegmentFile, state: &SegmentState) -> Result<(), Error> {
-    let (actual, expected) = (file.bytes, state.capacity);
+    let actual = file.bytes;
+    let expected = state.capacity;
     if actual == expected {
         return Ok(());
     }

@@ -39,7 +39,8 @@ impl Cursor {
     /// Marks the current segment, whose first record must be durable. The log also works without the mark, for example on a
     /// full disk.
     pub(super) fn mark_segment(&mut self, directory: &Directory) {
-        let (log, segment) = (self.log, self.segment.id);
+        let log = self.log;
+        let segment = self.segment.id;
         let mark = SegmentMark { log, segment };
         if self.mark == Some(mark) {
             return;

@@ -125,7 +125,8 @@ impl IntervalTree {
         if at == NONE {
             return new;
         }
-        let (current, new_node) = (&self.nodes[at as usize], &self.nodes[new as usize]);
+        let current = &self.nodes[at as usize];
+        let new_node = &self.nodes[new as usize];
         if current.position_of(&new_node.from, new_node.to.as_deref()) == Ordering::Less {
             let left = self.insert_below(current.left, new);
             self.nodes[at as usize].left = left;
@@ -141,7 +142,8 @@ impl IntervalTree {
             return NONE;
         }
         let node = &self.nodes[at as usize];
-        let (left, right) = (node.left, node.right);
+        let left = node.left;
+        let right = node.right;
         match node.position_of(from, to) {
             Ordering::Less => {
                 let left = self.remove_below(left, from, to, removed);
@@ -177,7 +179,8 @@ impl IntervalTree {
     }
 
     fn balance(&mut self, at: u32) -> u32 {
-        let (left, right) = (self.nodes[at as usize].left, self.nodes[at as usize].right);
+        let left = self.nodes[at as usize].left;
+        let right = self.nodes[at as usize].right;
         if self.height(left) > self.height(right) + 1 {
             if self.height(self.nodes[left as usize].right)
                 > self.height(self.nodes[left as usize].left)
@@ -226,15 +229,14 @@ impl IntervalTree {
 
     /// Recomputes the properties of a node's subtree.
     fn update_subtree(&mut self, at: u32) {
-        let (left, right) = (self.nodes[at as usize].left, self.nodes[at as usize].right);
+        let left = self.nodes[at as usize].left;
+        let right = self.nodes[at as usize].right;
         let mut furthest = at;
         for child in [left, right] {
             if child != NONE {
                 let candidate = self.nodes[child as usize].furthest;
-                let (best, other) = (
-                    &self.nodes[furthest as usize].to,
-                    &self.nodes[candidate as usize].to,
-                );
+                let best = &self.nodes[furthest as usize].to;
+                let other = &self.nodes[candidate as usize].to;
                 if ends_later(other.as_deref(), best.as_deref()) {
                     furthest = candidate;
                 }

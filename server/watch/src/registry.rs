@@ -155,7 +155,8 @@ impl Registry {
     /// Adds the recorded revisions to the queues, and the streams to wake to `wakers`. The streams read a large commit and
     /// previous key-values from the store, so they keep these until then.
     pub(crate) fn deliver(&mut self, wakers: &mut Vec<Waker>) {
-        let (pin, is_large) = (self.unmatched.as_ref(), self.partial.take().is_some());
+        let pin = self.unmatched.as_ref();
+        let is_large = self.partial.take().is_some();
         for id in self.marked_streams.drain(..) {
             if let Some(entry) = &mut self.streams[id as usize] {
                 wakers.extend(entry.queue.mark_and_pin(&entry.marks, pin, is_large));

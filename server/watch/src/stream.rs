@@ -321,7 +321,8 @@ impl WatchStream {
     }
 
     fn update_counters(&self) {
-        let (counters, watches) = (&self.queue.counters, &self.watches);
+        let counters = &self.queue.counters;
+        let watches = &self.watches;
         for (count, number) in [
             (&counters.watchers, watches.len()),
             (&counters.live, watches.synced()),

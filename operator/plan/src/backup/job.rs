@@ -33,7 +33,8 @@ impl JobInputs {
 
     /// Returns those of the Job that restores or migrates the initial data.
     pub fn for_bootstrap(cluster: &ClusterObject) -> Self {
-        let (settings, storage) = (Self::for_cluster(cluster).settings, &cluster.spec.storage);
+        let settings = Self::for_cluster(cluster).settings;
+        let storage = &cluster.spec.storage;
         Self {
             settings: Some(hash_of(&json!([
                 settings,

@@ -364,7 +364,8 @@ fn pod(
     spec["containers"] = json!([main_container]);
     spec["volumes"] = json!(access.volumes);
     let overrides = &cluster.spec.pod;
-    let (mut labels, mut annotations) = (overrides.labels.clone(), overrides.annotations.clone());
+    let mut labels = overrides.labels.clone();
+    let mut annotations = overrides.annotations.clone();
     labels.retain(|name, _| {
         !JOB_LABELS.contains(&name.as_str()) && !name.starts_with(JOB_LABEL_PREFIX)
     });

@@ -56,7 +56,8 @@ pub fn certificates(cluster: &ClusterObject) -> Vec<Certificate> {
     if !tls.enabled || tls.secrets.is_some() {
         return Vec::new();
     }
-    let (name, namespace) = (&cluster.name, &cluster.namespace);
+    let name = &cluster.name;
+    let namespace = &cluster.namespace;
     let domain = &cluster.spec.cluster_domain;
     let service = peer_service(cluster);
     let members = [

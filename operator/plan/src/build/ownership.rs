@@ -54,7 +54,8 @@ pub(crate) fn owner_patch(cluster: &ClusterObject, actual: &ObjectMeta) -> Optio
 /// Returns the objects that a new cluster, or its StatefulSet, is about to create, without their contents. None of
 /// these names may be in use.
 pub fn expected_objects(cluster: &ClusterObject) -> Vec<Value> {
-    let (name, spec) = (&cluster.name, &cluster.spec);
+    let name = &cluster.name;
+    let spec = &cluster.spec;
     let mut all = vec![
         ("v1", "ServiceAccount", name.clone()),
         ("v1", "Service", name.clone()),

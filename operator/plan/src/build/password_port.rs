@@ -32,7 +32,8 @@ impl ClusterObject {
 
 /// Returns the container that serves the port with the members' certificate.
 pub(super) fn proxy_container(cluster: &ClusterObject) -> Value {
-    let (name, namespace) = (&cluster.name, &cluster.namespace);
+    let name = &cluster.name;
+    let namespace = &cluster.namespace;
     let mut arguments = vec![
         format!("--listen-addr=0.0.0.0:{PASSWORD_PORT}"),
         format!("--endpoints={LOOPBACK_URL}"),

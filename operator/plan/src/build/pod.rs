@@ -77,14 +77,16 @@ pub(super) fn template_with_hash(cluster: &ClusterObject) -> Value {
 /// Returns the template with the user's patch. An invalid patch is left out, and no step applies the result
 /// ([`super::patch_error`]).
 pub fn template(cluster: &ClusterObject) -> Value {
-    let (base, patch) = (base_template(cluster), cluster.spec.pod.template.as_ref());
+    let base = base_template(cluster);
+    let patch = cluster.spec.pod.template.as_ref();
     let patched = patch.and_then(|patch| patched(cluster, &base, patch).ok());
     patched.unwrap_or(base)
 }
 
 /// Returns the template without the user's patch.
 pub(super) fn base_template(cluster: &ClusterObject) -> Value {
-    let (spec, overrides) = (&cluster.spec, &cluster.spec.pod);
+    let spec = &cluster.spec;
+    let overrides = &cluster.spec.pod;
     let mut labels = labels(cluster);
     labels[VERSION_LABEL] = json!(spec.version);
     for (name, value) in &overrides.labels {
@@ -305,7 +307,8 @@ fn listen(cluster: &ClusterObject, port: u16, accepts_plaintext: bool) -> String
 }
 
 fn arguments(cluster: &ClusterObject) -> Vec<String> {
-    let (spec, accepts_plaintext) = (&cluster.spec, !cluster.is_secure());
+    let spec = &cluster.spec;
+    let accepts_plaintext = !cluster.is_secure();
     let plaintext = spec.tls.client.plaintext;
     let mut clients = listen(cluster, CLIENT_PORT, accepts_plaintext || plaintext);
     if cluster.accepts_tls() && plaintext {
@@ -365,7 +368,8 @@ fn arguments(cluster: &ClusterObject) -> Vec<String> {
 
 /// The members derive the public key from the private key.
 fn jwt_flag(jwt: &Jwt) -> String {
-    let (method, seconds) = (&jwt.sign_method, jwt.ttl_seconds);
+    let method = &jwt.sign_method;
+    let seconds = jwt.ttl_seconds;
     format!("jwt,sign-method={method},priv-key={TOKEN_KEY_MOUNT}/tls.key,ttl={seconds}s")
 }
 

@@ -56,7 +56,8 @@ fn service(cluster: &ClusterObject, name: &str, body: Value) -> Value {
 
 /// Returns the service through which clients reach ready members.
 pub(super) fn client_service(cluster: &ClusterObject) -> Value {
-    let (spec, settings) = (&cluster.spec, &cluster.spec.client_service);
+    let spec = &cluster.spec;
+    let settings = &cluster.spec.client_service;
     let mut ports = vec![external_port("client", CLIENT_PORT, settings.node_port)];
     if spec.tls.enabled && spec.tls.client.plaintext {
         ports.push(port("plaintext", PLAINTEXT_PORT));

@@ -58,7 +58,9 @@ impl CertificateValidity {
 
     fn expiry_message(&self) -> String {
         let end = Timestamp::from_second(self.not_after).unwrap_or_default();
-        let (file, secret, day) = (self.file, &self.secret, end.strftime("%F"));
+        let file = self.file;
+        let secret = &self.secret;
+        let day = end.strftime("%F");
         format!("{file} in the Secret {secret} expires on {day}")
     }
 }

@@ -30,7 +30,8 @@ pub(crate) fn next_step(observed: &ObservedCluster) -> Option<Step> {
     if change.expired_before_change().is_some() && !is_withdrawn {
         return replace_expired(observed);
     }
-    let (is_prepared, is_approved) = (change.is_prepared, change.is_approved);
+    let is_prepared = change.is_prepared;
+    let is_approved = change.is_approved;
     let (is_due, phase) = match change.phase {
         None => {
             let is_due = change.requested.is_some() && is_prepared;

@@ -20,7 +20,8 @@ enum HistoryRetention {
 /// of revisions, or of hours.
 fn history_retention(spec: &MetaStoreClusterSpec) -> Option<HistoryRetention> {
     let compaction = spec.auto_compaction.as_ref()?;
-    let (text, number) = (&compaction.retention, compaction.retention.parse::<i64>());
+    let text = &compaction.retention;
+    let number = compaction.retention.parse::<i64>();
     let amount = match (compaction.mode, number) {
         (CompactionMode::Revision, number) => HistoryRetention::Revisions(number.ok()?),
         (CompactionMode::Periodic, Ok(hours)) => {

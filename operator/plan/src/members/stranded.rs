@@ -93,7 +93,8 @@ pub(crate) fn delete_command(observed: &ObservedCluster, ordinal: Ordinal) -> St
 
 impl<'a> Stranded<'a> {
     pub(super) fn find(observed: &'a ObservedCluster, ordinal: Ordinal) -> Option<Self> {
-        let (pod, node) = (observed.pods.get(&ordinal)?, observed.node_of(ordinal)?);
+        let pod = observed.pods.get(&ordinal)?;
+        let node = observed.node_of(ordinal)?;
         let known = observed.node(node);
         let is_outdated = || outdated_pods(observed).any(|(outdated, _)| outdated == ordinal);
         let claim = observed.claims.get(&ordinal);

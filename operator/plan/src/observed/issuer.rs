@@ -171,7 +171,8 @@ impl ClusterObject {
 
     /// Returns the record of the issuers for the status when the change enters or remains in this phase, or ends.
     pub fn issuer_status(&self, phase: Option<IssuerPhase>) -> IssuerStatus {
-        let (tls, change) = (&self.spec.tls, &self.issuer_change);
+        let tls = &self.spec.tls;
+        let change = &self.issuer_change;
         let present = CertificateIssuer {
             number: change.number,
             cert_manager: tls.cert_manager.clone(),

@@ -58,7 +58,8 @@ fn free_quota(observed: &ObservedCluster, alarms: Vec<Alarm>) -> Vec<Plan> {
     if observed.members.is_none() {
         return Vec::new();
     }
-    let (maintenance, reason) = (&observed.maintenance, Reason::NoSpace);
+    let maintenance = &observed.maintenance;
+    let reason = Reason::NoSpace;
     if !has_quota_headroom(observed) {
         let is_new = |limit: &i64| {
             maintenance

@@ -16,7 +16,8 @@ pub(super) fn defragment(observed: &ObservedCluster) -> Vec<Plan> {
 }
 
 fn needs_defragment(observed: &ObservedCluster, member: &Member) -> bool {
-    let (settings, maintenance) = (&observed.cluster.spec.defragment, &observed.maintenance);
+    let settings = &observed.cluster.spec.defragment;
+    let maintenance = &observed.maintenance;
     let last = maintenance.defragmented.get(&member.ordinal).copied();
     let is_scheduled = |schedule: &String| cron::is_due(schedule, last, maintenance.now);
     let is_interval_over = last.is_none_or(|last| maintenance.now - last >= MIN_INTERVAL);

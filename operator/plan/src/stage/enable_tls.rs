@@ -9,7 +9,8 @@ pub(super) fn enable_tls(observed: &ObservedCluster) -> Vec<Plan> {
         return Vec::new();
     }
     let encrypt = |member: &Member| {
-        let (ordinal, member) = (member.ordinal, member.id);
+        let ordinal = member.ordinal;
+        let member = member.id;
         let step = Step::UpdatePeerUrl { ordinal, member };
         Plan::new(step, Reason::IntroducingTls)
     };

@@ -26,7 +26,8 @@ pub(super) fn replace_stranded_members(observed: &ObservedCluster) -> Vec<Plan> 
 }
 
 fn release_volume(observed: &ObservedCluster, stranded: Stranded<'_>) -> Option<Plan> {
-    let (ordinal, pod) = (stranded.ordinal, stranded.pod);
+    let ordinal = stranded.ordinal;
+    let pod = stranded.pod;
     let claim = observed.claims.get(&ordinal)?;
     let step = if is_abandoned(observed, ordinal) {
         let pod = pod.uid.clone();
@@ -55,7 +56,8 @@ pub(super) fn make_room_for_members(observed: &ObservedCluster) -> Vec<Plan> {
             && members.any(|ordinal| is_displaced_by(observed, *ordinal, **other))
     };
     let evict = |(ordinal, pod): (&Ordinal, &Pod)| {
-        let (ordinal, pod) = (*ordinal, pod.uid.clone());
+        let ordinal = *ordinal;
+        let pod = pod.uid.clone();
         Plan::new(Step::EvictPod { ordinal, pod }, Reason::NoQuorum)
     };
     observed
@@ -76,7 +78,8 @@ pub(super) fn transfer_from_cordoned_node(observed: &ObservedCluster) -> Vec<Pla
         .filter(|voter| is_stable_member(observed, voter) && !is_on_leaving_node(observed, voter))
         .min_by_key(|voter| leader_zone_rank(observed, voter));
     let transfer = leader.zip(successor).map(|(leader, successor)| {
-        let (from, to) = (leader.id, successor.id);
+        let from = leader.id;
+        let to = successor.id;
         Plan::new(Step::TransferLeadership { from, to }, Reason::NodeCordoned)
     });
     transfer.into_iter().collect()

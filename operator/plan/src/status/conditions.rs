@@ -331,10 +331,8 @@ fn up_to_date(input: PlanInput<'_>, plan: &Plan) -> ConditionUpdate {
         return condition;
     }
     let current = |pod: &Pod| pod.template == observed.template;
-    let (updated, pods) = (
-        observed.pods.values().filter(|pod| current(pod)).count(),
-        observed.pods.len(),
-    );
+    let updated = observed.pods.values().filter(|pod| current(pod)).count();
+    let pods = observed.pods.len();
     let is_complete = updated == pods && i32::try_from(pods) == Ok(observed.desired_members());
     let reason = if is_complete {
         Reason::AsWanted

@@ -12,7 +12,8 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &Defragmen
     };
     let is_unknown = |ordinal: &&i32| observed.member(**ordinal).is_none();
     if let Some(unknown) = request.ordinals.iter().find(is_unknown) {
-        let (name, cluster) = (observed.name_of(*unknown), &observed.cluster.name);
+        let name = observed.name_of(*unknown);
+        let cluster = &observed.cluster.name;
         return State::rejected(format!("{name} is no member of {cluster}"));
     }
     let is_pending = |member: &Member| {

@@ -40,7 +40,8 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task) -> State {
 
 /// Returns whether the cluster may still turn out to be a copy: its claims have no annotation, and its pods have not started.
 fn are_volumes_unknown(observed: &ObservedCluster) -> bool {
-    let (mut claims, mut pods) = (observed.claims.values(), observed.pods.values());
+    let mut claims = observed.claims.values();
+    let mut pods = observed.pods.values();
     observed.members.is_none()
         && claims.all(|claim| claim.host.is_none())
         && (observed.pods.is_empty() || pods.any(|pod| pod.volume == VolumeContent::Unknown))

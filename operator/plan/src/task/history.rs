@@ -98,7 +98,8 @@ pub fn repeated(history: &[TaskRecord], task: &MetaStoreTask) -> Option<Conditio
 
 /// Returns the index of the run of a task with this name and spec, of this or another object.
 fn position(history: &[TaskRecord], task: &MetaStoreTask) -> Option<usize> {
-    let (name, hash) = (task.metadata.name.as_ref()?, spec_hash(&task.spec));
+    let name = task.metadata.name.as_ref()?;
+    let hash = spec_hash(&task.spec);
     let mut records = history.iter();
     records.position(|record| record.name == *name && record.spec_hash == hash)
 }
@@ -119,7 +120,8 @@ fn is_destructive(record: &TaskRecord) -> bool {
 fn record(task: &MetaStoreTask, now: &Time) -> TaskRecord {
     let status = task.status.clone().unwrap_or_default();
     let succeeded = ConditionType::Succeeded.is_true_in(&status.conditions);
-    let (name, uid) = (task.metadata.name.clone(), task.metadata.uid.clone());
+    let name = task.metadata.name.clone();
+    let uid = task.metadata.uid.clone();
     TaskRecord {
         name: name.unwrap_or_default(),
         kind: kind(&task.spec),
@@ -175,7 +177,8 @@ fn without_defaults(value: Value) -> Value {
 
 /// Retains the newest records of each class.
 fn without_oldest(records: Vec<TaskRecord>) -> Vec<TaskRecord> {
-    let (mut destructive, mut harmless) = (0, 0);
+    let mut destructive = 0;
+    let mut harmless = 0;
     let is_retained = |record: &TaskRecord| {
         let count = if is_destructive(record) {
             &mut destructive

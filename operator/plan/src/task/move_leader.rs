@@ -47,7 +47,8 @@ pub(super) fn state(observed: &ObservedCluster, request: &MoveLeader) -> State {
     let Some(leader) = members.iter().find(|member| member.is_leader) else {
         return State::running("waiting: there is no leader", Vec::new());
     };
-    let (from, to) = (leader.id, next.id);
+    let from = leader.id;
+    let to = next.id;
     let step = Plan::new(Step::TransferLeadership { from, to }, Reason::Requested);
     State::running(format!("transferring leadership to {name}"), vec![step])
 }

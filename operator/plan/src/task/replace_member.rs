@@ -28,7 +28,8 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &ReplaceMe
     let Some(members) = &observed.members else {
         return State::waiting(observed);
     };
-    let (name, cluster) = (observed.name_of(request.ordinal), &observed.cluster.name);
+    let name = observed.name_of(request.ordinal);
+    let cluster = &observed.cluster.name;
     let Some(former) = task.member else {
         return State::rejected(format!("{name} is no member of {cluster}"));
     };

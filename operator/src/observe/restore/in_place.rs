@@ -28,8 +28,10 @@ pub(crate) async fn in_place_restore(
     if started_at.is_none_or(|started_at| started_at <= record.incarnation) {
         return Ok(None);
     }
-    let (namespace, uid) = (&cluster.namespace, task.uid().unwrap_or_default());
-    let (trial_job, restore_job) = (restore_trial_job_name(&uid), restore_job_name(&uid));
+    let namespace = &cluster.namespace;
+    let uid = task.uid().unwrap_or_default();
+    let trial_job = restore_trial_job_name(&uid);
+    let restore_job = restore_job_name(&uid);
     let (trial, mut restoration) = tokio::try_join!(
         job_progress(reader, namespace, &trial_job, &restore.source),
         job_progress(reader, namespace, &restore_job, &restore.source)

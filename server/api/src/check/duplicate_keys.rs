@@ -122,7 +122,8 @@ impl<'a> Deletes<'a> {
         if begin >= end {
             return;
         }
-        let (mut begin, mut end) = (begin, end);
+        let mut begin = begin;
+        let mut end = end;
         if let Some((&previous_start, &previous_end)) = self.ranges.range(..=begin).next_back()
             && previous_end >= begin
         {

@@ -187,7 +187,8 @@ async fn run_socket<S>(
         // The client may already be disconnected.
         let _ = sender.close().await;
     };
-    let (reading, writing) = (pin!(reading), pin!(writing));
+    let reading = pin!(reading);
+    let writing = pin!(writing);
     if let Either::Right(((), reading)) = select(reading, writing).await {
         // Both sides should send a close frame. Otherwise the last messages can get lost.
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, reading).await;

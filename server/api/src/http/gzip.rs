@@ -14,7 +14,8 @@ pub(super) fn is_accepted(headers: &HeaderMap) -> bool {
         .filter_map(|value| value.to_str().ok())
         .flat_map(|value| value.split(','))
         .map(parse);
-    let (mut gzip, mut identity) = (0.0, 0.0);
+    let mut gzip = 0.0;
+    let mut identity = 0.0;
     for (name, quality) in accepted {
         match name {
             "gzip" => gzip = quality,

@@ -66,7 +66,8 @@ fn boot_time(text: &str) -> Option<u64> {
 /// belong to the network namespace of the process, as in the Prometheus libraries.
 fn octets(text: &str) -> Option<(u64, u64)> {
     let mut lines = text.lines().filter_map(|line| line.strip_prefix("IpExt: "));
-    let (names, numbers) = (lines.next()?, lines.next()?);
+    let names = lines.next()?;
+    let numbers = lines.next()?;
     let value = |column: &str| {
         let index = names.split(' ').position(|name| name == column)?;
         numbers.split(' ').nth(index)?.parse().ok()

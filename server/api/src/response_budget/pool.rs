@@ -106,7 +106,8 @@ impl PoolShare {
         let (admitted, mut admission) = oneshot::channel();
         let permit = {
             let mut state = self.pool.0.lock();
-            let (id, share) = (state.next_id(), self.id);
+            let id = state.next_id();
+            let share = self.id;
             state.waiting.push_back(Waiter {
                 id,
                 share,
@@ -146,7 +147,8 @@ impl Permit {
     /// Returns a function that tells whose requests have waited for `min_wait`. Another connection counts only if it has reserved
     /// less, so that a greedy one displaces no other.
     pub(super) fn demand(&self, min_wait: Duration) -> impl Fn() -> Demand + Send + use<> {
-        let (pool, own) = (self.pool.clone(), self.share);
+        let pool = self.pool.clone();
+        let own = self.share;
         move || {
             let state = pool.0.lock();
             let used = |share: u64| state.used_by_share.get(&share).copied();

@@ -77,7 +77,8 @@ pub(super) async fn wait_stalled(
     timeout: Duration,
     demand: impl Fn() -> Demand,
 ) {
-    let (mut slow, mut stopped) = (Pace::default(), Pace::default());
+    let mut slow = Pace::default();
+    let mut stopped = Pace::default();
     loop {
         tokio::time::sleep(timeout / CHECKS_PER_TIMEOUT).await;
         let Some(progress) = progress.upgrade() else {

@@ -178,7 +178,8 @@ impl ConnectionContext {
             self.api.exporter.responses.clone(),
         ));
         self.add_events(&requests, state.clone());
-        let (reader, writer) = (state.clone(), state.clone());
+        let reader = state.clone();
+        let writer = state.clone();
         let service = ConnectionService(Arc::new(RequestHandler {
             local,
             port: self.clone(),
@@ -285,7 +286,8 @@ impl RequestHandler {
 
     /// Reads the headers at once, so that the future does not contain them, and the next request reuses their memory.
     fn handle_grpc(self: Arc<Self>, request: Request<MeteredBody>) -> ResponseFuture {
-        let (interceptor, name) = (&self.port.api.interceptor, self.client.name.as_ref());
+        let interceptor = &self.port.api.interceptor;
+        let name = self.client.name.as_ref();
         match interceptor.accept(request, name, &self.state) {
             Ok((mut call, mut request_stream)) if call.is_unary() => Box::pin(async move {
                 let interceptor = &self.port.api.interceptor;
@@ -317,7 +319,8 @@ impl RequestHandler {
                 state: self.state.clone(),
                 upgrades: &self.port.upgrades,
             };
-            let (endpoints, request) = (&self.port.api.endpoints, RequestBody::wrap(request));
+            let endpoints = &self.port.api.endpoints;
+            let request = RequestBody::wrap(request);
             Ok(self.answered(endpoints.handle_request(request, served, connection).await))
         })
     }

@@ -312,7 +312,8 @@ impl Drop for QueueKey {
         if self.given_up_on_drop
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            let (queues, key) = (self.queues.clone(), self.key.clone());
+            let queues = self.queues.clone();
+            let key = self.key.clone();
             runtime.spawn(delete_key(queues, key, self.lease, self.revision));
         }
     }

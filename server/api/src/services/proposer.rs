@@ -82,7 +82,8 @@ impl Proposer {
                     Box::pin(share.release_during(reservation, size, admission)).await?
                 }
             };
-            let (kind, since) = (RequestKind::of(&command), Instant::now());
+            let kind = RequestKind::of(&command);
+            let since = Instant::now();
             self.tracing.add_event("Send raft proposal");
             let result = self
                 .node

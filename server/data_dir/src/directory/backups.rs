@@ -39,7 +39,8 @@ impl Location {
         backups: &Path,
         resolve: fn(&Path) -> PathBuf,
     ) -> Result<(), &'static str> {
-        let (backups, log) = (resolve(backups), self.log_directory.as_deref().map(resolve));
+        let backups = resolve(backups);
+        let log = self.log_directory.as_deref().map(resolve);
         let inside = backups.strip_prefix(resolve(&self.directory)).ok();
         let is_usable = match inside.map(Vec::from_iter).as_deref() {
             Some([name]) => {

@@ -75,7 +75,8 @@ pub(crate) fn has_segment(directory: &Path) -> Result<bool, Error> {
 /// Returns the path of an existing log as the marker file of `member` records it: [`DEFAULT_LOG_DIR`], or the full path
 /// if it is another one, or behind a link or a mount.
 pub(super) fn relative_log_path(log: &Path, member: &Path) -> io::Result<PathBuf> {
-    let (log, member) = (log.canonicalize()?, member.canonicalize()?);
+    let log = log.canonicalize()?;
+    let member = member.canonicalize()?;
     let is_one_disk = log.metadata()?.dev() == member.metadata()?.dev();
     Ok(name_without_links(log, &member, is_one_disk))
 }

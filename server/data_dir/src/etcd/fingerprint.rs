@@ -59,7 +59,8 @@ impl EtcdFingerprint {
 
     /// Stores this in the directory `member`.
     pub(super) fn save(&self, member: &Path) -> anyhow::Result<()> {
-        let (path, temporary) = (member.join(FINGERPRINT_FILE), member.join("ETCD.new"));
+        let path = member.join(FINGERPRINT_FILE);
+        let temporary = member.join("ETCD.new");
         let text = serde_json::to_string(self)?;
         let set_time = |()| match self.restored {
             Some(nanos) => {

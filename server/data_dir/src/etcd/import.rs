@@ -132,7 +132,8 @@ impl EtcdState {
             }
             Ok(imported.revision)
         };
-        let (log, fingerprint) = (self.log, self.fingerprint);
+        let log = self.log;
+        let fingerprint = self.fingerprint;
         let create_log = |data_directory: &DataDirectory| {
             initial_log::create_log(data_directory.log().to_owned(), log)?;
             // The other members look as if they had started, but only etcd has.

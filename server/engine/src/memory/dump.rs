@@ -87,7 +87,9 @@ pub(crate) fn salvage(directory: &Path) -> Result<SalvagedRows, Error> {
     let content = fs::read(&path).map_err(Error::io("read", &path))?;
     let mut rest = content.get(HEADER_BYTES..).unwrap_or_default();
     let mut leaves: [Vec<Leaf>; 3] = Default::default();
-    let (mut is_complete, mut has_skipped, mut trailer) = ([false; 3], false, Vec::new());
+    let mut is_complete = [false; 3];
+    let mut has_skipped = false;
+    let mut trailer = Vec::new();
     while !rest.is_empty() {
         let Some(block) = parse_block(rest) else {
             (rest, has_skipped) = (&rest[1..], true);
@@ -120,7 +122,9 @@ pub(crate) fn salvage(directory: &Path) -> Result<SalvagedRows, Error> {
 fn parse_block(bytes: &[u8]) -> Option<Block> {
     let (head, rest) = bytes.split_first_chunk::<BLOCK_HEADER_BYTES>()?;
     let number = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|byte| head[at + byte]));
-    let (payload, rows, space) = (rest.get(..number(0) as usize)?, number(4) as usize, head[8]);
+    let payload = rest.get(..number(0) as usize)?;
+    let rows = number(4) as usize;
+    let space = head[8];
     // Saves the checksum at nearly all other offsets.
     let is_plausible = match space {
         END_OF_DUMP => rows == 0,

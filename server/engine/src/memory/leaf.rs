@@ -176,7 +176,8 @@ impl Leaf {
 
     pub(super) fn replace(&mut self, index: usize, value: &[u8]) {
         let row = self.at(index);
-        let (key_len, size) = (row.key.len(), row.size);
+        let key_len = row.key.len();
+        let size = row.size;
         let old_len = row.value.len();
         let end = self.slots[index].at as usize + size;
         if old_len == value.len() {

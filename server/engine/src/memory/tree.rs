@@ -379,7 +379,8 @@ fn remove_range(node: &mut Arc<Node>, from: &[u8], to: &[u8], size: &mut Size) {
             size.add(leaf);
         }
         Node::Inner(inner) => {
-            let (first, last) = (inner.child_of(from), inner.child_of(to));
+            let first = inner.child_of(from);
+            let last = inner.child_of(to);
             if first == last {
                 remove_range(&mut inner.children[first], from, to, size);
                 inner.rebalance(first, size);

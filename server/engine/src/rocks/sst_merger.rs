@@ -57,7 +57,8 @@ impl SstMerger {
 
     fn start_thread(&self) -> io::Result<(SyncSender<()>, JoinHandle<()>)> {
         let (sender, receiver) = sync_channel(1);
-        let (database, stop) = (Arc::clone(&self.database), Arc::clone(&self.is_stopping));
+        let database = Arc::clone(&self.database);
+        let stop = Arc::clone(&self.is_stopping);
         let thread = std::thread::Builder::new()
             .name("engine-gather".to_owned())
             .spawn(move || {
@@ -128,7 +129,8 @@ pub(super) fn merge_small_ssts(db: &DB, is_stopping: &dyn Fn() -> bool) {
             if is_stopping() {
                 return;
             }
-            let (from, to) = (Some(&run.from), Some(&run.to));
+            let from = Some(&run.from);
+            let to = Some(&run.to);
             db.compact_range_cf_opt(column_family(db, space), from, to, &options);
         }
     }

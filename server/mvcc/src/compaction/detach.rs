@@ -54,7 +54,8 @@ fn detach_within_limits(
         (index.logical_bytes(), index.size().keys as usize)
     };
     let mut free_keys = keys.max(shared.options.detached_keys);
-    let (mut passed, mut retained) = (Vec::new(), Vec::new());
+    let mut passed = Vec::new();
+    let mut retained = Vec::new();
     for cursor in shared.cursors.list() {
         match cursor.source() {
             Some(CursorSource::Index(pin)) if cursor.at < revision && pin.is_valid() => {
@@ -105,7 +106,8 @@ fn list_records(
         *at,
         query.direction(),
     );
-    let (mut size, mut revisions) = (RangeSize::default(), Vec::new());
+    let mut size = RangeSize::default();
+    let mut revisions = Vec::new();
     while !scan.is_done() {
         scan.step(shared, usize::MAX, &mut |scanned| {
             let control = size.add(query, query.max_keys(), &scanned);

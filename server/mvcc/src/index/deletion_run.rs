@@ -76,7 +76,8 @@ impl Index {
         from: Revision,
         visit: &mut dyn FnMut(PackedKey<'_>, Revision, &KeyVersions),
     ) -> bool {
-        let (mut next, end) = (run.start.max(from), run.end());
+        let mut next = run.start.max(from);
+        let end = run.end();
         let _ = self.tree.walk(
             &run.from,
             Some(&run.to),

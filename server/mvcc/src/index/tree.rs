@@ -56,10 +56,8 @@ impl Tree {
         while let Some((first, _)) = entries.peek() {
             let first = PackedKey::from(*first);
             separators.extend(last.map(|last| separator(last, first)));
-            let (mut keys, mut leaf) = (
-                Vec::with_capacity(BULK_LEAF_ENTRIES),
-                Vec::with_capacity(BULK_LEAF_ENTRIES),
-            );
+            let mut keys = Vec::with_capacity(BULK_LEAF_ENTRIES);
+            let mut leaf = Vec::with_capacity(BULK_LEAF_ENTRIES);
             let mut bytes = 0;
             while leaf.len() < BULK_LEAF_ENTRIES
                 && let Some((key, entry)) = entries.next_if(|(key, _)| {

@@ -190,7 +190,8 @@ impl Index {
         key_range: KeyRange<&[u8]>,
         deletion: &mut Deletion<'_>,
     ) -> bool {
-        let (from, to) = (key_range.from, key_range.bound());
+        let from = key_range.from;
+        let to = key_range.bound();
         self.delete_in_leaf(from, to, deletion, &mut |leaf, range| {
             leaf.live_entry_bits(range.start, range.end)
         })
@@ -208,7 +209,8 @@ impl Index {
         };
         let mut remaining = keys;
         let found = self.delete_in_leaf(first, None, deletion, &mut |leaf, range| {
-            let (mut bits, mut next) = (0, range.start);
+            let mut bits = 0;
+            let mut next = range.start;
             while let Some((key, tail)) = remaining.split_first() {
                 // The keys of a lease are often neighbours, and a comparison is cheaper than a search.
                 let is_next = next < leaf.entries().len() && leaf.key(next).equals(key);
@@ -246,8 +248,10 @@ impl Index {
             let bits = select(leaf, range);
             let main = deletion.next.main;
             if deletion.uses_runs && bits.count_ones() > 1 {
-                let (from, to) = (bits.trailing_zeros() as usize, bits.ilog2() as usize);
-                let (from, to) = (leaf.key(from).to_boxed(), leaf.key(to).successor());
+                let from = bits.trailing_zeros() as usize;
+                let to = bits.ilog2() as usize;
+                let from = leaf.key(from).to_boxed();
+                let to = leaf.key(to).successor();
                 let start = deletion.next;
                 leaf.delete_keys(bits, main, &mut |key, entry| {
                     let replaced = deletion.delete(key, entry, &mut sizes, usage);

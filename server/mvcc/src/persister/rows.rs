@@ -50,7 +50,8 @@ pub(super) fn encode_changes(
 
 /// Adds the deletions of a run to a batch.
 fn encode_run(shared: &StoreInner, run: &DeletionRun, batch: &mut Batch, row: &mut Vec<u8>) {
-    let (mut record, mut key_buffer) = (Vec::new(), Vec::new());
+    let mut record = Vec::new();
+    let mut key_buffer = Vec::new();
     let index = shared.index.read();
     let is_complete = index.visit_run(run, run.start, &mut |key, revision, _| {
         encode_record(key, &mut record);

@@ -178,7 +178,8 @@ impl StoreInner {
         let first = collector.events.len();
         let mut next = to;
         let mut corrupt = None;
-        let (start, end) = (from.to_key(), to.to_key());
+        let start = from.to_key();
+        let end = to.to_key();
         self.engine
             .scan(Keyspace::Record, &start, Some(&end), &mut |key, row| {
                 // A restore raised the revision here; the record has no key.

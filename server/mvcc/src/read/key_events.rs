@@ -37,7 +37,8 @@ impl OldestVersions {
         // Ranges can overlap.
         self.versions
             .dedup_by_key(|(version, _)| version.revision());
-        let (mut bytes, mut main) = (0, 0);
+        let mut bytes = 0;
+        let mut main = 0;
         for (count, (version, _)) in self.versions.iter().enumerate() {
             if count >= limits.events.min(limits.revision_events)
                 || bytes >= limits.bytes && version.main != main

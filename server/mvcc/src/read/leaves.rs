@@ -34,7 +34,8 @@ impl StoreInner {
         let to = single_end.as_deref().or(key_range.bound());
         let mut next = Some(key_range.from.to_vec());
         while let Some(from) = next.take() {
-            let (mut leaves, mut checked) = (Vec::new(), 0);
+            let mut leaves = Vec::new();
+            let mut checked = 0;
             let mut collect = |leaf: &Arc<Leaf>, range: Range<usize>| {
                 if checked == CHECKED_PER_LOCK || leaves.len() == SELECTED_PER_LOCK {
                     next = Some(leaf.key(range.start).to_vec());

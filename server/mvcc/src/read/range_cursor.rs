@@ -182,7 +182,8 @@ impl RangeCursor {
         result: &DetachedResult,
         byte_budget: usize,
     ) -> Result<(RangeResult, bool), Error> {
-        let (mut part, mut read_bytes) = (RangeResult::default(), 0);
+        let mut part = RangeResult::default();
+        let mut read_bytes = 0;
         for revision in &result.revisions[self.sent..] {
             if read_bytes >= byte_budget {
                 return Ok((part, false));

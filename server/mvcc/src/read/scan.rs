@@ -158,7 +158,8 @@ impl<'k> Scan<'k> {
             leaves.push((Arc::clone(leaf), range));
             ControlFlow::Continue(())
         };
-        let (from, to) = (self.key_range.from, self.key_range.bound());
+        let from = self.key_range.from;
+        let to = self.key_range.bound();
         let resume = self.resume.take();
         let flow = match self.direction {
             Direction::Ascending => {

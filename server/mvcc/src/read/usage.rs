@@ -52,8 +52,10 @@ impl Ranking {
 impl StoreInner {
     /// Returns the largest keys, and those with the most revisions. Reads only the leaves whose bounds are high enough.
     pub(crate) fn top_keys(&self, count: usize) -> [Vec<KeyUsage>; 2] {
-        let (mut largest, mut rewritten) = (Ranking::new(count), Ranking::new(count));
-        let (record_len, versions) = (Cell::new(0), Cell::new(1));
+        let mut largest = Ranking::new(count);
+        let mut rewritten = Ranking::new(count);
+        let record_len = Cell::new(0);
+        let versions = Cell::new(1);
         let select = |leaf: &Leaf| {
             count > 0
                 && (leaf.record_len_bound() > record_len.get()
@@ -72,7 +74,8 @@ impl StoreInner {
     }
 
     pub(crate) fn scan_groups(&self, grouping: Grouping) -> Vec<Group> {
-        let (mut groups, mut key) = (LargestGroups::new(grouping), Vec::new());
+        let mut groups = LargestGroups::new(grouping);
+        let mut key = Vec::new();
         let _ = self.visit_leaves(ALL_KEYS, &|_| true, &mut |leaf, range| {
             for at in range {
                 let usage = usage_of(&leaf.entries()[at]);
@@ -85,7 +88,8 @@ impl StoreInner {
 
     /// Returns the lowest revision whose compaction frees `bytes`, or the newest one if none does.
     pub(crate) fn revision_that_frees(&self, bytes: u64) -> i64 {
-        let (mut low, mut high) = (self.compact_revision().max(0) + 1, self.revision());
+        let mut low = self.compact_revision().max(0) + 1;
+        let mut high = self.revision();
         while low < high {
             let width = (high - low) / INTERVALS + 1;
             let mut freed = vec![0; INTERVALS as usize];

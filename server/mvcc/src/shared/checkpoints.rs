@@ -209,7 +209,8 @@ impl Persister {
     /// Waits until all existing checkpoints are written to the engine. Returns the applied value in the engine.
     pub(crate) fn wait_until_persisted(&self) -> Result<Option<Vec<u8>>, Error> {
         let mut state = self.state.lock();
-        let (target, attempts) = (state.newest_checkpoint, state.attempts);
+        let target = state.newest_checkpoint;
+        let attempts = state.attempts;
         while state.written_checkpoint < target {
             if state.stop {
                 return Err(Error::Stopped);

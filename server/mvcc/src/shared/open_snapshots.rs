@@ -47,7 +47,8 @@ impl OpenSnapshots {
         let all = old.chain([(self.removed_bytes.load(Relaxed), bytes)]);
         let mut all = Vec::from_iter(all.map(|(removed, bytes)| (removed + bytes, bytes)));
         all.sort_unstable_by_key(|&(written, bytes)| (written, Reverse(bytes)));
-        let (mut combined, mut written_before) = (0, 0);
+        let mut combined = 0;
+        let mut written_before = 0;
         for (written, bytes) in all {
             combined += bytes.min(written - written_before);
             written_before = written;

@@ -23,7 +23,8 @@ impl Txn<'_> {
         collect_prev: bool,
     ) -> Result<DeleteResult, Error> {
         let mut leased = Vec::new();
-        let (key, end) = (key.as_ref(), end.as_ref());
+        let key = key.as_ref();
+        let end = end.as_ref();
         let deleted =
             self.delete_range_with(key, end, collect_prev, &mut |some| leased.append(some))?;
         Ok(DeleteResult { leased, ..deleted })
@@ -113,7 +114,8 @@ impl Txn<'_> {
                 scratch: &mut writer.scratch,
             };
             has_more = delete(&mut index, &mut deletion);
-            let (end, run) = (deletion.next.sub, deletion.run);
+            let end = deletion.next.sub;
+            let run = deletion.run;
             let count = end - self.writes;
             self.writes = end;
             self.deleted += count as usize;

@@ -121,7 +121,9 @@ pub(crate) fn decode(buffer: &mut BytesMut) -> Result<Option<Frame>, Malformed> 
         return Ok(None);
     };
     let mut header = &header[..];
-    let (length, kind, number) = (header.get_u32_le(), header.get_u8(), header.get_u64_le());
+    let length = header.get_u32_le();
+    let kind = header.get_u8();
+    let number = header.get_u64_le();
     let length = length as usize;
     if length > MAX_BODY_BYTES {
         return Err(Malformed(format!("a frame of {length} bytes")));

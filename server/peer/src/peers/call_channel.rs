@@ -136,7 +136,8 @@ impl Inner {
             is_confirmed: AtomicBool::new(false),
         });
         *self.state.lock() = State::Connected(connection.clone());
-        let (channel, served) = (Arc::downgrade(&self), Arc::downgrade(&connection));
+        let channel = Arc::downgrade(&self);
+        let served = Arc::downgrade(&connection);
         self.runtime.spawn(async move {
             // The calls in progress report an error.
             let _ = task.await;

@@ -228,7 +228,8 @@ impl ClientStream {
 
 /// Returns a status as Go prints it. etcd's client compares this text to find out whether it has to log in again.
 fn go_text(status: &Status) -> String {
-    let (code, text) = (code_name(status.code() as usize), status.message());
+    let code = code_name(status.code() as usize);
+    let text = status.message();
     format!("rpc error: code = {code} desc = {text}")
 }
 

@@ -35,7 +35,9 @@ impl SharedWatch {
         let recent = Arc::new(RecentResponses::new(revision, total));
         let clients = Arc::new(AtomicUsize::new(0));
         let task = {
-            let (recent, clients, metrics) = (recent.clone(), clients.clone(), metrics.clone());
+            let recent = recent.clone();
+            let clients = clients.clone();
+            let metrics = metrics.clone();
             async move {
                 // If the watch is cancelled, each client opens its own one, and receives the reason.
                 while let Ok(response) = receive(&mut watch, &recent).await

@@ -95,7 +95,8 @@ impl HistoryRecorder {
     }
 
     pub(crate) fn report(&self) -> HistoryReport {
-        let (shared, members) = (&self.shared, self.shared.members());
+        let shared = &self.shared;
+        let members = self.shared.members();
         // The log is read first, so that no entry is in neither part.
         let unapplied_terms = self.log.last_ids_per_term(shared.applied());
         let ids = || members.iter().map(|member| member.id);

@@ -63,7 +63,8 @@ impl FileCheck {
 
     /// Returns whether the member has lost its files, which is final. Call it before anything is written under their paths.
     pub(crate) fn is_gone(&self) -> bool {
-        let (damage, log) = (&self.replica.shared.damage, self.replica.log.wal());
+        let damage = &self.replica.shared.damage;
+        let log = self.replica.log.wal();
         if damage.severity() == Severity::Gone {
             return true;
         }

@@ -42,7 +42,8 @@ pub(crate) async fn initialize_empty_member(
         .keys()
         .position(|id| *id == options.member_id)
         .unwrap_or(0);
-    let (raft, members) = (replica.raft.clone(), options.initial_members.clone());
+    let raft = replica.raft.clone();
+    let members = options.initial_members.clone();
     let delay = options.settings.election * 2 * u32::try_from(rank).unwrap_or(u32::MAX);
     let initialize = async move {
         tokio::time::sleep(delay).await;

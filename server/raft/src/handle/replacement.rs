@@ -70,7 +70,8 @@ impl Replacer {
 
     /// Calls all other members. A leader has applied all committed entries afterwards.
     pub async fn survey(&self) -> Survey {
-        let (replica, local) = (&*self.replica, self.replica.shared.member_id);
+        let replica = &*self.replica;
+        let local = self.replica.shared.member_id;
         let leadership = replica.shared.leadership();
         let others = replica.other_members();
         let responses = join_all(others.iter().map(|id| replica.call_hello(*id))).await;

@@ -61,7 +61,8 @@ impl RaftHandle {
         directory: StateDirectory,
         runtime: Handle,
     ) -> Result<Self, StartError> {
-        let (handle, directory) = (runtime.clone(), Arc::new(directory));
+        let handle = runtime.clone();
+        let directory = Arc::new(directory);
         runtime
             .spawn(
                 async move { Self::start_replica(options, machine, store, directory, handle).await },
@@ -179,7 +180,8 @@ async fn open_replica(
     let has_published = options.identity.has_published(shared.member_id);
     let history = HistoryCheck::new(history, &log, has_published, directory.path(), times);
     let raft = start_raft(options, times, network, &log, adapter).await?;
-    let (raft, states) = ((raft, log), (shared.clone(), visible));
+    let raft = (raft, log);
+    let states = (shared.clone(), visible);
     let replica = Replica::new(
         raft,
         history,

@@ -32,7 +32,8 @@ pub(crate) fn find(one: &HistoryReport, other: &HistoryReport) -> Option<Differe
     if !is_same_origin(one.origin, other.origin) || has_other_content(one, other) {
         return Some(Difference::Origin);
     }
-    let (one, other) = (one.applied.as_ref()?, other.applied.as_ref()?);
+    let one = one.applied.as_ref()?;
+    let other = other.applied.as_ref()?;
     let both_ways = [(one, other), (other, one)].into_iter();
     let began_empty = |history: &History| history.runs.first().is_some_and(|run| run.start == 0);
     if (both_ways.clone()).any(|(one, other)| one.is_imported && began_empty(other)) {
@@ -141,7 +142,8 @@ fn twin_of<'a>(run: &HistoryRun, other: &'a History) -> Option<&'a HistoryRun> {
 }
 
 fn find_other_proposal(run: &HistoryRun, other: &History) -> Option<u64> {
-    let (first, twin) = (run.first_proposal?, twin_of(run, other)?);
+    let first = run.first_proposal?;
+    let twin = twin_of(run, other)?;
     (first.end <= twin.end && twin.first_proposal != Some(first)).then_some(first.end)
 }
 

@@ -15,7 +15,8 @@ pub(crate) const EVERYTHING: u64 = u64::MAX;
 /// Saves the reason. `lost_index` is an acknowledged entry that the log lacks; none if the member has entries of its own.
 pub(crate) fn save(directory: &Path, lost_index: Option<u64>, reason: &str) -> io::Result<()> {
     let index = lost_index.map_or_else(String::new, |index| index.to_string());
-    let (file, content) = (directory.join(FILE), format!("{index}\n{reason}\n"));
+    let file = directory.join(FILE);
+    let content = format!("{index}\n{reason}\n");
     replace_file(&file, &file.with_extension("new"), content.as_bytes())
 }
 

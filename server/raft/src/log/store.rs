@@ -370,7 +370,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
         &mut self,
         range: RangeInclusive<LogId>,
     ) -> Result<Vec<LogId>, io::Error> {
-        let (first, last) = (range.start().index, range.end().index);
+        let first = range.start().index;
+        let last = range.end().index;
         let log_summary = self.wal.log_summary();
         let last_positions =
             log_summary

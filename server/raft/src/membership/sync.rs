@@ -153,7 +153,8 @@ fn record_log_length(replica: &Replica, growth: &mut LogGrowth) {
 
 /// Returns the [`next_step`] from this member's current state.
 fn current_step(replica: &Replica, peers: &impl PeerView) -> Option<MembershipStep> {
-    let (members, now) = (replica.shared.members(), replica.membership());
+    let members = replica.shared.members();
+    let now = replica.membership();
     next_step(&members, now.membership(), replica.shared.member_id, peers)
 }
 

@@ -102,7 +102,8 @@ impl Proposer {
                 let Some(batch) = self.queue.take_batch(MAX_ENTRY_COST) else {
                     break;
                 };
-                let (now, limit) = (Instant::now(), self.replica.timeouts.request_timeout);
+                let now = Instant::now();
+                let limit = self.replica.timeouts.request_timeout;
                 if batch
                     .waiters
                     .iter()
@@ -218,7 +219,9 @@ enum AttemptResult {
 impl Attempt {
     /// Returns the attempt if its entry is in doubt: the leader may or may not have appended it.
     async fn deliver(self) -> Option<Self> {
-        let (replica, sequence, leadership) = (&self.replica, self.sequence, self.leadership);
+        let replica = &self.replica;
+        let sequence = self.sequence;
+        let leadership = self.leadership;
         let waiters = &replica.shared.waiters;
         if replica.disk_space.rejects_proposal(&self.proposal) {
             waiters.fail(sequence, ProposeError::NoSpace);
@@ -286,7 +289,8 @@ impl Attempt {
     /// Sends the entry to the leader. The wait is limited by the request timeout, because a leader without a quorum
     /// might respond only after a network partition has healed.
     async fn forward(&self) -> AttemptResult {
-        let (timeouts, term) = (&self.replica.timeouts, self.leadership.term);
+        let timeouts = &self.replica.timeouts;
+        let term = self.leadership.term;
         let forwarded = async {
             tokio::select! {
                 result = self.forward_once() => result,
@@ -300,7 +304,8 @@ impl Attempt {
 
     /// Waits until an entry in doubt has been applied, its commands have timed out, or its term has ended.
     async fn resolve(self) {
-        let (shared, term) = (&self.replica.shared, self.leadership.term);
+        let shared = &self.replica.shared;
+        let term = self.leadership.term;
         let settled = || tokio::time::timeout(EXPIRY_INTERVAL, shared.wait_settled(term));
         while settled().await.is_err() {
             if !shared.waiters.contains(self.sequence) {

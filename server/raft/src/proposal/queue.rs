@@ -223,7 +223,8 @@ impl Queue {
         if queued.is_closed {
             return Err(ProposeError::Stopped);
         }
-        let (count, now) = (queued.len(), queued.lanes[lane].now);
+        let count = queued.len();
+        let now = queued.lanes[lane].now;
         let start = end.map_or(0, |end| end.load(Relaxed).max(now));
         let may_use_reserve = start.saturating_sub(now) < MAX_RESERVE_BACKLOG;
         let limit = |max: usize| max + usize::from(may_use_reserve) * (max / RESERVE_SHARE);

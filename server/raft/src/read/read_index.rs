@@ -39,7 +39,8 @@ async fn find_read_index(replica: &Replica, deadline: Instant) -> Result<u64, Re
     let group_metrics = &replica.shared.group_metrics;
     let mut has_failed = false;
     loop {
-        let (leader, since) = (replica.shared.leadership().leader, Instant::now());
+        let leader = replica.shared.leadership().leader;
+        let since = Instant::now();
         let index = match leader {
             0 => None,
             id if id == replica.shared.member_id => read_index_until(replica, deadline).await,

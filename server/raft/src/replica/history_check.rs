@@ -312,8 +312,10 @@ impl Replica {
         vote: Option<Vote>,
         report: HistoryReport,
     ) -> Checked {
-        let (history, local) = (&self.history, self.local());
-        let (own, other) = (describe(&local.report), describe(&report));
+        let history = &self.history;
+        let local = self.local();
+        let own = describe(&local.report);
+        let other = describe(&report);
         let verdict = (history.reports.lock()).judge(Instant::now(), &local, (id, vote), report);
         let fact = |difference: Difference| {
             format!(
@@ -406,7 +408,9 @@ impl Replica {
 /// Describes how much a member has, for a message.
 fn describe(report: &HistoryReport) -> String {
     last_applied(report).map_or_else(String::new, |last| {
-        let (revision, index, term) = (report.revision, last.index + 1, last.term);
+        let revision = report.revision;
+        let index = last.index + 1;
+        let term = last.term;
         format!(" (revision {revision}, index {index}, term {term})")
     })
 }

@@ -18,7 +18,8 @@ impl Replica {
 
     /// Called when a connection with `from` has ended. If `from` leads and is unreachable, it is lost.
     pub(crate) async fn connection_ended(&self, from: u64) {
-        let (vote, ended_at) = (self.vote(), Instant::now());
+        let vote = self.vote();
+        let ended_at = Instant::now();
         if self.shared.leadership().leader != from || from == self.shared.member_id {
             return;
         }

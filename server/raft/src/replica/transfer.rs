@@ -43,7 +43,8 @@ pub(crate) async fn transfer_leadership_to(replica: &Replica, target: u64) {
 
 /// Resolves when a later term has a leader. That is this member again if the transfer has failed.
 async fn wait_for_transfer(replica: &Replica, target: u64) {
-    let (local_id, since) = (replica.shared.member_id, Instant::now());
+    let local_id = replica.shared.member_id;
+    let since = Instant::now();
     let local_member_id = format!("{local_id:x}");
     tracing::info!(
         local_member_id,
@@ -69,7 +70,8 @@ async fn wait_for_transfer(replica: &Replica, target: u64) {
 
 /// Returns whether a reachable member is about to become a voter.
 fn has_pending_promotion(replica: &Replica) -> bool {
-    let (members, voters) = (replica.shared.members(), replica.other_voters());
+    let members = replica.shared.members();
+    let voters = replica.other_voters();
     let local_id = replica.shared.member_id;
     members.iter().any(|member| {
         let is_pending =

@@ -133,7 +133,8 @@ impl Peer for PeerService {
     ) -> Result<Response<peerpb::VoteResponse>, Status> {
         self.admit(sender_of(&request)).await?;
         let mut request = request.into_inner();
-        let (replica, pre_vote) = (&self.replica, request.pre_vote);
+        let replica = &self.replica;
+        let pre_vote = request.pre_vote;
         let evidence = Evidence::new(request.history.take(), request.origin);
         let is_transfer = request.leadership_transfer;
         let mut request = wire::from_vote_request(request)?;
@@ -151,7 +152,8 @@ impl Peer for PeerService {
         let is_free = is_transfer || replica.is_without_leader();
         // Only earlier versions send a pre-vote.
         let response = if pre_vote || !is_free {
-            let (vote, last) = (replica.vote(), replica.log.last());
+            let vote = replica.vote();
+            let last = replica.log.last();
             let is_granted = is_free && request.last_log_id >= last && request.vote >= vote;
             VoteResponse::new(vote, last, is_granted)
         } else {

@@ -76,7 +76,8 @@ impl HeartbeatSender {
             {
                 break Err(CallError::Lost);
             }
-            let (link, request) = (link.clone(), request.clone());
+            let link = link.clone();
+            let request = request.clone();
             tokio::spawn(async move {
                 let _ = timeout(link.timeouts.call_timeout, link.exchange(request)).await;
             });

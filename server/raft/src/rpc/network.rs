@@ -90,7 +90,8 @@ impl RaftNetworkFactory<C> for NetworkFactory {
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &PeerNode) -> PeerNetwork {
         let network = self.network(target, node);
-        let (control, shared) = (network.links.control.clone(), self.shared.clone());
+        let control = network.links.control.clone();
+        let shared = self.shared.clone();
         PeerNetwork {
             heartbeats: Some(HeartbeatSender::new(target, control, shared, self.timeouts)),
             ..network
@@ -173,7 +174,8 @@ impl PeerNetwork {
         let since = Instant::now();
         let remote_peer_id = format!("{:x}", self.target);
         let snapshot_index = snapshot.meta.last_log_id.next_index();
-        let (client, history) = (self.links.bulk.clone(), self.history.report());
+        let client = self.links.bulk.clone();
+        let history = self.history.report();
         let cache = &self.snapshot_cache;
         let rejections = &mut self.snapshot_rejections;
         let sending = snapshot::send(

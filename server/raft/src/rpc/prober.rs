@@ -234,7 +234,8 @@ impl PeerProber {
     /// Logs why a member that responds cannot take part in this cluster, if there is a reason.
     fn check_compatibility(&self, id: u64, response: &HelloResponse) {
         let history = self.replica.check_hello(id, response);
-        let (local_engine, peer_engine) = (self.identity.engine(), &response.engine);
+        let local_engine = self.identity.engine();
+        let peer_engine = &response.engine;
         if peer_engine != local_engine {
             let reason = format!(
                 "it has --storage-engine={peer_engine} and this member --storage-engine={local_engine}: neither can bring the other \

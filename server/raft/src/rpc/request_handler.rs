@@ -93,7 +93,8 @@ impl PeerRequestHandler {
         let replica = self.replica.clone();
         async move {
             let mut request: peerpb::AppendRequest = decode_request(body)?;
-            let (is_question, lacks_quorum) = (request.is_question, request.lacks_quorum);
+            let is_question = request.is_question;
+            let lacks_quorum = request.lacks_quorum;
             let evidence = if request.omits_history {
                 Evidence::Omitted
             } else {
@@ -240,7 +241,8 @@ impl PeerRequestHandler {
         &self,
         request: peerpb::LeaseRemainingRequest,
     ) -> peerpb::LeaseRemainingResponse {
-        let (replica, id) = (&self.replica, request.id);
+        let replica = &self.replica;
+        let id = request.id;
         let answer = self.leases.remaining_locally(replica, id).await;
         let remaining = answer.flatten();
         peerpb::LeaseRemainingResponse {

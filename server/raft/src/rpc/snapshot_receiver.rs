@@ -95,7 +95,8 @@ impl SnapshotReceiver {
         replica: &Arc<Replica>,
         chunks: impl Stream<Item = Result<SnapshotChunk, Status>> + Unpin + Send + 'static,
     ) -> Result<Vote, Status> {
-        let (this, replica) = (self.clone(), replica.clone());
+        let this = self.clone();
+        let replica = replica.clone();
         let transfer = tokio::spawn(async move { this.run_transfer(&replica, chunks).await });
         let stopped = |_| Status::unavailable("the member is stopping");
         transfer.await.map_err(stopped)?
@@ -135,7 +136,8 @@ impl SnapshotReceiver {
             incoming_snapshot_index,
             "receiving database snapshot"
         );
-        let (this, header_copy) = (self.clone(), header.clone());
+        let this = self.clone();
+        let header_copy = header.clone();
         let writes = &replica.shared.replication.snapshot_writes;
         let writing = writes.track();
         blocking(move || this.begin(&header_copy)).await?;

@@ -51,7 +51,8 @@ impl Waiter {
 
     /// Moves the caller out, so that it can get its error without a lock.
     pub(crate) fn take(&mut self) -> Self {
-        let (sender, since) = (self.sender.take(), self.since);
+        let sender = self.sender.take();
+        let since = self.since;
         Self { sender, since }
     }
 }

@@ -94,7 +94,8 @@ impl MembershipBytes {
         }
         let voters = |voters: Voters| BTreeSet::from_iter(voters.ids);
         let node = |node: NodeBytes| {
-            let (name, peer_urls) = (node.name.into(), node.peer_urls.into());
+            let name = node.name.into();
+            let peer_urls = node.peer_urls.into();
             (node.id, PeerNode { name, peer_urls })
         };
         let configs = self.configs.into_iter().map(voters).collect();

@@ -27,7 +27,8 @@ pub(super) fn apply(machine: &mut StateMachine, request: &AlarmRequest) -> Apply
 
 /// Raises or disarms an alarm. Returns false if nothing changed.
 fn set_alarm(machine: &mut StateMachine, target: &AlarmMember, raise: bool) -> bool {
-    let (kind, member) = (target.alarm, target.member_id);
+    let kind = target.alarm;
+    let member = target.member_id;
     let mut alarms = machine.tables.alarms.write();
     let changed = if raise {
         alarms.raise(kind, member)
@@ -42,7 +43,8 @@ fn set_alarm(machine: &mut StateMachine, target: &AlarmMember, raise: bool) -> b
         .update_from_alarms(&alarms, &machine.tables);
     drop(alarms);
     let name = system_rows::alarm_name(kind, member);
-    let (alarm, from) = (target.alarm().as_str_name(), format!("{member:x}"));
+    let alarm = target.alarm().as_str_name();
+    let from = format!("{member:x}");
     let mut txn = machine.writer.begin();
     if raise {
         tracing::warn!(alarm, from, "alarm raised");

@@ -298,7 +298,8 @@ pub(super) fn role_revoke_permission(
 /// Returns whether the permission is for one key, for a range whose end is greater than its start, or for a range
 /// without an end (etcd: `isValidPermissionRange`).
 fn is_valid_range(permission: &Permission) -> bool {
-    let (key, end) = (&*permission.key, &*permission.range_end);
+    let key = &*permission.key;
+    let end = &*permission.range_end;
     !key.is_empty() && (end.is_empty() || key < end || end == [0])
 }
 

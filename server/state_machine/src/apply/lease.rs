@@ -11,7 +11,8 @@ use crate::{AppliedCommand, Error, Response, StateMachine, system_rows};
 
 /// Grants a lease. Its id and a TTL that is not below the cluster's minimum were chosen before the proposal.
 pub(super) fn grant(machine: &mut StateMachine, request: &LeaseGrantRequest) -> ApplyResult {
-    let (id, ttl) = (request.id, request.ttl);
+    let id = request.id;
+    let ttl = request.ttl;
     if id == 0 {
         return Err(Error::LeaseNotFound.into());
     }
@@ -68,7 +69,8 @@ pub(super) fn checkpoint(
 ) -> ApplyResult {
     let mut txn = machine.writer.begin();
     for checkpoint in &request.checkpoints {
-        let (id, remaining) = (checkpoint.id, checkpoint.remaining_ttl);
+        let id = checkpoint.id;
+        let remaining = checkpoint.remaining_ttl;
         let Some(lease) = machine.tables.leases.write().checkpoint(id, remaining) else {
             continue;
         };

@@ -34,7 +34,8 @@ pub(super) fn apply(
     let mut txn = machine.writer.begin();
     machine.path.clear();
     evaluate_compares(&txn, request, &mut machine.path)?;
-    let (path, tables) = (&machine.path, &machine.tables);
+    let path = &machine.path;
+    let tables = &machine.tables;
     let planned = PlannedTxn {
         tables,
         compacted,

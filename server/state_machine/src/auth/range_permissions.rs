@@ -23,7 +23,8 @@ pub(crate) enum Access {
 impl RangePermissions {
     /// Combines permissions, which can be in any order.
     pub(crate) fn from_permissions<'a>(permissions: impl Iterator<Item = &'a Permission>) -> Self {
-        let (mut read, mut write) = (Vec::new(), Vec::new());
+        let mut read = Vec::new();
+        let mut write = Vec::new();
         for permission in permissions {
             let range = (
                 &*permission.key,

@@ -27,8 +27,10 @@ const CODE_BITS: [u8; 256] = [
 const CODES: ([u8; 256], [u32; MAX_CODE_BITS + 1]) = sort_codes();
 
 const fn sort_codes() -> ([u8; 256], [u32; MAX_CODE_BITS + 1]) {
-    let (mut characters, mut counts) = ([0; 256], [0; MAX_CODE_BITS + 1]);
-    let (mut bits, mut sorted) = (1, 0);
+    let mut characters = [0; 256];
+    let mut counts = [0; MAX_CODE_BITS + 1];
+    let mut bits = 1;
+    let mut sorted = 0;
     while bits <= MAX_CODE_BITS {
         let mut character = 0;
         while character < CODE_BITS.len() {
@@ -49,7 +51,10 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<u8>> {
     let (characters, counts) = &CODES;
     let mut decoded = Vec::with_capacity(bytes.len() * 8 / 5);
     // `first` is the first code of the current length, and `before` the number of shorter codes.
-    let (mut code, mut first, mut before, mut bits) = (0, 0, 0, 0);
+    let mut code = 0;
+    let mut first = 0;
+    let mut before = 0;
+    let mut bits = 0;
     for byte in bytes {
         for shift in (0..8).rev() {
             code = code << 1 | u32::from(byte >> shift & 1);

@@ -17,7 +17,8 @@ pub(super) enum AllowedNames {
 
 impl AllowedNames {
     pub(super) fn from_options(options: &TlsOptions) -> Result<Self, Error> {
-        let (cns, hostnames) = (&options.allowed_cns, &options.allowed_hostnames);
+        let cns = &options.allowed_cns;
+        let hostnames = &options.allowed_hostnames;
         match (cns.is_empty(), hostnames.is_empty()) {
             (true, true) => Ok(Self::Any),
             (false, true) => Ok(Self::CommonNames(cns.clone())),

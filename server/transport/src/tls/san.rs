@@ -102,7 +102,8 @@ impl HostMatcher {
     /// Resolves the address to names and, at the same time, the hosts to addresses.
     async fn matches(&self, remote: IpAddr, hosts: &[String]) -> bool {
         let key = (remote, hosts.to_vec());
-        let (patterns, hosts) = (hosts.to_vec(), hosts.to_vec());
+        let patterns = hosts.to_vec();
+        let hosts = hosts.to_vec();
         let reverse = self
             .reverse
             .refresh(key.clone(), move |_| find_name(remote, &patterns));

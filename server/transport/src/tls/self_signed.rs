@@ -39,7 +39,8 @@ pub(super) fn load_or_generate(
     let directory = directory
         .canonicalize()
         .map_err(failure("open", directory))?;
-    let (cert, key) = (directory.join("cert.pem"), directory.join("key.pem"));
+    let cert = directory.join("cert.pem");
+    let key = directory.join("key.pem");
     if cert.exists() && key.exists() {
         return Ok((cert, key));
     }

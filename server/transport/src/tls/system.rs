@@ -47,7 +47,8 @@ fn read(
         Some(directories) => env::split_paths(&directories).collect(),
         None => DIRECTORIES.map(PathBuf::from).to_vec(),
     };
-    let (mut certificates, mut errors) = (Vec::new(), Vec::new());
+    let mut certificates = Vec::new();
+    let mut errors = Vec::new();
     for path in &files {
         match files::read(path) {
             Ok(content) => {

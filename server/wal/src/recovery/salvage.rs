@@ -45,7 +45,9 @@ impl SalvagedLog {
     pub fn read(path: &Path) -> Result<Self, Error> {
         let directory = Directory::open(path)?;
         let listing = directory.list()?;
-        let (mut this, mut log, mut previous) = (Self::default(), log_id(path), None);
+        let mut this = Self::default();
+        let mut log = log_id(path);
+        let mut previous = None;
         for &id in &listing.segments {
             if previous
                 .replace(id)

@@ -334,7 +334,8 @@ impl WatchStream {
         let FetchState::Read(read) = fetch.state else {
             return;
         };
-        let (reader, from) = (fetch.reader, fetch.from);
+        let reader = fetch.reader;
+        let from = fetch.from;
         let mut to = i64::MAX;
         if reader == Reader::Synced {
             match self.queue.next() {

@@ -146,7 +146,8 @@ impl CacheProgress {
     ) -> Option<i64> {
         let has_read = self.reads.take(cx.waker());
         // The revision is read afterwards, so it is at least that of the cache's read.
-        let (revision, now) = (revision(), Instant::now());
+        let revision = revision();
+        let now = Instant::now();
         if has_read {
             self.last_read = Some(now);
         }

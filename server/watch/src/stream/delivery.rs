@@ -108,7 +108,8 @@ impl WatchStream {
     fn next_fragment(&mut self, fragments: Fragments) -> WatchResponse {
         let limit = self.options.fragment_limit();
         let (events, remaining) = fragments.remaining.split(limit);
-        let (watch_id, revision) = (fragments.watch_id, fragments.revision);
+        let watch_id = fragments.watch_id;
+        let revision = fragments.revision;
         let fragment = remaining.is_some();
         self.fragments = remaining.map(|remaining| Fragments {
             remaining,

@@ -15,10 +15,8 @@ use crate::{BackupFile, ClusterObject};
 /// Returns the Job for a backup that is a copy of `original`. The change archive is copied as well if `original` has a
 /// recovery target.
 pub fn copy_job(cluster: &ClusterObject, backup: &MetaStoreBackup, original: &BackupFile) -> Value {
-    let (mut from, mut to) = (
-        backup_access(&original.file),
-        backup_access(&backup_destination(backup)),
-    );
+    let mut from = backup_access(&original.file);
+    let mut to = backup_access(&backup_destination(backup));
     merge_access(&mut from, &mut to);
     from.add_changes(original.until.is_some());
     let sum = original.sha256.iter().map(|sum| format!("--sha256={sum}"));

@@ -48,7 +48,8 @@ fn member_resources(cluster: &ClusterObject) -> Value {
 
 /// Returns the same Job with the members' resources in all containers.
 pub fn with_member_resources(cluster: &ClusterObject, job: &Value) -> Value {
-    let (mut job, resources) = (job.clone(), member_resources(cluster));
+    let mut job = job.clone();
+    let resources = member_resources(cluster);
     for list in ["initContainers", "containers"] {
         let containers = job["spec"]["template"]["spec"][list].as_array_mut();
         for container in containers.into_iter().flatten() {

@@ -41,7 +41,8 @@ const PROBE_TIMES: [&str; 6] = [
 /// Returns the first forbidden difference between the operator's template and the patched one.
 pub(super) fn check(base: &Value, patched: &Value) -> Result<(), String> {
     check_metadata(&base["metadata"], &patched["metadata"])?;
-    let (base, patched) = (&base["spec"], &patched["spec"]);
+    let base = &base["spec"];
+    let patched = &patched["spec"];
     for field in POD_FIELDS {
         unchanged(&base[field], &patched[field], &format!("spec.{field}"))?;
     }
@@ -73,7 +74,8 @@ pub(super) fn check(base: &Value, patched: &Value) -> Result<(), String> {
 
 fn check_metadata(base: &Value, patched: &Value) -> Result<(), String> {
     for field in fields(base, patched) {
-        let (base, patched) = (&base[field], &patched[field]);
+        let base = &base[field];
+        let patched = &patched[field];
         if !["labels", "annotations"].contains(&field) {
             return Err(forbidden(&format!("metadata.{field}")));
         }
@@ -94,7 +96,9 @@ fn check_own_container(base: &Value, patched: &Value, path: &str) -> Result<(), 
     unchanged(&base["name"], &patched["name"], path)?;
     let is_member = base["name"] == MEMBER_CONTAINER;
     for field in fields(base, patched) {
-        let (base, patched, path) = (&base[field], &patched[field], format!("{path}.{field}"));
+        let base = &base[field];
+        let patched = &patched[field];
+        let path = format!("{path}.{field}");
         match field {
             "imagePullPolicy" | "resizePolicy" | "resources" => {}
             // Jobs restore data with the IDs of the pod.

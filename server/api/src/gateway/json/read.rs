@@ -56,7 +56,8 @@ impl<'a> JsonDecoder<'a> {
             return Err("exceeded max recursion depth".to_owned());
         }
         self.expect(b'{')?;
-        let (mut seen, mut set) = (0_u64, 0_u64);
+        let mut seen = 0_u64;
+        let mut set = 0_u64;
         while self.peek() != b'}' {
             let name = self.next()?;
             let TokenKind::Text(text) = &name.is else {
@@ -116,7 +117,9 @@ impl<'a> JsonDecoder<'a> {
         if self.scalar(field, &token).is_some() {
             return Ok(());
         }
-        let (kind, name, raw) = (name_of(field.kind), field.json_name, token.raw());
+        let kind = name_of(field.kind);
+        let name = field.json_name;
+        let raw = token.raw();
         Err(self.type_error(
             &token,
             format_args!("invalid value for {kind} field {name}: {raw}"),
@@ -243,7 +246,8 @@ impl<'a> JsonDecoder<'a> {
         if json[plain] == b'"' {
             return Ok((plain, Cow::Borrowed(utf8(&json[..plain])?)));
         }
-        let (mut text, mut at) = (String::new(), 0);
+        let mut text = String::new();
+        let mut at = 0;
         loop {
             let length = json[at..]
                 .iter()

@@ -25,7 +25,8 @@ impl KvService {
         credentials: &Credentials,
         queries: Vec<Query>,
     ) -> Result<Option<Reservation>, RpcError> {
-        let (store, share) = (self.node.store().clone(), &credentials.connection.responses);
+        let store = self.node.store().clone();
+        let share = &credentials.connection.responses;
         let bytes = match memory(&store, &queries, MAX_INLINE_KEYS / queries.len().max(1)) {
             Some(bytes) => bytes,
             None => {

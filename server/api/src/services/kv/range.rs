@@ -95,7 +95,8 @@ impl KvService {
         if !self.node.view().is_auth_enabled() {
             return self.timed_range(credentials, query).await;
         }
-        let (key, end) = (query.key.clone(), query.end.clone());
+        let key = query.key.clone();
+        let end = query.end.clone();
         let check =
             |view: &StateView, caller: Option<&Caller>| view.auth().check_read(caller, &key, &end);
         let read = pin!(self.timed_range(credentials, query));
@@ -112,7 +113,8 @@ impl KvService {
     }
 
     async fn read_by_size(&self, credentials: &Credentials, query: Query) -> LargeReply {
-        let (store, connection) = (self.node.store(), &credentials.connection);
+        let store = self.node.store();
+        let connection = &credentials.connection;
         if has_one_key_at_most(&query) {
             let result = self.read_inline(&query);
             return self.reserve_value(connection, query, result).await;
@@ -246,7 +248,8 @@ impl KvService {
         if !request.serializable {
             self.read_barrier().await?;
         }
-        let (key, end) = (request.key.clone(), request.range_end.clone());
+        let key = request.key.clone();
+        let end = request.range_end.clone();
         let check =
             |view: &StateView, caller: Option<&Caller>| view.auth().check_read(caller, &key, &end);
         let read = self.stream_range(credentials, query_from_request(request), sink);
@@ -261,7 +264,8 @@ impl KvService {
         query: Query,
         sink: &mut ResponseSink,
     ) -> Result<(), RpcError> {
-        let (store, connection) = (self.node.store(), &credentials.connection);
+        let store = self.node.store();
+        let connection = &credentials.connection;
         // A result in another order is read at once.
         let is_sorted = query.target != SortTarget::Key;
         let is_small = store

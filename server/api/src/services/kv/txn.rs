@@ -146,7 +146,8 @@ impl KvService {
         let outcome = if reservation.is_none() && is_small_read_txn(txn) {
             read_txn(self.node.store(), txn)
         } else {
-            let (store, txn) = (self.node.store().clone(), txn.clone());
+            let store = self.node.store().clone();
+            let txn = txn.clone();
             credentials
                 .connection
                 .responses

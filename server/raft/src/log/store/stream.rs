@@ -72,7 +72,8 @@ impl Stream for EntryStream {
                 let end = end.min(start.saturating_add(MAX_ENTRIES_PER_LOCK));
                 this.wal.read_limited(start..end, MAX_READ_BYTES)
             } else {
-                let (wal, remaining) = (this.wal.clone(), this.remaining.clone());
+                let wal = this.wal.clone();
+                let remaining = this.remaining.clone();
                 this.reading = Some(spawn_blocking(move || {
                     wal.read_limited(remaining, MAX_READ_BYTES)
                 }));

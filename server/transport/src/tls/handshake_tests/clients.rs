@@ -29,7 +29,8 @@ async fn requires_certificates_of_the_ca_only_if_there_is_one() {
 #[tokio::test]
 async fn rejects_revoked_certificates_and_reloads_the_list() {
     let pki = TestPki::new();
-    let (first, second) = (pki.issue("first", HERE), pki.issue("second", HERE));
+    let first = pki.issue("first", HERE);
+    let second = pki.issue("second", HERE);
     let crl = pki.directory.path().join("crl.der");
     pki.ca.revoke(&[&first], &crl).expect("written");
     let server = pki.serve(&TlsOptions {

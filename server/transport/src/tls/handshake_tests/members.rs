@@ -135,7 +135,8 @@ async fn members_replace_their_ca_without_a_restart() {
         fs::rename(next.key_file, &pki.server.key_file).expect("renamed");
     };
     let successor = CertificateAuthority::generate(&pki.directory.path().join("new"));
-    let (successor, trusted) = (successor.expect("a CA"), pki.ca.file());
+    let successor = successor.expect("a CA");
+    let trusted = pki.ca.file();
     assert_eq!(join(&server, &member, "localhost").await, Ok(()));
     successor.write_with(&[&pki.ca], &trusted).expect("written");
     assert_eq!(join(&server, &member, "localhost").await, Ok(()));
