@@ -35,7 +35,8 @@ pub struct Election {
     prefix: Vec<u8>,
 }
 
-/// Holds the leadership. If it is dropped, the session resigns in the background; [`Leadership::resign`] waits for that.
+/// Holds the leadership. If it is dropped, the session resigns in the background;
+/// [`Leadership::resign`] waits for that.
 #[derive(Debug)]
 #[must_use = "the session resigns when this is dropped"]
 pub struct Leadership {
@@ -51,7 +52,8 @@ impl Election {
         }
     }
 
-    /// Becomes a candidate, and waits until all earlier candidates have resigned. Observers receive `value`.
+    /// Becomes a candidate, and waits until all earlier candidates have resigned. Observers receive
+    /// `value`.
     ///
     /// Dropping the future withdraws the candidate.
     ///
@@ -84,8 +86,8 @@ impl Election {
         Ok(response.kvs().first().cloned())
     }
 
-    /// Returns a stream with the current leader, each new leader, and each new value. If leaders change faster than the stream is read,
-    /// some can be skipped, but never the last one.
+    /// Returns a stream with the current leader, each new leader, and each new value. If leaders
+    /// change faster than the stream is read, some can be skipped, but never the last one.
     ///
     /// The stream ends after an error. It waits while the cluster is unreachable.
     pub fn observe(&self) -> impl Stream<Item = Result<KeyValue, Error>> + Send + Unpin + use<> {
@@ -126,7 +128,8 @@ impl Leadership {
         self.queue_key.release().await
     }
 
-    /// Returns the condition for transactions that must succeed only while this session is the leader.
+    /// Returns the condition for transactions that must succeed only while this session is the
+    /// leader.
     pub fn is_leader(&self) -> Compare {
         self.queue_key.is_held()
     }
@@ -165,7 +168,8 @@ impl Observer {
         }
     }
 
-    /// Sends the values of one leader until it resigns or the watch ends. `last_sent` is the key and the revision that were sent last.
+    /// Sends the values of one leader until it resigns or the watch ends. `last_sent` is the key
+    /// and the revision that were sent last.
     async fn follow(&self, last_sent: &mut Option<(Vec<u8>, i64)>) -> Result<(), ClientError> {
         let mut kv = self.client.kv_client();
         let response = kv.get(self.prefix.clone(), Some(oldest())).await?;

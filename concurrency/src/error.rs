@@ -24,7 +24,8 @@ pub enum Error {
 /// Interval between attempts to reach an unresponsive cluster.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Waits briefly after a transient error, for another member or an election. Replaces the client's token if users or roles have changed.
+/// Waits briefly after a transient error, for another member or an election. Replaces the client's
+/// token if users or roles have changed.
 ///
 /// # Errors
 /// The error itself, if the same request would fail again.
@@ -41,7 +42,8 @@ pub(crate) async fn recover(client: &Client, error: ClientError) -> Result<(), C
     Ok(())
 }
 
-/// Executes a transaction. If the token is outdated, the transaction was not executed, and is repeated with a new token.
+/// Executes a transaction. If the token is outdated, the transaction was not executed, and is
+/// repeated with a new token.
 pub(crate) async fn execute_txn(client: &Client, txn: Txn) -> Result<TxnResponse, ClientError> {
     match client.kv_client().txn(txn.clone()).await {
         Err(error) if is_stale(&error) => {
@@ -67,14 +69,16 @@ pub(crate) async fn get_keys(
     }
 }
 
-/// Returns whether users or roles have changed since the client's token was signed (etcd: `ErrAuthOldRevision`).
+/// Returns whether users or roles have changed since the client's token was signed (etcd:
+/// `ErrAuthOldRevision`).
 fn is_stale(error: &ClientError) -> bool {
     let text = "revision of auth store is old";
     matches!(error, ClientError::GRpcStatus(status) if status.message().contains(text))
 }
 
-/// Returns whether the same request can succeed later, through another member or after an election. Without a leader, a write reaches a
-/// deadline: that of the cluster, or that of the client, which the client reports as a cancelled request.
+/// Returns whether the same request can succeed later, through another member or after an election.
+/// Without a leader, a write reaches a deadline: that of the cluster, or that of the client, which
+/// the client reports as a cancelled request.
 fn is_transient(error: &ClientError) -> bool {
     match error {
         ClientError::GRpcStatus(status) => matches!(

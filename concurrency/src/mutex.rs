@@ -31,7 +31,8 @@ pub struct Mutex {
     prefix: Vec<u8>,
 }
 
-/// Holds the lock. If it is dropped, the lock is released in the background; [`MutexGuard::unlock`] waits for the release.
+/// Holds the lock. If it is dropped, the lock is released in the background; [`MutexGuard::unlock`]
+/// waits for the release.
 #[derive(Debug)]
 #[must_use = "the lock is released when the guard is dropped"]
 pub struct MutexGuard {
@@ -47,7 +48,8 @@ impl Mutex {
         }
     }
 
-    /// Acquires the lock, after all earlier requests, including those of other tasks with the same session.
+    /// Acquires the lock, after all earlier requests, including those of other tasks with the same
+    /// session.
     ///
     /// Dropping the future cancels the request.
     ///

@@ -1,10 +1,13 @@
-//! A queue of keys under one prefix, in the order of their creation. The owner of the first key holds the lock or the leadership.
+//! A queue of keys under one prefix, in the order of their creation. The owner of the first key
+//! holds the lock or the leadership.
 //!
-//! The key is the prefix and the lease in hexadecimal, as in Go's package, so that clients of both can use the same queue. Guarantees:
-//! a dropped key is deleted, with its lease at the latest; a waiter watches only its own key and the previous one.
+//! The key is the prefix and the lease in hexadecimal, as in Go's package, so that clients of both
+//! can use the same queue. Guarantees: a dropped key is deleted, with its lease at the latest; a
+//! waiter watches only its own key and the previous one.
 //!
-//! The server's Lock and Election services repeat this recipe in `server/api/src/services/lock_queue.rs`: they call the
-//! member that they run in, not a client, and this crate must not depend on the server's.
+//! The server's Lock and Election services repeat this recipe in
+//! `server/api/src/services/lock_queue.rs`: they call the member that they run in, not a client,
+//! and this crate must not depend on the server's.
 
 use etcd_client::{
     Client, Compare, CompareOp, Error as ClientError, EventType, GetOptions, GetResponse, KeyValue,
@@ -51,7 +54,8 @@ impl QueueKey {
         let session = session.clone();
         let prefix = prefix.to_vec();
         let value = value.to_vec();
-        // The request is completed even if the caller has cancelled it, because only then the key to delete is known.
+        // The request is completed even if the caller has cancelled it, because only then the key
+        // to delete is known.
         let task = tokio::spawn(async move {
             let joined = Self::join_now(&session, &prefix, &value, turn);
             session.unless_lost(joined).await
@@ -226,7 +230,8 @@ impl Drop for QueueKey {
     }
 }
 
-/// Waits until a key that existed at `revision` is deleted, and then lets the session check its lease.
+/// Waits until a key that existed at `revision` is deleted, and then lets the session check its
+/// lease.
 async fn watch_for_deletion(session: Session, key: Vec<u8>, mut revision: i64) {
     // Most keys are deleted before a watch is needed.
     sleep(RETRY_INTERVAL).await;
@@ -257,7 +262,8 @@ fn hexadecimal(lease: i64) -> String {
     format!("{sign}{:x}", lease.unsigned_abs())
 }
 
-/// Deletes the key that was created at `revision`. If the revision is unknown (0), deletes the key in any case.
+/// Deletes the key that was created at `revision`. If the revision is unknown (0), deletes the key
+/// in any case.
 async fn delete_key(client: Client, key: Vec<u8>, revision: i64) -> Result<(), ClientError> {
     if revision == 0 {
         return client.kv_client().delete(key, None).await.map(drop);
@@ -269,7 +275,8 @@ async fn delete_key(client: Client, key: Vec<u8>, revision: i64) -> Result<(), C
     execute_txn(&client, txn).await.map(drop)
 }
 
-/// Waits for an event of this type, or until one could have been missed: the caller then reads the key again.
+/// Waits for an event of this type, or until one could have been missed: the caller then reads the
+/// key again.
 pub(crate) async fn wait_for(
     client: &Client,
     key: &[u8],

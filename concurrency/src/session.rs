@@ -1,8 +1,9 @@
 //! A session: a lease that is kept alive, with the locks and leaderships that are attached to it.
 //!
-//! Guarantees: the lease is renewed three times in its TTL, through another member if one does not respond. Its loss is detected as soon
-//! as one of its keys in this crate is deleted with it, otherwise at the next renewal, and at the latest one TTL after the last
-//! successful renewal was sent.
+//! Guarantees: the lease is renewed three times in its TTL, through another member if one does not
+//! respond. Its loss is detected as soon as one of its keys in this crate is deleted with it,
+//! otherwise at the next renewal, and at the latest one TTL after the last successful renewal was
+//! sent.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -58,7 +59,8 @@ struct SessionInner {
     renewal_task: AbortHandle,
     /// Wakes the task that renews the lease.
     renew_now: Arc<Notify>,
-    /// Names for which tasks of this session wait. They share one key in the cluster, so they take turns locally.
+    /// Names for which tasks of this session wait. They share one key in the cluster, so they take
+    /// turns locally.
     turns: Mutex<HashMap<Vec<u8>, Arc<tokio::sync::Mutex<()>>>>,
 }
 
@@ -78,7 +80,8 @@ impl std::fmt::Debug for Session {
 }
 
 impl Session {
-    /// Opens a session with a new lease. `ttl` is rounded up to whole seconds; the cluster can grant more.
+    /// Opens a session with a new lease. `ttl` is rounded up to whole seconds; the cluster can
+    /// grant more.
     ///
     /// # Errors
     /// Errors of granting the lease.
@@ -90,7 +93,8 @@ impl Session {
         Ok(Self::keep(client, lease.id(), sent_at + ttl, ttl))
     }
 
-    /// Opens a session with an existing lease, as `WithLease` of Go's package does, and keeps the lease alive.
+    /// Opens a session with an existing lease, as `WithLease` of Go's package does, and keeps the
+    /// lease alive.
     ///
     /// # Errors
     /// [`Error::SessionLost`] if the lease does not exist; errors of the request.
@@ -150,7 +154,8 @@ impl Session {
         *self.inner.lost.borrow() || self.inner.lost.has_changed().is_err()
     }
 
-    /// Resolves when the lease is lost or no longer renewed. Locks and leaderships of the session can then be held by others.
+    /// Resolves when the lease is lost or no longer renewed. Locks and leaderships of the session
+    /// can then be held by others.
     pub async fn lost(&self) {
         // The sender is dropped with the task that renews the lease.
         let _ = self.inner.lost.clone().wait_for(|lost| *lost).await;
@@ -220,7 +225,8 @@ impl Session {
 /// A stream of renewals through one member.
 type Stream = (LeaseKeeper, LeaseKeepAliveStream);
 
-/// Renews the lease until it is lost or its TTL has passed without a renewal. `renew_now` triggers a renewal immediately.
+/// Renews the lease until it is lost or its TTL has passed without a renewal. `renew_now` triggers
+/// a renewal immediately.
 async fn keep_alive(
     client: Client,
     lease: i64,
@@ -240,8 +246,8 @@ async fn keep_alive(
     }
 }
 
-/// Renews the lease once. Returns the time until which it is valid, or `None` if it does not exist. If a member does not respond, others
-/// are tried concurrently, and the first response is used.
+/// Renews the lease once. Returns the time until which it is valid, or `None` if it does not exist.
+/// If a member does not respond, others are tried concurrently, and the first response is used.
 async fn renew(
     client: &Client,
     lease: i64,

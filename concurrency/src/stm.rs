@@ -1,7 +1,8 @@
 //! Software transactional memory: a function reads and writes many keys atomically.
 //!
-//! The function's reads are recorded and its writes are buffered. Then one transaction commits the writes. If a key that was read has
-//! changed in the meantime, the transaction fails and the function runs again. Follows `client/v3/concurrency/stm.go` of etcd.
+//! The function's reads are recorded and its writes are buffered. Then one transaction commits the
+//! writes. If a key that was read has changed in the meantime, the transaction fails and the
+//! function runs again. Follows `client/v3/concurrency/stm.go` of etcd.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,8 @@ use crate::error::{execute_txn, get_keys};
 /// The isolation level of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Isolation {
-    /// Like [`Isolation::Serializable`], and the written keys must not have changed since the first read either.
+    /// Like [`Isolation::Serializable`], and the written keys must not have changed since the first
+    /// read either.
     #[default]
     SerializableSnapshot,
     /// All reads use one revision, and the keys that were read must not have changed.
@@ -48,9 +50,11 @@ enum Write {
     Delete,
 }
 
-/// Runs `apply` until its reads and writes are committed atomically. Returns its result and the response of the transaction.
+/// Runs `apply` until its reads and writes are committed atomically. Returns its result and the
+/// response of the transaction.
 ///
-/// `apply` can run several times, so it must not have other side effects. If it returns an error, nothing is written.
+/// `apply` can run several times, so it must not have other side effects. If it returns an error,
+/// nothing is written.
 ///
 /// # Errors
 /// Errors of `apply`, and of the requests to the cluster.
@@ -109,7 +113,8 @@ impl std::fmt::Debug for Stm {
 type ReadValues = (BTreeMap<Vec<u8>, Option<KeyValue>>, i64);
 
 impl Stm {
-    /// Returns the value of a key: the one that this transaction has written, or that of the cluster. `None` if the key does not exist.
+    /// Returns the value of a key: the one that this transaction has written, or that of the
+    /// cluster. `None` if the key does not exist.
     ///
     /// # Errors
     /// Errors of the request.
@@ -124,7 +129,8 @@ impl Stm {
         Ok(kv.map(|kv| kv.value().to_vec()))
     }
 
-    /// Returns the mod revision of a key, without the writes of this transaction; 0 if the key does not exist.
+    /// Returns the mod revision of a key, without the writes of this transaction; 0 if the key does
+    /// not exist.
     ///
     /// # Errors
     /// Errors of the request.
@@ -216,8 +222,8 @@ impl Stm {
     }
 }
 
-/// Returns the conditions of the transaction. `reads` contains the mod revision of each key that was read, 0 for a missing key;
-/// `first_read` is the revision of the first read, 0 without reads.
+/// Returns the conditions of the transaction. `reads` contains the mod revision of each key that
+/// was read, 0 for a missing key; `first_read` is the revision of the first read, 0 without reads.
 fn conditions<'k>(
     isolation: Isolation,
     reads: impl Iterator<Item = (&'k Vec<u8>, i64)>,

@@ -1,13 +1,14 @@
-//! Controller for the users and roles of clusters with `auth.enabled`. It is separate from the controller for clusters, so that neither
-//! waits for the other.
+//! Controller for the users and roles of clusters with `auth.enabled`. It is separate from the
+//! controller for clusters, so that neither waits for the other.
 //!
 //! ```text
 //! objects, Secrets, what members have ─► metastore_plan::access ─► calls ─► record, conditions
 //! ```
 //!
-//! The members authenticate the operator by its certificate, whose common name is a user with the role root. Authentication is
-//! enabled only after this user exists. No object has a finalizer: a record contains what the operator created, and what has no
-//! object any more is deleted. This includes certificates of a deleted cluster in other namespaces (`missing_cluster.rs`).
+//! The members authenticate the operator by its certificate, whose common name is a user with the
+//! role root. Authentication is enabled only after this user exists. No object has a finalizer: a
+//! record contains what the operator created, and what has no object any more is deleted. This
+//! includes certificates of a deleted cluster in other namespaces (`missing_cluster.rs`).
 
 mod application_secrets;
 mod certificates;
@@ -129,8 +130,8 @@ async fn reconcile(object: Arc<MetaStoreCluster>, context: Arc<Context>) -> Resu
         let reason = "AccessNotAsWanted";
         publish_event(&context, &object, type_, reason, error.to_string()).await;
     }
-    // A changed Secret triggers no pass, because the operator may not be allowed to watch Secrets. A changed password
-    // takes effect within this time.
+    // A changed Secret triggers no pass, because the operator may not be allowed to watch Secrets.
+    // A changed password takes effect within this time.
     let due = Instant::now() + RESYNC_INTERVAL;
     context.reconcile_cache.finish(&object, due, result?);
     Ok(Action::requeue(RESYNC_INTERVAL))
@@ -141,8 +142,8 @@ async fn is_idle(context: &Context, last: &IdleAccess) -> bool {
     last.is_unchanged(&reader).await
 }
 
-/// Applies the users and roles of a cluster's objects, if a quorum responds. Returns what to remember if they were as
-/// requested.
+/// Applies the users and roles of a cluster's objects, if a quorum responds. Returns what to
+/// remember if they were as requested.
 async fn reconcile_access(
     context: &Context,
     object: &MetaStoreCluster,
@@ -167,8 +168,8 @@ async fn reconcile_access(
             .await?;
         return Ok(None);
     }
-    // Users and their permissions are never changed on the basis of a cache, which may lack a new object. Without
-    // authentication only conditions are written.
+    // Users and their permissions are never changed on the basis of a cache, which may lack a new
+    // object. Without authentication only conditions are written.
     let reader = if spec.auth.enabled {
         Reader::current(client.clone(), context.caches.clone())
     } else {
@@ -188,7 +189,8 @@ async fn reconcile_access(
         return Ok(None);
     };
     if spec.auth.enabled && !cluster.is_secure() {
-        // The members authenticate the operator by its certificate: without TLS it would lock itself out.
+        // The members authenticate the operator by its certificate: without TLS it would lock
+        // itself out.
         objects
             .update_all_conditions(client, &inactive_condition(Reason::IntroducingTls))
             .await?;
@@ -260,7 +262,8 @@ async fn sync_access(
         logins.versions.insert(names.operator.clone(), version);
     }
     let mut desired = objects.desired_access(&operator, &logins);
-    // With a certificate of another issuer the operator may be another user, which needs its permissions before.
+    // With a certificate of another issuer the operator may be another user, which needs its
+    // permissions before.
     if let Some(other) = cluster.with_other_issuer() {
         let next = operator_user(&Reader::new(client.clone()), &other).await?;
         let user = desired.users.get(&operator).cloned();
@@ -302,8 +305,8 @@ async fn sync_access(
     Ok(None)
 }
 
-/// Before authentication was enabled, any client could give itself the role root. `unmanaged` have it without a matching
-/// object.
+/// Before authentication was enabled, any client could give itself the role root. `unmanaged` have
+/// it without a matching object.
 async fn publish_auth_enabled(context: &Context, object: &MetaStoreCluster, unmanaged: &[&str]) {
     let note = "authentication is enabled: every client must authenticate".to_owned();
     publish_event(context, object, EventType::Normal, "AuthEnabled", note).await;

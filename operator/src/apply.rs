@@ -1,5 +1,5 @@
-//! Executes steps, and writes objects. Each write names the UID or version of its object, so that an outdated step
-//! changes nothing.
+//! Executes steps, and writes objects. Each write names the UID or version of its object, so that
+//! an outdated step changes nothing.
 
 mod certificates;
 mod claims;
@@ -42,8 +42,8 @@ pub(crate) enum Error {
     /// A key or certificate could not be generated or parsed.
     #[error("{0}")]
     Issue(#[from] rcgen::Error),
-    /// An object that the step or write needs was not observed, or no longer exists. The next pass observes the cluster
-    /// again.
+    /// An object that the step or write needs was not observed, or no longer exists. The next pass
+    /// observes the cluster again.
     #[error("the cluster has changed since it was observed")]
     Outdated,
 }

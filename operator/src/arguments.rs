@@ -23,7 +23,8 @@ pub(crate) struct Arguments {
     #[arg(long, env = "METASTORE_ASSIGNED_IDS")]
     pub(crate) assigned_ids: bool,
 
-    /// Read Nodes and PersistentVolumes, so that members can leave nodes that are cordoned, down or deleted.
+    /// Read Nodes and PersistentVolumes, so that members can leave nodes that are cordoned, down or
+    /// deleted.
     #[arg(long, env = "METASTORE_WATCH_NODES")]
     pub(crate) watch_nodes: bool,
 
@@ -60,7 +61,8 @@ pub(crate) struct Arguments {
     #[arg(long)]
     pub(crate) check: bool,
 
-    /// Only upgrade the existing CRDs, and hand them to this Helm release in the namespace of the lease.
+    /// Only upgrade the existing CRDs, and hand them to this Helm release in the namespace of the
+    /// lease.
     #[arg(long, value_name = "RELEASE", conflicts_with = "check")]
     pub(crate) adopt_crds: Option<String>,
 

@@ -1,5 +1,5 @@
-//! Controller for backups: each has a Job that writes it, and its status reports the result of that Job. Another Job
-//! archives the changes since the backup, if requested.
+//! Controller for backups: each has a Job that writes it, and its status reports the result of that
+//! Job. Another Job archives the changes since the backup, if requested.
 
 use std::sync::Arc;
 use std::time::Duration;

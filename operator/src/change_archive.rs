@@ -1,5 +1,5 @@
-//! Change archives of backups. A Job archives the changes until a later backup of the same schedule replaces it, and
-//! the backup's condition reports its state.
+//! Change archives of backups. A Job archives the changes until a later backup of the same schedule
+//! replaces it, and the backup's condition reports its state.
 
 use k8s_openapi::api::batch::v1::Job;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
@@ -24,11 +24,12 @@ use crate::rejection::is_rejected;
 
 /// Label of a backup with the name of its schedule.
 pub(crate) const SCHEDULE_LABEL: &str = "metastore.io/schedule";
-/// Label of a backup that replaces one whose change archive could not continue: see [`ScheduledBackup::replacement`].
+/// Label of a backup that replaces one whose change archive could not continue: see
+/// [`ScheduledBackup::replacement`].
 pub(crate) const REPLACEMENT_LABEL: &str = "metastore.io/replacement";
 
-/// Returns all backups that a schedule manages, and its copies of them. A former schedule with the same name may have backed
-/// up another cluster.
+/// Returns all backups that a schedule manages, and its copies of them. A former schedule with the
+/// same name may have backed up another cluster.
 pub(crate) async fn backups_of_schedule(
     client: Client,
     schedule: &MetaStoreBackupSchedule,
@@ -65,8 +66,8 @@ pub(crate) fn to_scheduled_backup(backup: &MetaStoreBackup) -> ScheduledBackup {
     }
 }
 
-/// Reconciles the Job that archives the changes since a backup with this status. Returns the condition; `None` if
-/// archiving is not requested, or while the cluster has no reachable member.
+/// Reconciles the Job that archives the changes since a backup with this status. Returns the
+/// condition; `None` if archiving is not requested, or while the cluster has no reachable member.
 pub(crate) async fn reconcile_change_archive(
     client: Client,
     backup: &MetaStoreBackup,
@@ -125,9 +126,10 @@ pub(crate) async fn reconcile_change_archive(
     }
 }
 
-/// Deletes the Job if it has lost its pod, or uses Secrets of another issuer than the current one or of a change that was cancelled: the
-/// volumes of a Job cannot be changed. The next pass creates another one, which continues the archive. It does not wait for the
-/// former pod, whose node may never confirm its end.
+/// Deletes the Job if it has lost its pod, or uses Secrets of another issuer than the current one
+/// or of a change that was cancelled: the volumes of a Job cannot be changed. The next pass creates
+/// another one, which continues the archive. It does not wait for the former pod, whose node may
+/// never confirm its end.
 async fn delete_outdated_job(
     client: Client,
     object: &MetaStoreCluster,

@@ -1,4 +1,5 @@
-//! What `helm test` checks: the API server knows all kinds in both versions, and an operator is running.
+//! What `helm test` checks: the API server knows all kinds in both versions, and an operator is
+//! running.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ pub(crate) async fn check_installation(
     Ok(())
 }
 
-/// Fails if the API server does not serve all kinds, in the version that the operator uses and in that of the documentation.
+/// Fails if the API server does not serve all kinds, in the version that the operator uses and in
+/// that of the documentation.
 async fn check_kinds(client: &Client) -> anyhow::Result<()> {
     let missing = missing_kinds(client, VERSION).await?;
     ensure!(
@@ -39,7 +41,8 @@ async fn check_kinds(client: &Client) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the kinds that the API server does not serve in a version. Every service account has the permission to list them.
+/// Returns the kinds that the API server does not serve in a version. Every service account has the
+/// permission to list them.
 async fn missing_kinds(client: &Client, version: &str) -> anyhow::Result<Vec<String>> {
     let version = format!("{GROUP}/{version}");
     let served = match client.list_api_group_resources(&version).await {
@@ -75,8 +78,8 @@ mod tests {
         "MetaStoreRole",
     ];
 
-    /// Returns the error of the check if the API server knows these kinds in `v1alpha1` and in `v1beta1`; `None` if it does not know the
-    /// version.
+    /// Returns the error of the check if the API server knows these kinds in `v1alpha1` and in
+    /// `v1beta1`; `None` if it does not know the version.
     async fn error(alpha: Option<&[&str]>, beta: Option<&[&str]>) -> Option<String> {
         let alpha = alpha.map(|kinds| list("metastore.io/v1alpha1", kinds));
         let beta = beta.map(|kinds| list("metastore.io/v1beta1", kinds));
@@ -121,7 +124,8 @@ mod tests {
         );
     }
 
-    /// Otherwise the first manifest of the documentation would be rejected after a successful check.
+    /// Otherwise the first manifest of the documentation would be rejected after a successful
+    /// check.
     #[tokio::test]
     async fn definitions_of_an_earlier_release_are_an_error() {
         let outdated = error(Some(&KINDS), None).await.unwrap();

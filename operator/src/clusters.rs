@@ -166,7 +166,8 @@ async fn reconcile(object: Arc<MetaStoreCluster>, context: Arc<Context>) -> Resu
 /// 3. Plan and execute the next step, from the observation and the outcome of those writes.
 /// 4. Report: update the status.
 ///
-/// Nothing else writes, except for [`apply::renew_operator_certificate`], which documents the reason.
+/// Nothing else writes, except for [`apply::renew_operator_certificate`], which documents the
+/// reason.
 async fn reconcile_cluster(
     context: &Context,
     namespace: &str,
@@ -174,7 +175,8 @@ async fn reconcile_cluster(
 ) -> Result<Action, Error> {
     let client = context.client.clone();
     let metrics = &context.metrics;
-    // The status contains the operator's record, so the pass needs the latest version, not that of the watch.
+    // The status contains the operator's record, so the pass needs the latest version, not that of
+    // the watch.
     let clusters: Api<MetaStoreCluster> = Api::namespaced(client.clone(), namespace);
     let Some(mut object) = clusters
         .get_opt(name)
@@ -190,7 +192,8 @@ async fn reconcile_cluster(
     let desired = context.desired_cluster(&object);
     let tls = Certificates::read(&reader, &desired).await;
     let mut tls = tls.map_err(Error::Certificates)?;
-    // Must come before the first request to members: after a long downtime the operator's certificate has expired.
+    // Must come before the first request to members: after a long downtime the operator's
+    // certificate has expired.
     let renewed = apply::renew_operator_certificate(client.clone(), &desired, &mut tls).await;
     renewed.map_err(Error::Certificates)?;
     let known = &context.known;
@@ -264,7 +267,8 @@ async fn execute_and_report(
     failpoint::hit("after", &plan.step);
     let outcome = outcome.with_rejected_step(rejected_object(observation, &plan.step, &result));
     publish_step(context, object, observation, plan, &result).await;
-    // Compares with the status from before this pass. A status that was just written contains these conditions already.
+    // Compares with the status from before this pass. A status that was just written contains these
+    // conditions already.
     publish_warnings(context, object, outcome.plan_input(observation), plan).await;
     if updated.is_none() {
         report_status(context, object, observation, &outcome, plan).await?;
@@ -321,7 +325,8 @@ impl Context {
         self.failures.lock().remove(&cluster);
     }
 
-    /// Counts a consecutive failure, and returns the pause before the next retry, which increases with each failure.
+    /// Counts a consecutive failure, and returns the pause before the next retry, which increases
+    /// with each failure.
     fn record_failure(&self, object: &MetaStoreCluster, reason: &str) -> Duration {
         let namespace = object.namespace().unwrap_or_default();
         let name = object.name_any();

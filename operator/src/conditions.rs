@@ -5,11 +5,12 @@ use metastore_crd::ConditionType;
 use metastore_plan::ConditionUpdate;
 use metastore_plan::status::readiness::{Progress, Readiness};
 
-/// Seconds after which an object that waits for a user counts as stalled. Helm gives up on a stalled object, and the
-/// missing Secret or role may be applied a moment later.
+/// Seconds after which an object that waits for a user counts as stalled. Helm gives up on a
+/// stalled object, and the missing Secret or role may be applied a moment later.
 const STALL_SECONDS: i64 = 60;
 
-/// Returns a condition for a status. By Kubernetes' conventions its transition time changes only with its status.
+/// Returns a condition for a status. By Kubernetes' conventions its transition time changes only
+/// with its status.
 pub(crate) fn condition(
     before: &[Condition],
     update: ConditionUpdate,
@@ -36,7 +37,8 @@ pub(crate) fn condition(
     }
 }
 
-/// Returns `Ready`, and `Reconciling` or `Stalled` if that is true. kstatus expects these two to be absent otherwise.
+/// Returns `Ready`, and `Reconciling` or `Stalled` if that is true. kstatus expects these two to be
+/// absent otherwise.
 pub(crate) fn readiness_conditions(
     before: &[Condition],
     readiness: Readiness,
@@ -54,8 +56,9 @@ pub(crate) fn readiness_conditions(
         reason,
         message: message.clone(),
     };
-    // A change of the spec resets the transition time of these two. Another reason also resets that of `Reconciling`: an object
-    // may have to wait for a user after an operation that took longer than `STALL_SECONDS`.
+    // A change of the spec resets the transition time of these two. Another reason also resets that
+    // of `Reconciling`: an object may have to wait for a user after an operation that took longer
+    // than `STALL_SECONDS`.
     let is_current = |former: &&Condition| {
         let is_other_reason =
             former.type_ == ConditionType::Reconciling.name() && former.reason != reason.name();
@@ -129,7 +132,8 @@ mod tests {
         assert_eq!(third.status, "Unknown");
     }
 
-    /// Returns the conditions after a reconcile pass with this progress, also as a text with their times.
+    /// Returns the conditions after a reconcile pass with this progress, also as a text with their
+    /// times.
     fn pass(
         before: &[Condition],
         progress: Progress,

@@ -1,15 +1,15 @@
-//! Since when an operator has been in contact with the API server without interruption. No deadline counts earlier time
-//! (docs/decisions/0088-deadlines-count-observed-time.md).
+//! Since when an operator has been in contact with the API server without interruption. No deadline
+//! counts earlier time (docs/decisions/0088-deadlines-count-observed-time.md).
 //!
-//! An operator exits when it cannot renew its lease, so the time is constant for the holder. The Lease has the period in an
-//! annotation, which lets a successor continue it.
+//! An operator exits when it cannot renew its lease, so the time is constant for the holder. The
+//! Lease has the period in an annotation, which lets a successor continue it.
 
 use std::sync::OnceLock;
 
 /// Annotation of the Lease with the period of contact, such as `1767225600/1767229200`.
 pub(crate) const CONTACT_ANNOTATION: &str = "metastore.io/contact";
-/// Longest time in seconds between two responses of the API server that is no interruption. The holder of the lease exits
-/// after the same time.
+/// Longest time in seconds between two responses of the API server that is no interruption. The
+/// holder of the lease exits after the same time.
 pub(crate) const MAX_GAP_SECONDS: i64 = 10;
 
 static SINCE: OnceLock<i64> = OnceLock::new();

@@ -77,8 +77,9 @@ async fn connect() -> anyhow::Result<Client> {
 fn new_client(mut config: kube::Config) -> anyhow::Result<Client> {
     config.read_timeout = Some(API_READ_TIMEOUT);
     config.reset_reader_on_write = true;
-    // Do not retry rejected requests here; the next reconcile pass decides again. Retrying an eviction that the
-    // disruption budget forbids would block all repairs for minutes, and could evict the pod for an outdated reason.
+    // Do not retry rejected requests here; the next reconcile pass decides again. Retrying an
+    // eviction that the disruption budget forbids would block all repairs for minutes, and could
+    // evict the pod for an outdated reason.
     config.default_retry = false;
     // The API server uses this name as the field manager of requests that specify none.
     let agent = FIELD_MANAGER.parse()?;
@@ -86,7 +87,8 @@ fn new_client(mut config: kube::Config) -> anyhow::Result<Client> {
     Ok(Client::try_from(config)?)
 }
 
-/// Runs separate controllers for each namespace, so that a missing permission in one does not affect the others.
+/// Runs separate controllers for each namespace, so that a missing permission in one does not
+/// affect the others.
 async fn run_controllers(client: Client, arguments: &Arguments, metrics: Metrics) {
     let namespaces = arguments.per_namespace();
     let nodes = arguments.watch_nodes.then(Arc::<NodeCache>::default);

@@ -23,8 +23,8 @@ pub(crate) fn reporter(arguments: &Arguments) -> Reporter {
     }
 }
 
-/// Publishes an event about a cluster. A long note is shortened; the conditions contain the whole message. A failure is
-/// only logged.
+/// Publishes an event about a cluster. A long note is shortened; the conditions contain the whole
+/// message. A failure is only logged.
 pub(crate) async fn publish(recorder: &Recorder, object: &MetaStoreCluster, event: &Event) {
     let event = Event {
         type_: event.type_,
@@ -38,7 +38,8 @@ pub(crate) async fn publish(recorder: &Recorder, object: &MetaStoreCluster, even
     }
 }
 
-/// Refers to a cluster in the version that the API server prefers, because `kubectl events --for` selects events by it.
+/// Refers to a cluster in the version that the API server prefers, because `kubectl events --for`
+/// selects events by it.
 fn reference(object: &MetaStoreCluster) -> ObjectReference {
     let group = MetaStoreCluster::group(&());
     ObjectReference {
@@ -56,8 +57,8 @@ fn shorten(note: &str) -> String {
     format!("{}{ELLIPSIS}", &note[..end])
 }
 
-/// Returns the text of an error for users: of a response of the API server only its message, which kube would print
-/// twice.
+/// Returns the text of an error for users: of a response of the API server only its message, which
+/// kube would print twice.
 pub(crate) fn error_text(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => status.message.clone(),

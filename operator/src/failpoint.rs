@@ -1,5 +1,6 @@
-//! Failpoints: they simulate a crash of the operator before, after or within a step. Only tests on a real Kubernetes
-//! use them (docs/decisions/0036-interrupted-steps.md); the feature `failpoints` enables them.
+//! Failpoints: they simulate a crash of the operator before, after or within a step. Only tests on
+//! a real Kubernetes use them (docs/decisions/0036-interrupted-steps.md); the feature `failpoints`
+//! enables them.
 
 use std::os::unix::process::CommandExt as _;
 
@@ -8,8 +9,9 @@ use metastore_plan::Step;
 /// The active failpoints, such as `before-Scale,after-Scale`. Each triggers once.
 const FAILPOINTS_ENV: &str = "METASTORE_FAILPOINTS";
 
-/// Restarts the operator if this failpoint is active. The process replaces itself and keeps the other failpoints: if
-/// the container terminated, the kubelet would delay its restart for minutes after a few crashes.
+/// Restarts the operator if this failpoint is active. The process replaces itself and keeps the
+/// other failpoints: if the container terminated, the kubelet would delay its restart for minutes
+/// after a few crashes.
 pub(crate) fn hit(position: &str, step: &Step) {
     if !cfg!(feature = "failpoints") {
         return;

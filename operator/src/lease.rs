@@ -1,8 +1,8 @@
-//! Leader election: only the operator that holds the Lease runs its controllers. An operator that loses it exits, so
-//! that it never runs at the same time as its successor.
+//! Leader election: only the operator that holds the Lease runs its controllers. An operator that
+//! loses it exits, so that it never runs at the same time as its successor.
 //!
-//! The algorithm is that of client-go's `leaderelection`: a lease has expired if the waiting operator has seen no
-//! renewal for its whole duration. Clocks therefore need not agree.
+//! The algorithm is that of client-go's `leaderelection`: a lease has expired if the waiting
+//! operator has seen no renewal for its whole duration. Clocks therefore need not agree.
 
 use std::time::Duration;
 
@@ -17,8 +17,9 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::contact::{CONTACT_ANNOTATION, Contact, MAX_GAP_SECONDS};
 
 const DURATION_SECONDS: u16 = 15;
-/// Time after the start of the last successful renewal at which the holder gives up. Other operators wait for the whole
-/// duration from that start, so two operators never run at the same time.
+/// Time after the start of the last successful renewal at which the holder gives up. Other
+/// operators wait for the whole duration from that start, so two operators never run at the same
+/// time.
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 const _: () = assert!(RENEW_DEADLINE.as_secs() + 5 <= DURATION_SECONDS as u64);
 const _: () = assert!(RENEW_DEADLINE.as_secs() == MAX_GAP_SECONDS.unsigned_abs());
@@ -71,13 +72,14 @@ impl Election {
         }
     }
 
-    /// Returns the Unix time since which this operator, or one that held the lease before, has reached the API server without
-    /// interruption.
+    /// Returns the Unix time since which this operator, or one that held the lease before, has
+    /// reached the API server without interruption.
     pub(crate) fn contact_since(&self) -> i64 {
         self.contact.lock().since
     }
 
-    /// Waits until this operator holds the lease. Returns the earliest time from which its duration may count.
+    /// Waits until this operator holds the lease. Returns the earliest time from which its duration
+    /// may count.
     pub(crate) async fn acquire(&self) -> Instant {
         let mut observed: (Option<LeaseSpec>, Instant) = (None, Instant::now());
         loop {
@@ -92,8 +94,8 @@ impl Election {
         }
     }
 
-    /// Renews the lease. Returns when it is lost, or when another operator may take it soon. `acquired` is the result of
-    /// [`Self::acquire`].
+    /// Renews the lease. Returns when it is lost, or when another operator may take it soon.
+    /// `acquired` is the result of [`Self::acquire`].
     pub(crate) async fn renew_until_lost(&self, acquired: Instant) {
         let mut observed = (None, acquired);
         run_renewals(acquired, async || {
@@ -102,7 +104,8 @@ impl Election {
         .await;
     }
 
-    /// Waits for a holder of the lease, according to the local clock; `None` if there is none within that time.
+    /// Waits for a holder of the lease, according to the local clock; `None` if there is none
+    /// within that time.
     pub(crate) async fn holder(&self, limit: Duration) -> kube::Result<Option<String>> {
         let started = Instant::now();
         loop {
@@ -211,8 +214,8 @@ impl Election {
     }
 }
 
-/// Calls `renew`, which returns whether the lease is held, until that is not the case or the deadline since the start
-/// of the last successful call has passed.
+/// Calls `renew`, which returns whether the lease is held, until that is not the case or the
+/// deadline since the start of the last successful call has passed.
 async fn run_renewals(mut renewed: Instant, mut renew: impl AsyncFnMut() -> kube::Result<bool>) {
     loop {
         let next = async {

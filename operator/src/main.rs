@@ -5,8 +5,8 @@
 //!  I/O      reads     pure    writes    I/O
 //! ```
 //!
-//! The crate `plan` decides what is written, and which steps are never allowed. In this crate `observe` only reads, and `apply`
-//! only writes.
+//! The crate `plan` decides what is written, and which steps are never allowed. In this crate
+//! `observe` only reads, and `apply` only writes.
 
 mod access;
 mod apply;
@@ -52,8 +52,9 @@ use arguments::Arguments;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Options of the allocator: it returns free memory immediately. After a start the operator needs much less than while it
-/// reads all objects and connects to all members, and the buffers of idle connections are mostly unused.
+/// Options of the allocator: it returns free memory immediately. After a start the operator needs
+/// much less than while it reads all objects and connects to all members, and the buffers of idle
+/// connections are mostly unused.
 #[allow(unsafe_code, reason = "the allocator reads a symbol of this name")]
 #[unsafe(export_name = "malloc_conf")]
 static ALLOCATOR_OPTIONS: &u8 = &b"narenas:1,dirty_decay_ms:0,muzzy_decay_ms:0\0"[0];
@@ -76,7 +77,8 @@ fn main() -> anyhow::Result<()> {
 mod tests {
     use std::process::Command;
 
-    /// The name of the symbol depends on the features of jemalloc, which ignores a symbol of another name.
+    /// The name of the symbol depends on the features of jemalloc, which ignores a symbol of
+    /// another name.
     #[test]
     fn the_allocator_reads_its_options() -> anyhow::Result<()> {
         let output = Command::new(std::env::current_exe()?)

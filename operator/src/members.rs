@@ -1,4 +1,5 @@
-//! Client for the members: membership, their state, and changes of the membership. It uses the client port.
+//! Client for the members: membership, their state, and changes of the membership. It uses the
+//! client port.
 
 mod connections;
 mod failures;
@@ -31,8 +32,8 @@ use tls::TlsClient;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time after which a request over an open connection is repeated over a new one. The connection may lead to a node that
-/// has failed, while the member already runs on another one.
+/// Time after which a request over an open connection is repeated over a new one. The connection
+/// may lead to a node that has failed, while the member already runs on another one.
 const RECONNECT_AFTER: Duration = Duration::from_secs(2);
 /// Error of a learner for most requests.
 const LEARNER_ERROR: &str = "etcdserver: rpc not supported for learner";
@@ -46,7 +47,8 @@ pub(crate) struct MemberClient {
 }
 
 impl MemberClient {
-    /// Creates a client for these URLs; it uses plaintext without `identity`. Reads use open `connections`.
+    /// Creates a client for these URLs; it uses plaintext without `identity`. Reads use open
+    /// `connections`.
     pub(crate) fn new(
         urls: Vec<String>,
         identity: Option<ClientIdentity>,
@@ -78,7 +80,8 @@ impl MemberClient {
         self.status(open.or(self.urls.first())?).await.ok()
     }
 
-    /// Closes the open connections to these members, except for the one that [`Self::any_status`] uses.
+    /// Closes the open connections to these members, except for the one that [`Self::any_status`]
+    /// uses.
     pub(crate) fn close_surplus_connections(&self) {
         let open = self.urls.iter().filter(|url| self.connections.is_open(url));
         for url in open.skip(1) {
@@ -86,7 +89,8 @@ impl MemberClient {
         }
     }
 
-    /// Returns the state of each member, in the order of the URLs; `None` for one that does not respond.
+    /// Returns the state of each member, in the order of the URLs; `None` for one that does not
+    /// respond.
     pub(crate) async fn statuses(&self) -> Vec<Option<StatusResponse>> {
         let status = async |url: &String| self.status(url).await.ok();
         join_all(self.urls.iter().map(status)).await
@@ -126,7 +130,8 @@ impl MemberClient {
         .await
     }
 
-    /// Transfers leadership. Only the leader can do that, so each member is tried until one succeeds.
+    /// Transfers leadership. Only the leader can do that, so each member is tried until one
+    /// succeeds.
     pub(crate) async fn move_leader(&self, to: u64) -> Result<(), Status> {
         let mut failures = Failures::default();
         for url in &self.urls {
@@ -144,7 +149,8 @@ impl MemberClient {
         Err(failures.into_status())
     }
 
-    /// Returns a client for users and roles on a reachable member, and whether authentication is enabled.
+    /// Returns a client for users and roles on a reachable member, and whether authentication is
+    /// enabled.
     pub(crate) async fn auth(&self) -> Result<(AuthClient<Channel>, AuthStatusResponse), Status> {
         self.read_any(|channel| async move {
             let mut auth = AuthClient::new(channel);
@@ -154,7 +160,8 @@ impl MemberClient {
         .await
     }
 
-    /// Sends a read-only request to the members one by one until one responds, first to those with an open connection.
+    /// Sends a read-only request to the members one by one until one responds, first to those with
+    /// an open connection.
     async fn read_any<T, F: Future<Output = Result<T, Status>>>(
         &self,
         request: impl Fn(Channel) -> F,
@@ -171,8 +178,8 @@ impl MemberClient {
         Err(failures.into_status())
     }
 
-    /// Sends a read-only request to a member over its open connection. If that fails, the request is repeated over a new
-    /// connection, which then stays open.
+    /// Sends a read-only request to a member over its open connection. If that fails, the request
+    /// is repeated over a new connection, which then stays open.
     async fn read<T, F: Future<Output = Result<T, Status>>>(
         &self,
         url: &str,
@@ -200,7 +207,8 @@ impl MemberClient {
         self.call_each(REQUEST_TIMEOUT, request).await.map(drop)
     }
 
-    /// Tries the members one by one until one responds for the cluster; a rejection is also a response.
+    /// Tries the members one by one until one responds for the cluster; a rejection is also a
+    /// response.
     async fn call_each<T, F: Future<Output = Result<T, Status>>>(
         &self,
         timeout: Duration,
@@ -230,7 +238,8 @@ impl MemberClient {
         let address = format!("http://{}", host_and_port(&address(url)));
         let endpoint = Endpoint::from_shared(address).map_err(|error| unavailable(&error))?;
         let endpoint = endpoint.timeout(timeout);
-        // While TLS is being introduced, the members of a cluster with certificates are still reached with plaintext.
+        // While TLS is being introduced, the members of a cluster with certificates are still
+        // reached with plaintext.
         let identity = self
             .identity
             .as_ref()
@@ -248,8 +257,8 @@ impl MemberClient {
                 async move { endpoint.connect_with_connector(connector).await }.boxed()
             }
         };
-        // The connect timeout covers only the TCP handshake. The kernel completes that even for a frozen member, which
-        // would never answer the TLS handshake.
+        // The connect timeout covers only the TCP handshake. The kernel completes that even for a
+        // frozen member, which would never answer the TLS handshake.
         match tokio::time::timeout(REQUEST_TIMEOUT, connected).await {
             Ok(connected) => connected.map_err(|error| unavailable(&error)),
             Err(_) => Err(Status::unavailable(format!("{url}: no response"))),
@@ -279,7 +288,8 @@ pub(crate) fn address(url: &str) -> String {
     )
 }
 
-/// Returns whether another member may be able to respond, because this one is unreachable or a learner.
+/// Returns whether another member may be able to respond, because this one is unreachable or a
+/// learner.
 fn should_try_next(status: &Status) -> bool {
     let unreachable = [Code::Unavailable, Code::DeadlineExceeded, Code::Cancelled];
     unreachable.contains(&status.code()) || status.message() == LEARNER_ERROR

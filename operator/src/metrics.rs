@@ -80,8 +80,8 @@ impl Metrics {
         self.lease.set(1);
     }
 
-    /// Records the start of a reconcile pass. The first one counts as successful until there is a success: without a
-    /// value no alert could detect a cluster whose passes all fail.
+    /// Records the start of a reconcile pass. The first one counts as successful until there is a
+    /// success: without a value no alert could detect a cluster whose passes all fail.
     pub(crate) fn reconcile_started(&self, namespace: &str, name: &str, now_seconds: f64) {
         let last = self.successes.with_label_values(&[namespace, name]);
         if last.get() == 0.0 {

@@ -1,5 +1,5 @@
-//! Observes a cluster: reads its objects and requests the state of its members. An unreachable member is a value, not
-//! an error.
+//! Observes a cluster: reads its objects and requests the state of its members. An unreachable
+//! member is a value, not an error.
 
 mod addresses;
 mod applied;
@@ -97,8 +97,8 @@ use workload::Workload;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The observed state of a cluster, with details that the plan does not need but its execution and the status do.
-/// It never changes: what a pass writes afterwards is in its `apply::Outcome`.
+/// The observed state of a cluster, with details that the plan does not need but its execution and
+/// the status do. It never changes: what a pass writes afterwards is in its `apply::Outcome`.
 pub(crate) struct Observation {
     /// The input of the plan.
     pub(crate) observed: ObservedCluster,
@@ -120,8 +120,8 @@ pub(crate) struct Observation {
     pub(crate) protection: Option<ConditionUpdate>,
 }
 
-/// Observes everything that belongs to a cluster, which is [`cluster()`] of the object. `tls` has its certificates, and
-/// `runbooks` is the URL that its alerts link to.
+/// Observes everything that belongs to a cluster, which is [`cluster()`] of the object. `tls` has
+/// its certificates, and `runbooks` is the URL that its alerts link to.
 pub(crate) async fn observe(
     reader: &Reader,
     object: &MetaStoreCluster,
@@ -226,7 +226,8 @@ async fn observe_causes(
     }
 }
 
-/// Adds to `cluster` what its pod template depends on besides the spec. `quorum` is `None` if none responds.
+/// Adds to `cluster` what its pod template depends on besides the spec. `quorum` is `None` if none
+/// responds.
 async fn observe_template(
     cluster: &mut ClusterObject,
     (set, pods): (Option<&StatefulSet>, &BTreeMap<Ordinal, Pod>),
@@ -267,7 +268,8 @@ async fn observe_objects(
         may_have_obsolete: !is_same_spec(object) || had_conflicts(object),
         ..ObservedObjects::default()
     };
-    // A cluster that was restored from a backup of its objects is new, and its Secrets have no owner.
+    // A cluster that was restored from a backup of its objects is new, and its Secrets have no
+    // owner.
     let may_be_outdated = objects.may_have_obsolete || !observed.record.is_bootstrapped();
     if may_be_outdated || !observed.cluster.spec.extra_metadata.secrets.is_empty() {
         objects.secret_metadata =
@@ -277,8 +279,9 @@ async fn observe_objects(
     Ok(objects)
 }
 
-/// Returns what is needed only without a quorum: the members' last log entries, and `minAvailable` of the disruption
-/// budget. A member without a quorum rejects client requests after a restart, but it serves its metrics.
+/// Returns what is needed only without a quorum: the members' last log entries, and `minAvailable`
+/// of the disruption budget. A member without a quorum rejects client requests after a restart, but
+/// it serves its metrics.
 async fn remaining_logs(
     reader: &Reader,
     object: &MetaStoreCluster,

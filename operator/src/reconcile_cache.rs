@@ -1,5 +1,6 @@
-//! Limits how often a cluster is reconciled. Controllers are triggered by every change of its status, including those
-//! by the operator itself, and a pass sends requests to every member, or reads every user, role and Secret.
+//! Limits how often a cluster is reconciled. Controllers are triggered by every change of its
+//! status, including those by the operator itself, and a pass sends requests to every member, or
+//! reads every user, role and Secret.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -22,8 +23,8 @@ pub(crate) const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 /// A cluster whose pass is overdue for longer than this no longer exists, or is read anew.
 const MAX_DELAY: Duration = Duration::from_secs(600);
 
-/// The parts of a cluster that matter to its members: all but values that change continuously. Only their hash is stored, because
-/// the status of a cluster is large.
+/// The parts of a cluster that matter to its members: all but values that change continuously. Only
+/// their hash is stored, because the status of a cluster is large.
 #[derive(PartialEq, Eq)]
 pub(crate) struct MemberInputs(u64);
 
@@ -95,8 +96,8 @@ struct LastPass<Inputs, Idle> {
     idle: Option<Arc<Idle>>,
 }
 
-/// The last pass of each cluster, by namespace and name. `Idle` is what a controller remembers of an idle cluster, in order
-/// to recognize that it is still idle.
+/// The last pass of each cluster, by namespace and name. `Idle` is what a controller remembers of
+/// an idle cluster, in order to recognize that it is still idle.
 pub(crate) struct ReconcileCache<Inputs, Idle>(
     Mutex<HashMap<(String, String), LastPass<Inputs, Idle>>>,
 );
@@ -140,8 +141,8 @@ where
         Ok(idle.map_or(Trigger::Change, Trigger::Resync))
     }
 
-    /// Sets the time of the next pass at the end of a pass. `idle` is what a pass found that had nothing to do. An urgent
-    /// change that occurred meanwhile triggers a pass immediately.
+    /// Sets the time of the next pass at the end of a pass. `idle` is what a pass found that had
+    /// nothing to do. An urgent change that occurred meanwhile triggers a pass immediately.
     pub(crate) fn finish(&self, cluster: &MetaStoreCluster, due: Instant, idle: Option<Arc<Idle>>) {
         if let Some(last) = self.0.lock().get_mut(&key(cluster)) {
             last.due = due;
@@ -149,7 +150,8 @@ where
         }
     }
 
-    /// Records that an object of a cluster has changed. Returns the cluster if its next pass is due immediately.
+    /// Records that an object of a cluster has changed. Returns the cluster if its next pass is due
+    /// immediately.
     pub(crate) fn record_change(
         &self,
         (cluster, urgency): Change,

@@ -1,5 +1,5 @@
-//! Requests that the API server rejects, for example because of a policy or a quota. The user has to know the error, so
-//! it becomes part of a condition.
+//! Requests that the API server rejects, for example because of a policy or a quota. The user has
+//! to know the error, so it becomes part of a condition.
 
 use std::fmt::Debug;
 
@@ -10,8 +10,8 @@ use kube::core::{NamespaceResourceScope, Status};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use metastore_crd::MetaStoreCluster;
 
-/// Returns whether an unchanged request would be rejected again. A missing object, a conflicting write and an exhausted
-/// budget resolve by themselves.
+/// Returns whether an unchanged request would be rejected again. A missing object, a conflicting
+/// write and an exhausted budget resolve by themselves.
 pub(crate) fn is_rejected(status: &Status) -> bool {
     (400..500).contains(&status.code) && !matches!(status.code, 404 | 409 | 429)
 }
@@ -24,7 +24,8 @@ pub(crate) fn rejection_message<T>(result: kube::Result<T>) -> kube::Result<Opti
     }
 }
 
-/// Returns why the API server would refuse to create an object, if it would. The dry run stores nothing.
+/// Returns why the API server would refuse to create an object, if it would. The dry run stores
+/// nothing.
 pub(crate) async fn creation_rejection<K>(
     client: &Client,
     object: &K,
@@ -46,7 +47,8 @@ where
     }
 }
 
-/// Sends the unchanged status of a cluster through admission, as this field manager. The dry run stores nothing.
+/// Sends the unchanged status of a cluster through admission, as this field manager. The dry run
+/// stores nothing.
 pub(crate) async fn dry_run_status_update(
     client: &Client,
     object: &MetaStoreCluster,

@@ -50,7 +50,8 @@ where
     }
 }
 
-/// Returns whether the operator is allowed to watch a kind in a namespace, or in all if `namespace` is empty.
+/// Returns whether the operator is allowed to watch a kind in a namespace, or in all if `namespace`
+/// is empty.
 pub(crate) async fn may_watch<K>(client: &Client, namespace: &str) -> bool
 where
     K: kube::Resource<DynamicType = ()>,
@@ -78,8 +79,8 @@ where
     }
 }
 
-/// Allows this process to open as many files as the system permits. Often only 1,024 are allowed at first, and the operator
-/// has a connection to each member.
+/// Allows this process to open as many files as the system permits. Often only 1,024 are allowed at
+/// first, and the operator has a connection to each member.
 pub(crate) fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
@@ -108,7 +109,8 @@ where
     configure_controller(controller, arguments)
 }
 
-/// Sets the concurrency of a controller. At shutdown it finishes the reconcile passes that have started.
+/// Sets the concurrency of a controller. At shutdown it finishes the reconcile passes that have
+/// started.
 pub(crate) fn configure_controller<K>(
     controller: Controller<K>,
     arguments: &Arguments,
@@ -121,8 +123,8 @@ where
         .graceful_shutdown_on(shutdown_signal())
 }
 
-/// Runs a controller until it shuts down. The error policy has already logged each error, so only a debug line with the
-/// text `retry` is added.
+/// Runs a controller until it shuts down. The error policy has already logged each error, so only a
+/// debug line with the text `retry` is added.
 pub(crate) async fn drive_controller<T, E: Display>(
     controller: impl Stream<Item = Result<T, E>>,
     retry: &str,

@@ -1,5 +1,5 @@
-//! Controller for backup schedules: creates backups when they are due, has them copied, and deletes expired ones, each
-//! after its file.
+//! Controller for backup schedules: creates backups when they are due, has them copied, and deletes
+//! expired ones, each after its file.
 
 mod references;
 mod retention;
@@ -199,7 +199,8 @@ fn with_missing_cluster(condition: ConditionUpdate) -> ConditionUpdate {
     backup_condition(condition.status, reason, reason.sentence().into())
 }
 
-/// Returns the seconds until the next reconcile pass if the next backup is due in `remaining` seconds.
+/// Returns the seconds until the next reconcile pass if the next backup is due in `remaining`
+/// seconds.
 fn requeue_interval(remaining: i64) -> u64 {
     let remaining = u64::try_from(remaining).unwrap_or_default();
     match remaining {
@@ -208,8 +209,9 @@ fn requeue_interval(remaining: i64) -> u64 {
     }
 }
 
-/// Returns the scheduled time of a backup that is due now, and its [`ScheduledBackup::replacement`]. `next` is the next time of
-/// the cron expression. A backup is also due if the last one is superseded, or if the change archive needs one.
+/// Returns the scheduled time of a backup that is due now, and its
+/// [`ScheduledBackup::replacement`]. `next` is the next time of the cron expression. A backup is
+/// also due if the last one is superseded, or if the change archive needs one.
 fn due_backup(
     schedule: &MetaStoreBackupSchedule,
     backups: &[MetaStoreBackup],
@@ -242,7 +244,8 @@ fn last(schedule: &MetaStoreBackupSchedule, now: Timestamp) -> i64 {
     last.map_or(now, |last| last.0).as_second()
 }
 
-/// Returns the backup for a scheduled time. Its name contains the time, so that a retry does not create a second one.
+/// Returns the backup for a scheduled time. Its name contains the time, so that a retry does not
+/// create a second one.
 fn new_backup(schedule: &MetaStoreBackupSchedule, time: i64, replacement: u32) -> MetaStoreBackup {
     let name = schedule.name_any();
     let number = (REPLACEMENT_LABEL.to_owned(), replacement.to_string());
@@ -265,8 +268,8 @@ fn new_backup(schedule: &MetaStoreBackupSchedule, time: i64, replacement: u32) -
     }
 }
 
-/// Returns the copy of a backup. It has the same labels, so that the copy of a replacement also counts as a
-/// replacement.
+/// Returns the copy of a backup. It has the same labels, so that the copy of a replacement also
+/// counts as a replacement.
 fn new_copy(original: &MetaStoreBackup, copy_spec: &Copies) -> MetaStoreBackup {
     let name = original.name_any();
     MetaStoreBackup {
@@ -298,7 +301,8 @@ async fn create_backup(
     Ok(error.map(|error| backup_problem(format!("{name} could not be created: {error}"))))
 }
 
-/// Deletes those of the backups that the schedule's spec has superseded. Returns the problem, if there is one.
+/// Deletes those of the backups that the schedule's spec has superseded. Returns the problem, if
+/// there is one.
 async fn delete_superseded(
     api: &Api<MetaStoreBackup>,
     schedule: &MetaStoreBackupSchedule,
@@ -313,7 +317,8 @@ async fn delete_superseded(
     Ok(problem)
 }
 
-/// Deletes the object of a backup unless it has changed: it may have written its file meanwhile. Returns the problem, if there is one.
+/// Deletes the object of a backup unless it has changed: it may have written its file meanwhile.
+/// Returns the problem, if there is one.
 async fn delete_object(
     api: &Api<MetaStoreBackup>,
     backup: &MetaStoreBackup,

@@ -1,4 +1,5 @@
-//! Writes the observed state and the result of a reconcile pass into the statuses of the cluster and its tasks.
+//! Writes the observed state and the result of a reconcile pass into the statuses of the cluster
+//! and its tasks.
 
 mod stranded;
 mod tasks;
@@ -29,7 +30,8 @@ use crate::observe::{Observation, lag, revision_status};
 pub(crate) use tasks::unrecorded;
 pub(crate) use tasks::{record_tasks, update_task_status};
 
-/// Maximum age in seconds of values that change continuously. They are also written together with other changes.
+/// Maximum age in seconds of values that change continuously. They are also written together with
+/// other changes.
 const VOLATILE_UPDATE_INTERVAL: i64 = 30;
 
 /// Writes the status if it has changed. Returns the cluster with the stored status.
@@ -210,7 +212,8 @@ fn certificates(outcome: &Outcome) -> Vec<CertificateStatus> {
     let statuses = validities.into_iter().map(|validity| CertificateStatus {
         secret: validity.secret,
         file: validity.file.into(),
-        // A certificate without an expiry has the last second of the year 9999, which is out of range.
+        // A certificate without an expiry has the last second of the year 9999, which is out of
+        // range.
         not_after: Time(
             Timestamp::from_second(validity.not_after.min(Timestamp::MAX.as_second()))
                 .unwrap_or_default(),

@@ -6,7 +6,8 @@ use std::time::Duration;
 /// Real time after which a test that hangs runs into its timeouts.
 const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Stops the clock of tokio until the result is dropped. Then the clock jumps to the next timeout whenever all tasks wait.
+/// Stops the clock of tokio until the result is dropped. Then the clock jumps to the next timeout
+/// whenever all tasks wait.
 pub(crate) fn stop_clock() -> Sender<()> {
     tokio::time::pause();
     let (guard, dropped) = channel();

@@ -1,7 +1,8 @@
-//! Tasks: one-time operations that users request. A cluster runs one task at a time, by priority and age.
+//! Tasks: one-time operations that users request. A cluster runs one task at a time, by priority
+//! and age.
 //!
-//! The cluster controller executes them. This controller finishes tasks without a matching cluster, and deletes expired
-//! ones, which may outlive their cluster.
+//! The cluster controller executes them. This controller finishes tasks without a matching cluster,
+//! and deletes expired ones, which may outlive their cluster.
 
 use std::sync::Arc;
 use std::time::Duration;

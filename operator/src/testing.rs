@@ -1,4 +1,5 @@
-//! Fixtures of the unit tests: objects in the namespace `shop`, and API servers that respond within the process.
+//! Fixtures of the unit tests: objects in the namespace `shop`, and API servers that respond within
+//! the process.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -124,7 +125,8 @@ pub(crate) fn not_found() -> Response {
     failure(StatusCode::NOT_FOUND, "")
 }
 
-/// Returns a client whose requests are answered by `respond`, which gets their method, URI and body.
+/// Returns a client whose requests are answered by `respond`, which gets their method, URI and
+/// body.
 pub(crate) fn fake_api(
     respond: impl Fn(Method, &Uri, Value) -> Response + Send + Sync + 'static,
 ) -> Client {
@@ -136,8 +138,8 @@ pub(crate) fn fake_api(
     Client::new(Router::new().fallback(serve), "shop")
 }
 
-/// Returns a client of an API server that has only these objects, and the bodies of its writes. The server echoes them, and
-/// does not store them.
+/// Returns a client of an API server that has only these objects, and the bodies of its writes. The
+/// server echoes them, and does not store them.
 pub(crate) fn api_with(objects: &[Value]) -> (Client, Arc<Mutex<Vec<Value>>>) {
     let objects = objects.to_vec();
     let written = Arc::<Mutex<Vec<Value>>>::default();

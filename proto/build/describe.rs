@@ -1,4 +1,5 @@
-//! Generates descriptions of the messages in the client's services, for conversions to other formats.
+//! Generates descriptions of the messages in the client's services, for conversions to other
+//! formats.
 
 use std::collections::HashSet;
 use std::fmt::Write;
@@ -14,7 +15,8 @@ const PACKAGES: [&str; 4] = ["etcdserverpb", "v3lockpb", "v3electionpb", "metast
 /// Described without a service, since its messages have no other form.
 const HEALTH_REQUEST: &str = "grpc.health.v1.HealthCheckRequest";
 
-/// Fields from this number on do not exist in etcd. They are not described, so that JSON is the same as that of etcd.
+/// Fields from this number on do not exist in etcd. They are not described, so that JSON is the
+/// same as that of etcd.
 const FIRST_OWN_FIELD: u32 = 1000;
 
 /// Generates `METHODS`, and a static for each message and enumeration that they need.
@@ -115,7 +117,8 @@ impl Needed {
     fn field(&mut self, field: &FieldDescriptor) -> String {
         let number = field.number();
         let json_name = field.json_name();
-        // A separate JSON name means that it is etcd's name, and that the other one was chosen for the generated code.
+        // A separate JSON name means that it is etcd's name, and that the other one was chosen for
+        // the generated code.
         let name = if json_name == camel_case(field.name()) {
             field.name()
         } else {

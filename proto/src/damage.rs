@@ -1,4 +1,5 @@
-//! How a running member reports damage of its files to other members, to clients and to the operator.
+//! How a running member reports damage of its files to other members, to clients and to the
+//! operator.
 
 use std::fmt;
 
@@ -20,7 +21,8 @@ pub enum Severity {
     Gone = 4,
 }
 
-/// Damage and its cause. Its text says what to do; the operator depends on the part before the cause.
+/// Damage and its cause. Its text says what to do; the operator depends on the part before the
+/// cause.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
     pub severity: Severity,

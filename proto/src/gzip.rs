@@ -36,7 +36,8 @@ impl fmt::Display for Error {
 
 impl error::Error for Error {}
 
-/// Appends the content of a message to `content`. Stops at the limit, so that a short message cannot exhaust the memory.
+/// Appends the content of a message to `content`. Stops at the limit, so that a short message
+/// cannot exhaust the memory.
 pub fn decompress(message: &[u8], limit: usize, content: &mut Vec<u8>) -> Result<(), Error> {
     if !message.starts_with(&MAGIC) {
         return Err(Error::InvalidHeader);

@@ -97,7 +97,8 @@ impl<'k> KeyRange<&'k [u8]> {
         self.to == RangeEnd::Single
     }
 
-    /// Returns the upper bound for a walk. Returns None for a single key, because its bound would have to be allocated.
+    /// Returns the upper bound for a walk. Returns None for a single key, because its bound would
+    /// have to be allocated.
     #[inline]
     pub fn bound(&self) -> Option<&'k [u8]> {
         match self.to {

@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
-/// Returns a key with backslashes, characters that are not printable and invalid UTF-8 escaped, so that different keys
-/// have different texts.
+/// Returns a key with backslashes, characters that are not printable and invalid UTF-8 escaped, so
+/// that different keys have different texts.
 pub fn printable_key(key: &[u8]) -> String {
     let mut text = String::with_capacity(key.len());
     for chunk in key.utf8_chunks() {

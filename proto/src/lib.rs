@@ -1,8 +1,9 @@
-//! The messages and services of etcd 3.7, the commands in the raft log, the protocol between members, and the format of
-//! change archives.
+//! The messages and services of etcd 3.7, the commands in the raft log, the protocol between
+//! members, and the format of change archives.
 //!
-//! Guarantees: names, numbers and types are those of `proto/*.proto`. Every `bytes` field is a [`bytes::Bytes`], so a
-//! decoded request shares the buffer in which it arrived. The feature `services` adds tonic's clients and servers.
+//! Guarantees: names, numbers and types are those of `proto/*.proto`. Every `bytes` field is a
+//! [`bytes::Bytes`], so a decoded request shares the buffer in which it arrived. The feature
+//! `services` adds tonic's clients and servers.
 
 // Generated code routes all methods of a service in one function.
 #![allow(clippy::too_many_lines)]
@@ -24,13 +25,15 @@ pub use feature_level::FeatureLevel;
 pub use key_range::{KeyRange, RangeEnd};
 pub use key_text::printable_key;
 
-/// The encoded `google.protobuf.FileDescriptorSet` of all files, with which tests read any message by reflection.
+/// The encoded `google.protobuf.FileDescriptorSet` of all files, with which tests read any message
+/// by reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
 /// Length of the prefix of each gRPC message: whether it is compressed, and its length.
 pub const PREFIX_BYTES: usize = 5;
 
-/// The metadata with which a proxy tells a member to refuse the call while authentication is disabled.
+/// The metadata with which a proxy tells a member to refuse the call while authentication is
+/// disabled.
 pub const REQUIRE_AUTH_KEY: &str = "x-metastore-require-auth";
 
 /// A stored key and its events.

@@ -1,15 +1,17 @@
 //! Limits the nesting depth of messages.
 //!
-//! Decoding takes a stack frame for each level, so that a small message of many levels would overflow a thread's stack. prost
-//! has such a limit too, but any crate in a binary can disable it for all others.
+//! Decoding takes a stack frame for each level, so that a small message of many levels would
+//! overflow a thread's stack. prost has such a limit too, but any crate in a binary can disable it
+//! for all others.
 
 use prost::bytes::Buf;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
 use crate::description::{Described, Kind, Message};
 
-/// Levels that a message may have below itself. prost decodes a hundred, and an entry of the log has two above a request. A
-/// request that is nested deeper could be proposed, but the members that decode its entry would stop.
+/// Levels that a message may have below itself. prost decodes a hundred, and an entry of the log
+/// has two above a request. A request that is nested deeper could be proposed, but the members that
+/// decode its entry would stop.
 pub const DEPTH_MAX: usize = 98;
 
 /// The message is nested deeper than [`DEPTH_MAX`].
@@ -24,7 +26,8 @@ impl std::fmt::Display for TooDeep {
 
 impl std::error::Error for TooDeep {}
 
-/// Checks the depth of an encoded `T`, at least up to the first malformed field, where the decoder stops too.
+/// Checks the depth of an encoded `T`, at least up to the first malformed field, where the decoder
+/// stops too.
 pub fn check<T: Described>(message: &[u8]) -> Result<(), TooDeep> {
     check_described(message, T::DESCRIPTION)
 }
@@ -51,15 +54,17 @@ pub fn count_described(message: &[u8], description: &Message) -> usize {
     count
 }
 
-/// Walks the fields of a message that may have `left` levels below it, and adds the messages in them to `count`.
-/// Without `count`, it skips the fields that are too short for that many levels. Returns `None` if it is malformed.
+/// Walks the fields of a message that may have `left` levels below it, and adds the messages in
+/// them to `count`. Without `count`, it skips the fields that are too short for that many levels.
+/// Returns `None` if it is malformed.
 fn walk(
     mut bytes: &[u8],
     message: &Message,
     left: usize,
     mut count: Option<&mut usize>,
 ) -> Result<Option<()>, TooDeep> {
-    // Groups are an old form of messages within messages. None of ours has any, and the decoder skips unknown ones.
+    // Groups are an old form of messages within messages. None of ours has any, and the decoder
+    // skips unknown ones.
     let mut groups = 0;
     while bytes.has_remaining() {
         let Ok((number, wire_type)) = decode_key(&mut bytes) else {
@@ -176,8 +181,8 @@ mod tests {
         assert_eq!(check::<PutRequest>(&begins_and_ends), Ok(()));
     }
 
-    /// Messages of members and files are decoded without [`check`]. A dependency that enables prost's feature
-    /// `no-recursion-limit` would let them overflow the stack.
+    /// Messages of members and files are decoded without [`check`]. A dependency that enables
+    /// prost's feature `no-recursion-limit` would let them overflow the stack.
     #[test]
     fn prost_limits_the_nesting_of_all_messages() {
         let groups = |count| [[0xfb, 0x01].repeat(count), [0xfc, 0x01].repeat(count)].concat();

@@ -68,7 +68,8 @@ pub fn watch_prefix(prefix: &str) -> WatchCreateRequest {
     }
 }
 
-/// Returns the `range_end` for all keys that start with `prefix`, like `GetPrefixRangeEnd` of etcd's client.
+/// Returns the `range_end` for all keys that start with `prefix`, like `GetPrefixRangeEnd` of
+/// etcd's client.
 pub fn prefix_end(prefix: impl AsRef<[u8]>) -> Bytes {
     let mut end = prefix.as_ref().to_vec();
     while let Some(last) = end.pop() {
@@ -111,7 +112,8 @@ pub fn compare(key: impl Into<Bytes>, result: CompareResult, union: TargetUnion)
     }
 }
 
-/// Returns a comparison that requires this mod revision, or a missing key for 0. Kubernetes uses it for every write.
+/// Returns a comparison that requires this mod revision, or a missing key for 0. Kubernetes uses it
+/// for every write.
 pub fn unchanged_since(key: impl Into<Bytes>, mod_revision: i64) -> Compare {
     let union = TargetUnion::ModRevision(mod_revision);
     compare(key, CompareResult::Equal, union)

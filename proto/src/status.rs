@@ -1,4 +1,5 @@
-//! Reads MetaStore's own fields of a `Status` response. The results of members with and without these fields are comparable.
+//! Reads MetaStore's own fields of a `Status` response. The results of members with and without
+//! these fields are comparable.
 
 use crate::damage::{FILES_DAMAGED, FILES_GONE};
 use crate::etcdserverpb::StatusResponse;
@@ -42,7 +43,8 @@ impl StatusResponse {
         self.errors.iter().any(|error| error.starts_with(&prefix))
     }
 
-    /// A member with an empty log also sends 0. Its store is empty too, so its `raftIndex` is at most 1.
+    /// A member with an empty log also sends 0. Its store is empty too, so its `raftIndex` is at
+    /// most 1.
     fn has_log_indexes(&self) -> bool {
         self.committed_log_index > 0
     }

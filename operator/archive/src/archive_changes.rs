@@ -1,8 +1,8 @@
 //! Archives the changes of a cluster since a backup continuously.
 //!
-//! `metastore follow` writes them into local files, and this command uploads each file. After a restart it first
-//! downloads the newest file. `metastore follow` continues after the last change in it, so that no change is missing
-//! however often the command is interrupted.
+//! `metastore follow` writes them into local files, and this command uploads each file. After a
+//! restart it first downloads the newest file. `metastore follow` continues after the last change
+//! in it, so that no change is missing however often the command is interrupted.
 
 use std::fs;
 use std::path::Path;
@@ -26,7 +26,8 @@ use crate::metastore;
 
 /// Subdirectory of the scratch directory for `metastore follow`.
 const WORK_DIR: &str = "following";
-/// File in the scratch directory that is written whenever all changes are archived. It contains the seconds until the next time.
+/// File in the scratch directory that is written whenever all changes are archived. It contains the
+/// seconds until the next time.
 const HEARTBEAT_FILE: &str = "stored";
 /// Time by which that may be late, for example because a member restarts.
 const MAX_HEARTBEAT_DELAY: Duration = Duration::from_secs(20);
@@ -75,7 +76,8 @@ pub(crate) async fn archive_changes(
         reason = &mut storing => return reason,
         _ = sigterm.recv() => stop.notify_one(),
     }
-    // The cluster may be deleted together with this pod. But if the backup was deleted, a new file would remain forever.
+    // The cluster may be deleted together with this pod. But if the backup was deleted, a new file
+    // would remain forever.
     let finish = async {
         if args.location.open()?.size().await?.is_some() {
             storing.await?;
@@ -107,8 +109,8 @@ pub(crate) fn check(scratch: &Path) -> anyhow::Result<String> {
     Ok("changes are archived".into())
 }
 
-/// Archives the changes after a revision until `stop`, or until the cluster no longer has the required history. Returns
-/// the error.
+/// Archives the changes after a revision until `stop`, or until the cluster no longer has the
+/// required history. Returns the error.
 pub(crate) async fn store(
     cluster: &ClusterArgs,
     after: i64,

@@ -1,4 +1,5 @@
-//! Buckets of several providers, identified by the URLs of their files. The credentials come from environment variables:
+//! Buckets of several providers, identified by the URLs of their files. The credentials come from
+//! environment variables:
 //!
 //! ```text
 //! s3://<bucket>/<path>                     AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN
@@ -6,8 +7,8 @@
 //! azure://<account>/<container>/<path>     AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_KEY
 //! ```
 //!
-//! For S3, other variables contain what the arguments do not: AWS_REGION, AWS_DEFAULT_REGION, AWS_ENDPOINT_URL_S3 and
-//! AWS_ENDPOINT_URL.
+//! For S3, other variables contain what the arguments do not: AWS_REGION, AWS_DEFAULT_REGION,
+//! AWS_ENDPOINT_URL_S3 and AWS_ENDPOINT_URL.
 //!
 //! Without credentials the command fails, unless it is told to use the cloud identity of the pod.
 //! For S3 and Azure that is never the identity of the node: see [`credentials`]. Google Cloud has
@@ -32,8 +33,8 @@ use crate::http_client::{BucketConnector, retry_config};
 use aws::s3_store;
 use credentials::{azure_builder, key, s3_builder};
 
-/// The provider of a bucket, and how to connect to it. Region, endpoint, style and encryption apply where the provider
-/// supports them.
+/// The provider of a bucket, and how to connect to it. Region, endpoint, style and encryption apply
+/// where the provider supports them.
 #[derive(clap::Args, Clone, Default)]
 pub(crate) struct BucketArgs {
     /// Region of an S3 bucket; that of the credentials or us-east-1 if absent.

@@ -1,5 +1,6 @@
-//! The change archive of a backup: files in a directory next to the backup's file, `monday.changes` for `monday.db.gz`.
-//! `metastore follow` writes them, and their names sort in the order of the changes.
+//! The change archive of a backup: files in a directory next to the backup's file, `monday.changes`
+//! for `monday.db.gz`. `metastore follow` writes them, and their names sort in the order of the
+//! changes.
 
 use std::path::Path;
 
@@ -11,8 +12,8 @@ use tokio::io::AsyncWriteExt as _;
 use crate::compression::unpack;
 use crate::location::{BackupLocation, LocationArgs};
 
-/// Environment variable that is set if there is no change archive. Other versions of this binary ignore an unknown
-/// variable, but would reject an unknown argument.
+/// Environment variable that is set if there is no change archive. Other versions of this binary
+/// ignore an unknown variable, but would reject an unknown argument.
 pub(crate) const WITHOUT_CHANGES_ENV: &str = "METASTORE_WITHOUT_CHANGES";
 const DIRECTORY_SUFFIX: &str = ".changes";
 const BACKUP_SUFFIXES: [&str; 2] = [".db.gz", ".db"];
@@ -35,7 +36,8 @@ impl ChangeArchive {
         let files = self.0.names().await?.into_iter();
         let mut names: Vec<_> = files
             .filter_map(|name| name.strip_suffix(COMPRESSED_SUFFIX).map(str::to_owned))
-            // Other programs leave files, too, such as `._<name>` on a volume that macOS has mounted.
+            // Other programs leave files, too, such as `._<name>` on a volume that macOS has
+            // mounted.
             .filter(|name| name.ends_with(".changes") && !name.starts_with('.'))
             .collect();
         names.sort_unstable();

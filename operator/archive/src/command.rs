@@ -41,10 +41,12 @@ enum ArchiveCommand {
     /// Restore a backup into the volume of a new cluster's first member.
     #[command(alias = "fetch")]
     Restore(restore::RestoreArgs),
-    /// Migrate the data of another cluster, which remains in use, into the volume of a new cluster's first member.
+    /// Migrate the data of another cluster, which remains in use, into the volume of a new
+    /// cluster's first member.
     #[command(alias = "take-over")]
     Migrate(migrate::MigrateArgs),
-    /// Restore a backup next to the data of a cluster's first member; without a volume, only test it.
+    /// Restore a backup next to the data of a cluster's first member; without a volume, only test
+    /// it.
     Prepare(prepare::PrepareArgs),
     /// Give the data of a stopped member a new identity, next to its current data.
     Detach(detach::DetachArgs),
@@ -71,7 +73,8 @@ struct RemoveArgs {
 /// Runs the command in the arguments of the process.
 pub async fn run() -> ExitCode {
     let arguments = Arguments::parse();
-    // Backups contain all Secrets. The group keeps its access: through `fsGroup`, pods of other users share a volume.
+    // Backups contain all Secrets. The group keeps its access: through `fsGroup`, pods of other
+    // users share a volume.
     umask(umask(Mode::RWXO) | Mode::RWXO);
     let scratch = &arguments.scratch;
     let result = match &arguments.command {

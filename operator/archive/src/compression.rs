@@ -1,6 +1,7 @@
 //! Compression of backups with `gzip`, so that users can decompress them with standard tools.
 //!
-//! Files without a gzip header are read unchanged: these are snapshots of users, and backups of older operators.
+//! Files without a gzip header are read unchanged: these are snapshots of users, and backups of
+//! older operators.
 
 use std::io::{self, Write as _};
 use std::mem::take;

@@ -1,7 +1,8 @@
 //! Copies a backup and its change archive to another location, without changing the files.
 //!
-//! `download` downloads them and `upload` uploads them to the new location, so that each needs the credentials of one
-//! location only. Both can be interrupted and repeated at any point. They read everything that they wrote again.
+//! `download` downloads them and `upload` uploads them to the new location, so that each needs the
+//! credentials of one location only. Both can be interrupted and repeated at any point. They read
+//! everything that they wrote again.
 
 use std::path::Path;
 

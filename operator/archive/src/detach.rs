@@ -1,5 +1,6 @@
-//! Gives the data on a copied volume a new identity, next to the current data, as [`crate::prepare`] does for a backup. No member
-//! starts for that, so nothing connects to the cluster from which the volume was copied.
+//! Gives the data on a copied volume a new identity, next to the current data, as
+//! [`crate::prepare`] does for a backup. No member starts for that, so nothing connects to the
+//! cluster from which the volume was copied.
 
 use std::path::{Path, PathBuf};
 

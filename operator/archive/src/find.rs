@@ -1,5 +1,5 @@
-//! Finds the newest backup of a cluster in a directory. This needs no object of Kubernetes: each backup contains the name
-//! of its cluster and its time.
+//! Finds the newest backup of a cluster in a directory. This needs no object of Kubernetes: each
+//! backup contains the name of its cluster and its time.
 //!
 //! `restore` and `prepare` read the result from the same scratch directory.
 
@@ -12,7 +12,8 @@ use crate::location::{ListedBackup, LocationArgs};
 
 /// File in the scratch directory with the name of the backup.
 const RESULT_FILE: &str = "found";
-/// Allowed difference between the clocks of the storage and of the node that wrote a backup. S3 rejects requests beyond it.
+/// Allowed difference between the clocks of the storage and of the node that wrote a backup. S3
+/// rejects requests beyond it.
 const MAX_CLOCK_SKEW_SECONDS: i64 = 15 * 60;
 /// Maximum length of the error of a skipped file: the note becomes part of an event.
 const MAX_ERROR_CHARS: usize = 300;
@@ -49,8 +50,9 @@ pub(crate) async fn find(args: &FindArgs, scratch: &Path) -> anyhow::Result<Stri
     })
 }
 
-/// Returns the name of the newest backup of a cluster, and a note if unreadable files were skipped. A backup is written after it
-/// was taken, so only a file that was written before the selected backup was taken cannot be newer.
+/// Returns the name of the newest backup of a cluster, and a note if unreadable files were skipped.
+/// A backup is written after it was taken, so only a file that was written before the selected
+/// backup was taken cannot be newer.
 fn select(
     files: &[ListedBackup],
     cluster: &str,

@@ -1,7 +1,8 @@
 //! The HTTP client for buckets. That of `object_store` has a timeout only for the whole transfer.
 //!
-//! Guarantees: a request fails when no data has been transferred for a while, however long the whole transfer may take.
-//! `object_store` then repeats it, and continues an interrupted download where it stopped.
+//! Guarantees: a request fails when no data has been transferred for a while, however long the
+//! whole transfer may take. `object_store` then repeats it, and continues an interrupted download
+//! where it stopped.
 
 use std::error::Error as _;
 use std::io;
@@ -27,12 +28,14 @@ use tokio::time::{Sleep, sleep, timeout};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time without any transferred data after which a request fails.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Size of the pieces in which data is sent. Even a slow connection transfers one within [`IDLE_TIMEOUT`].
+/// Size of the pieces in which data is sent. Even a slow connection transfers one within
+/// [`IDLE_TIMEOUT`].
 const PIECE_BYTES: usize = 64 * 1024;
-/// Number of retries of a request. Even if each attempt times out, its signature is still valid in the last one.
+/// Number of retries of a request. Even if each attempt times out, its signature is still valid in
+/// the last one.
 const MAX_RETRIES: usize = 5;
-/// Time after which nothing is retried: the deadline of the Jobs. It is this long because the retries of a download
-/// continue it, and a connection can break after hours.
+/// Time after which nothing is retried: the deadline of the Jobs. It is this long because the
+/// retries of a download continue it, and a connection can break after hours.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
 pub(crate) fn retry_config() -> RetryConfig {
@@ -185,7 +188,8 @@ fn http_error(error: reqwest::Error) -> HttpError {
     HttpError::new(kind, error.without_url())
 }
 
-/// Returns whether the operating system reported the error, for example that the connection was reset.
+/// Returns whether the operating system reported the error, for example that the connection was
+/// reset.
 fn has_io_error(error: &reqwest::Error) -> bool {
     let mut cause = error.source();
     while let Some(error) = cause {
@@ -243,7 +247,8 @@ impl Body for UploadBody {
 struct ResponseBody {
     body: reqwest::Body,
     idle_timeout: Duration,
-    /// Runs only while the caller waits for data: it may process the previous data for longer than the timeout.
+    /// Runs only while the caller waits for data: it may process the previous data for longer than
+    /// the timeout.
     idle: Option<Pin<Box<Sleep>>>,
 }
 
@@ -304,7 +309,8 @@ mod tests {
             .unwrap()
     }
 
-    /// Receives a request without a body, and sends this response. Returns the request and the connection.
+    /// Receives a request without a body, and sends this response. Returns the request and the
+    /// connection.
     async fn respond(listener: &TcpListener, response: &str) -> (String, TcpStream) {
         let (mut socket, _) = listener.accept().await.unwrap();
         let mut request = Vec::new();

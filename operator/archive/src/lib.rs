@@ -15,11 +15,12 @@
 //! metastore-archive remove     deletes a backup and its change archive
 //! ```
 //!
-//! The operator's Jobs call `restore`, `migrate`, `download` and `upload` by their former names, because the image can be
-//! of an earlier version.
+//! The operator's Jobs call `restore`, `migrate`, `download` and `upload` by their former names,
+//! because the image can be of an earlier version.
 //!
-//! The result or the error is written as the container's termination message, which the operator reads. This crate must not
-//! depend on Kubernetes, or on any property of the cluster except its protocol.
+//! The result or the error is written as the container's termination message, which the operator
+//! reads. This crate must not depend on Kubernetes, or on any property of the cluster except its
+//! protocol.
 
 mod archive_changes;
 mod backup;

@@ -1,7 +1,8 @@
 //! The location of a backup's file: in a bucket, or on a mounted volume.
 //!
-//! Guarantees: a file is either complete or does not exist; after `write` has returned, it also survives a power
-//! failure; no file is overwritten. The required memory does not depend on the size of the file.
+//! Guarantees: a file is either complete or does not exist; after `write` has returned, it also
+//! survives a power failure; no file is overwritten. The required memory does not depend on the
+//! size of the file.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,7 +30,8 @@ const ORIGIN_BYTES: u64 = 1024;
 /// Number of files whose origin is read concurrently.
 const MAX_CONCURRENT_READS: usize = 16;
 
-/// The location of a file, and how to access it. The credentials of a bucket come from the environment: see [`bucket`].
+/// The location of a file, and how to access it. The credentials of a bucket come from the
+/// environment: see [`bucket`].
 #[derive(clap::Args, Clone)]
 pub(crate) struct LocationArgs {
     /// The file: a local path, or a URL in a bucket such as `s3://<bucket>/<path>`.
@@ -87,8 +89,8 @@ impl BackupLocation {
         }
     }
 
-    /// Returns the size of a file that an interrupted run may have written, and makes the file durable. An empty file,
-    /// which a power failure may leave, is deleted.
+    /// Returns the size of a file that an interrupted run may have written, and makes the file
+    /// durable. An empty file, which a power failure may leave, is deleted.
     pub(crate) async fn sync_existing(&self) -> anyhow::Result<Option<u64>> {
         let size = self.size().await?;
         if size == Some(0) {
@@ -110,7 +112,8 @@ impl BackupLocation {
         sync_file(path).await.with_context(syncing)
     }
 
-    /// Writes a compressed copy of a local file, which contains its origin. Fails if the file exists already.
+    /// Writes a compressed copy of a local file, which contains its origin. Fails if the file
+    /// exists already.
     pub(crate) async fn write(
         &self,
         from: &Path,
@@ -124,8 +127,8 @@ impl BackupLocation {
         self.commit_copy(copy, digest.map_err(Into::into)).await
     }
 
-    /// Copies a file from another location without changing it, and reads the copy again. An existing file is not
-    /// overwritten unless it is empty, but must have the same content.
+    /// Copies a file from another location without changing it, and reads the copy again. An
+    /// existing file is not overwritten unless it is empty, but must have the same content.
     pub(crate) async fn copy(&self, from: &Self) -> anyhow::Result<FileDigest> {
         let original = if self.sync_existing().await?.is_some() {
             from.copy_to(&mut sink()).await?
@@ -191,7 +194,8 @@ impl BackupLocation {
         Ok(digest)
     }
 
-    /// Writes the decompressed content into a local file. Returns the SHA-256 of the stored file in hexadecimal.
+    /// Writes the decompressed content into a local file. Returns the SHA-256 of the stored file in
+    /// hexadecimal.
     pub(crate) async fn read(&self, to: &Path) -> anyhow::Result<String> {
         let reading = || format!("reading {}", self.path);
         let mut file = File::create(to).await?;
@@ -259,7 +263,8 @@ impl BackupLocation {
         Ok(backups.collect().await)
     }
 
-    /// Deletes a local directory, with files that an interrupted run has left. Buckets have no directories.
+    /// Deletes a local directory, with files that an interrupted run has left. Buckets have no
+    /// directories.
     pub(crate) fn remove_directory(&self) -> anyhow::Result<()> {
         match self.local.as_ref().map(std::fs::remove_dir_all) {
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),

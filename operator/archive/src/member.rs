@@ -18,9 +18,11 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time without any packet after which a connection counts as broken, however long a response takes.
+/// Time without any packet after which a connection counts as broken, however long a response
+/// takes.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Timeout for the next part of a snapshot. The member reads all data before it sends the first one.
+/// Timeout for the next part of a snapshot. The member reads all data before it sends the first
+/// one.
 const SNAPSHOT_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Maximum number of log entries that a preferred member may lag behind.
 const MAX_FOLLOWER_LAG: u64 = 1_000;
@@ -56,8 +58,8 @@ pub(crate) fn tls_config(directory: &Path) -> anyhow::Result<ClientTlsConfig> {
         .ca_certificate(Certificate::from_pem(read("ca.crt")?)))
 }
 
-/// Returns the member to request the snapshot from: preferably a follower that keeps up. It has all acknowledged
-/// writes.
+/// Returns the member to request the snapshot from: preferably a follower that keeps up. It has all
+/// acknowledged writes.
 pub(crate) async fn choose_member(cluster: &ClusterArgs) -> anyhow::Result<Member> {
     let tls = cluster.tls.as_deref().map(tls_config).transpose()?;
     let mut candidates = Vec::new();
@@ -147,8 +149,8 @@ impl Member {
     pub(crate) async fn hash(&self, revision: i64) -> anyhow::Result<HashKvResponse> {
         let mut maintenance = MaintenanceClient::new(self.channel.clone());
         let status = maintenance.status(StatusRequest {}).await?.into_inner();
-        // For a compacted revision, members return the hash from before the compaction only if the request is for the
-        // newest revision.
+        // For a compacted revision, members return the hash from before the compaction only if the
+        // request is for the newest revision.
         if status
             .header
             .is_some_and(|header| header.revision == revision)

@@ -12,15 +12,16 @@ use crate::member::ClusterArgs;
 
 /// It is in the same image.
 pub(crate) const BINARY: &str = "metastore";
-/// Its flags for a client's certificates, each with the name of the file in a directory with certificates.
+/// Its flags for a client's certificates, each with the name of the file in a directory with
+/// certificates.
 pub(crate) const TLS_FLAGS: [(&str, &str); 3] = [
     ("--cacert", "ca.crt"),
     ("--cert", "tls.crt"),
     ("--key", "tls.key"),
 ];
 
-/// Returns the command `metastore follow`, which archives the changes after a revision into files in `directory`,
-/// each within `every` seconds.
+/// Returns the command `metastore follow`, which archives the changes after a revision into files
+/// in `directory`, each within `every` seconds.
 pub(crate) fn follow(cluster: &ClusterArgs, after: i64, every: u32, directory: &Path) -> Command {
     let mut command = Command::new(BINARY);
     command

@@ -1,8 +1,9 @@
-//! Migrates the data of another cluster, which remains in use, into the volume from which a new cluster is
-//! bootstrapped. `metastore migrate` copies it until its clients have been stopped there. Its output is added to this
-//! process's log.
+//! Migrates the data of another cluster, which remains in use, into the volume from which a new
+//! cluster is bootstrapped. `metastore migrate` copies it until its clients have been stopped
+//! there. Its output is added to this process's log.
 //!
-//! This can be interrupted and repeated at any point. It uses the same marker files as [`crate::restore`].
+//! This can be interrupted and repeated at any point. It uses the same marker files as
+//! [`crate::restore`].
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -13,7 +14,8 @@ use tokio::process::Command;
 use crate::metastore::{BINARY, TLS_FLAGS, forward_stderr};
 use crate::restore::{DATA_DIR, is_restored, volume_id, write_marker};
 
-/// Migrate the data of another cluster, which remains in use, into the volume of a new cluster's first member.
+/// Migrate the data of another cluster, which remains in use, into the volume of a new cluster's
+/// first member.
 #[derive(clap::Args)]
 pub(crate) struct MigrateArgs {
     /// The volume.
@@ -22,7 +24,8 @@ pub(crate) struct MigrateArgs {
     /// UID of the new cluster, optionally followed by a slash and an ID of the source.
     #[arg(long)]
     cluster: String,
-    /// Directory with `ca.crt`, and with `tls.crt` and `tls.key` if the source requires a client certificate.
+    /// Directory with `ca.crt`, and with `tls.crt` and `tls.key` if the source requires a client
+    /// certificate.
     #[arg(long)]
     tls: Option<PathBuf>,
     /// Flags of `metastore migrate`.

@@ -1,5 +1,5 @@
-//! Restores a backup next to a member's data. `metastore-volume` replaces the data when the member's pod starts the
-//! next time.
+//! Restores a backup next to a member's data. `metastore-volume` replaces the data when the
+//! member's pod starts the next time.
 //!
 //! Without a volume this is only a test, and the result is discarded.
 
@@ -43,7 +43,8 @@ pub(crate) async fn prepare_restore(args: &PrepareArgs, scratch: &Path) -> anyho
     }
 }
 
-/// Returns the directory for the data of this incarnation, after making room for it; `None` if it is complete already.
+/// Returns the directory for the data of this incarnation, after making room for it; `None` if it
+/// is complete already.
 pub(crate) fn pending_directory(
     volume: &Path,
     incarnation: i64,

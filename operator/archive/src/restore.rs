@@ -1,7 +1,7 @@
 //! Restores a backup into the volume from which a new cluster is bootstrapped.
 //!
-//! This can be interrupted and repeated at any point: a volume is filled only once, and data of another cluster is not
-//! changed.
+//! This can be interrupted and repeated at any point: a volume is filled only once, and data of
+//! another cluster is not changed.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -17,7 +17,8 @@ pub(crate) const DATA_DIR: &str = "data";
 const IDENTITY_FILE: &str = "data/member/IDENTITY";
 /// File with the volume's own ID, which `metastore-volume` has written.
 const VOLUME_ID_FILE: &str = "VOLUME";
-/// File with the cluster for which the volume is being filled, and with the source: the argument `--cluster`.
+/// File with the cluster for which the volume is being filled, and with the source: the argument
+/// `--cluster`.
 const RESTORED_MARKER: &str = "RESTORED";
 
 /// Restore a backup into the volume of a new cluster's first member.

@@ -1,7 +1,7 @@
 //! Creates a backup.
 //!
-//! The snapshot is downloaded to the local disk first: the member retains the state until the download is complete, and
-//! a bucket may be slow.
+//! The snapshot is downloaded to the local disk first: the member retains the state until the
+//! download is complete, and a bucket may be slow.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -21,8 +21,8 @@ use crate::metastore::{SnapshotStatus, snapshot_status};
 
 /// File in the scratch directory with the description of the written backup, for `verify`.
 const RESULT_FILE: &str = "saved.json";
-/// Environment variable with the cluster. Other versions of this binary ignore an unknown variable, but would reject an
-/// unknown argument.
+/// Environment variable with the cluster. Other versions of this binary ignore an unknown variable,
+/// but would reject an unknown argument.
 const ORIGIN_ENV: &str = "METASTORE_ORIGIN";
 /// Requests the hash of the newest revision, which is never compacted.
 const LATEST_REVISION: i64 = 0;
@@ -32,10 +32,12 @@ const LATEST_REVISION: i64 = 0;
 pub(crate) struct SaveArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Also archive changes while the backup is written, each within this number of seconds; `follow` continues that.
+    /// Also archive changes while the backup is written, each within this number of seconds;
+    /// `follow` continues that.
     #[arg(long)]
     every: Option<u32>,
-    /// Namespace and name of the cluster, separated by a slash. The file contains them, so that `find` can find it.
+    /// Namespace and name of the cluster, separated by a slash. The file contains them, so that
+    /// `find` can find it.
     #[arg(long, env = ORIGIN_ENV)]
     origin: Option<String>,
     #[command(flatten)]
@@ -53,8 +55,9 @@ pub(crate) struct SavedBackup {
     pub(crate) sha256: String,
     /// etcd's storage version.
     version: String,
-    /// The member's hash of its keys at that revision. If the member has compacted it meanwhile, the hash is that of
-    /// the newest revision just before the snapshot. Absent if both requests failed.
+    /// The member's hash of its keys at that revision. If the member has compacted it meanwhile,
+    /// the hash is that of the newest revision just before the snapshot. Absent if both requests
+    /// failed.
     pub(crate) hash: Option<KeysHash>,
 }
 
@@ -102,8 +105,8 @@ pub(crate) async fn save_backup(args: &SaveArgs, scratch: &Path) -> anyhow::Resu
     Ok(saved)
 }
 
-/// Archives changes from before the snapshot on: the cluster may compact them before the backup is complete. If this
-/// fails, the backup itself is still valid.
+/// Archives changes from before the snapshot on: the cluster may compact them before the backup is
+/// complete. If this fails, the backup itself is still valid.
 async fn follow(args: &SaveArgs, revision: i64, every: u32, scratch: &Path) -> Infallible {
     let archiving = async {
         let changes = ChangeArchive::for_backup(&args.location)?;
@@ -118,7 +121,8 @@ async fn follow(args: &SaveArgs, revision: i64, every: u32, scratch: &Path) -> I
     pending().await
 }
 
-/// `former` is the size of an existing file, which an interrupted run has written without reporting it.
+/// `former` is the size of an existing file, which an interrupted run has written without reporting
+/// it.
 async fn save(
     member: &Member,
     location: &BackupLocation,
@@ -184,7 +188,8 @@ pub(crate) fn read_saved(scratch: &Path) -> anyhow::Result<SavedBackup> {
 mod tests {
     use super::*;
 
-    /// The operator, possibly of another version, reads this: see `SavedBackup` in operator/plan/src/backup.rs.
+    /// The operator, possibly of another version, reads this: see `SavedBackup` in
+    /// operator/plan/src/backup.rs.
     #[test]
     fn the_report_keeps_its_fields() {
         let saved = SavedBackup {

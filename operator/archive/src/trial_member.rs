@@ -1,4 +1,5 @@
-//! A temporary member that is restored from a backup in order to verify it. Only this process can reach it.
+//! A temporary member that is restored from a backup in order to verify it. Only this process can
+//! reach it.
 
 use std::fs;
 use std::path::Path;
@@ -90,8 +91,8 @@ async fn connect_if_leader(tls: &ClientTlsConfig) -> anyhow::Result<Member> {
     Ok(member)
 }
 
-/// Creates one certificate for both sides. Its common name is root, which the member requires if the backup has
-/// authentication enabled.
+/// Creates one certificate for both sides. Its common name is root, which the member requires if
+/// the backup has authentication enabled.
 pub(crate) fn make_certificates(directory: &Path) -> anyhow::Result<()> {
     let ca_key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let mut ca = CertificateParams::default();

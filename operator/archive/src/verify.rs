@@ -1,7 +1,8 @@
-//! Verifies a backup: restores the stored file into a temporary member, and compares its hash with that of the cluster.
+//! Verifies a backup: restores the stored file into a temporary member, and compares its hash with
+//! that of the cluster.
 //!
-//! If the cluster has compacted too much history meanwhile, the hashes cannot be compared. The backup is still valid:
-//! it could be read and restored.
+//! If the cluster has compacted too much history meanwhile, the hashes cannot be compared. The
+//! backup is still valid: it could be read and restored.
 
 use std::path::Path;
 
@@ -18,8 +19,8 @@ use crate::trial_member::TrialMember;
 /// Error of a request for a compacted revision.
 const COMPACTED_ERROR: &str = "etcdserver: mvcc: required revision has been compacted";
 
-/// Verifies the backup that was created with the same scratch directory. Returns what was compared, or `{"unproven":
-/// "<reason>"}`.
+/// Verifies the backup that was created with the same scratch directory. Returns what was compared,
+/// or `{"unproven": "<reason>"}`.
 pub(crate) async fn verify_backup(
     location: &LocationArgs,
     scratch: &Path,
@@ -42,7 +43,8 @@ pub(crate) async fn verify_backup(
     }
 }
 
-/// Returns the restored member's hash for the expected revision; `None` if the backup no longer has all of its history.
+/// Returns the restored member's hash for the expected revision; `None` if the backup no longer has
+/// all of its history.
 async fn hash_at_expected(
     member: &Member,
     expected: &KeysHash,
@@ -54,7 +56,8 @@ async fn hash_at_expected(
     if actual.compact_revision >= expected.compact_revision {
         return Ok(Some(actual));
     }
-    // The cluster has compacted history between the snapshot and the hash, so the temporary member does the same.
+    // The cluster has compacted history between the snapshot and the hash, so the temporary member
+    // does the same.
     member.compact(expected.compact_revision).await?;
     member.hash(expected.revision).await.map(Some)
 }

@@ -45,18 +45,20 @@ pub struct MetaStoreUserSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub user_name: Option<String>,
-    /// The password; if absent, the user authenticates with a certificate whose common name is the user's.
+    /// The password; if absent, the user authenticates with a certificate whose common name is the
+    /// user's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_secret: Option<SecretKey>,
-    /// Secret in which the operator stores a client certificate for the user: `tls.crt`, `tls.key` and `ca.crt`. It renews the
-    /// certificate automatically, and the Secret is deleted with the user. An existing Secret is not changed.
+    /// Secret in which the operator stores a client certificate for the user: `tls.crt`, `tls.key`
+    /// and `ca.crt`. It renews the certificate automatically, and the Secret is deleted with the
+    /// user. An existing Secret is not changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(validation = name_rules::secret_name())]
     pub certificate_secret_name: Option<String>,
-    /// Namespace of that Secret; the user's own if absent. In another namespace the Secret must exist, with the annotation
-    /// `metastore.io/certificate-of: <namespace>/<name>` of this object. When this object is deleted, the operator removes the
-    /// certificate from the Secret.
+    /// Namespace of that Secret; the user's own if absent. In another namespace the Secret must
+    /// exist, with the annotation `metastore.io/certificate-of: <namespace>/<name>` of this object.
+    /// When this object is deleted, the operator removes the certificate from the Secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     #[x_kube(validation = name_rules::namespace())]
@@ -75,7 +77,8 @@ impl MetaStoreUser {
             .map_or("", String::as_str)
     }
 
-    /// Returns the namespace of the Secret with the user's certificate if it is another one than the user's.
+    /// Returns the namespace of the Secret with the user's certificate if it is another one than
+    /// the user's.
     pub fn application_namespace(&self) -> Option<&str> {
         let namespace = self.spec.certificate_secret_namespace.as_deref();
         namespace.filter(|namespace| self.metadata.namespace.as_deref() != Some(*namespace))

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::Destination;
 
-/// A copy of a cluster's data, in etcd's format. Deleting the object does not delete its file. A schedule deletes the
-/// files of its expired backups together with the objects.
+/// A copy of a cluster's data, in etcd's format. Deleting the object does not delete its file. A
+/// schedule deletes the files of its expired backups together with the objects.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[kube(
     group = "metastore.io",
@@ -58,18 +58,21 @@ pub struct MetaStoreBackupSpec {
     /// The cluster, in the same namespace.
     #[schemars(length(min = 1, max = 40))]
     pub cluster_name: String,
-    /// Location of the file: `<name>-<first 8 digits of the uid>.db.gz` in the directory `path`, compressed with gzip.
+    /// Location of the file: `<name>-<first 8 digits of the uid>.db.gz` in the directory `path`,
+    /// compressed with gzip.
     pub destination: Destination,
-    /// Name of the MetaStoreBackup of which this is a copy. The changes that are archived by then are copied as well.
-    /// No member is needed. The copy is read again and has the SHA-256 of its original; `verify` has no effect.
+    /// Name of the MetaStoreBackup of which this is a copy. The changes that are archived by then
+    /// are copied as well. No member is needed. The copy is read again and has the SHA-256 of its
+    /// original; `verify` has no effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub copy_of: Option<String>,
     /// Whether the backup is restored into a temporary member, to compare the hashes.
     #[serde(default = "default_true")]
     pub verify: bool,
-    /// Archives the changes since the backup next to its file, so that the cluster can be restored to any later point
-    /// in time. If a schedule created the backup, archiving ends when a later backup takes over.
+    /// Archives the changes since the backup next to its file, so that the cluster can be restored
+    /// to any later point in time. If a schedule created the backup, archiving ends when a later
+    /// backup takes over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub continuous: Option<ContinuousArchiving>,
 }
@@ -78,8 +81,8 @@ pub struct MetaStoreBackupSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ContinuousArchiving {
-    /// Maximum time in seconds until a change is archived. If the cluster is lost, the changes of this period may be
-    /// lost with it.
+    /// Maximum time in seconds until a change is archived. If the cluster is lost, the changes of
+    /// this period may be lost with it.
     #[serde(default = "default_interval_seconds")]
     #[schemars(range(min = 1, max = 60))]
     pub interval_seconds: i32,
@@ -104,10 +107,12 @@ pub struct BackupStatus {
     /// Location of the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub location: Option<String>,
-    /// etcd's storage version of the file, such as `3.7.0`. etcd can restore it from that version on.
+    /// etcd's storage version of the file, such as `3.7.0`. etcd can restore it from that version
+    /// on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// Whether a copy may have archived changes: it has none if its original had none. Absent if unknown.
+    /// Whether a copy may have archived changes: it has none if its original had none. Absent if
+    /// unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub may_have_changes: Option<bool>,
     /// Start time.

@@ -16,22 +16,23 @@ use crate::name_rules;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct Tls {
-    /// Whether members use TLS for clients and for each other, and require certificates. It can be enabled later,
-    /// together with `client.plaintext`, but not disabled again.
+    /// Whether members use TLS for clients and for each other, and require certificates. It can be
+    /// enabled later, together with `client.plaintext`, but not disabled again.
     #[serde(default = "default_true")]
     pub enabled: bool,
     /// The client port.
     #[serde(default)]
     pub client: ClientTls,
-    /// Issuers of cert-manager. The operator issues the certificates if this and `secrets` are absent. If the source of the
-    /// certificates changes, members and clients move to the new one in phases, and you approve the last ones.
+    /// Issuers of cert-manager. The operator issues the certificates if this and `secrets` are
+    /// absent. If the source of the certificates changes, members and clients move to the new one
+    /// in phases, and you approve the last ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cert_manager: Option<CertManager>,
     /// Secrets with certificates that you provide and renew.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secrets: Option<UserProvidedSecrets>,
-    /// Additional names and IP addresses at which clients reach the members, such as `orders.example.com` or
-    /// `*.example.com`.
+    /// Additional names and IP addresses at which clients reach the members, such as
+    /// `orders.example.com` or `*.example.com`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(min = 1, max = 253)))]
     #[x_kube(validation = name_rules::certificate_names())]
@@ -54,11 +55,12 @@ impl Default for Tls {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ClientTls {
-    /// Whether clients without TLS are also accepted, until all have certificates: on port 2379 together with the
-    /// others, and on port 2378.
+    /// Whether clients without TLS are also accepted, until all have certificates: on port 2379
+    /// together with the others, and on port 2378.
     #[serde(default)]
     pub plaintext: bool,
-    /// Whether port 2377 accepts TLS clients without a certificate, which authenticate with a password. It needs `auth.enabled`.
+    /// Whether port 2377 accepts TLS clients without a certificate, which authenticate with a
+    /// password. It needs `auth.enabled`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub password_port: bool,
 }
@@ -113,7 +115,8 @@ pub struct IssuerStatus {
     /// Source of the certificates that the members present.
     #[serde(default)]
     pub present: CertificateIssuer,
-    /// The other source during a change: the next one, or the former one as soon as the members present the new certificates.
+    /// The other source during a change: the next one, or the former one as soon as the members
+    /// present the new certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub other: Option<CertificateIssuer>,
     /// Phase of the change; absent if there is none.
@@ -124,11 +127,13 @@ pub struct IssuerStatus {
     pub cancelled: Option<i32>,
 }
 
-/// A source of certificates: issuers of cert-manager, Secrets that you provide, or the operator if both are absent.
+/// A source of certificates: issuers of cert-manager, Secrets that you provide, or the operator if
+/// both are absent.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateIssuer {
-    /// Number of sources before this one. Unless it is 0, the names of the Secrets with these certificates end with it.
+    /// Number of sources before this one. Unless it is 0, the names of the Secrets with these
+    /// certificates end with it.
     #[serde(default)]
     pub number: i32,
     /// Issuers of cert-manager.

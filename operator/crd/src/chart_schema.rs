@@ -1,8 +1,9 @@
-//! JSON schema for the values of the cluster's chart, for Helm: `charts/metastore/values.schema.json`. It makes Helm
-//! reject a misspelt field before anything is installed.
+//! JSON schema for the values of the cluster's chart, for Helm:
+//! `charts/metastore/values.schema.json`. It makes Helm reject a misspelt field before anything is
+//! installed.
 //!
-//! The spec has the schema of the CRD, converted to JSON Schema draft 7. That does not support validation rules, which
-//! only the API server checks.
+//! The spec has the schema of the CRD, converted to JSON Schema draft 7. That does not support
+//! validation rules, which only the API server checks.
 
 use kube::CustomResourceExt as _;
 use serde_json::{Map, Value, json};

@@ -65,7 +65,8 @@ use crate::{
 )]
 #[serde(rename_all = "camelCase")]
 pub struct MetaStoreClusterSpec {
-    /// Number of voting members. Use an odd number: four members tolerate no more failures than three.
+    /// Number of voting members. Use an odd number: four members tolerate no more failures than
+    /// three.
     #[serde(default = "default_replicas")]
     #[schemars(range(min = 1, max = 9))]
     pub replicas: i32,
@@ -74,7 +75,8 @@ pub struct MetaStoreClusterSpec {
     #[schemars(length(max = 32), regex(pattern = r"^[0-9]+\.[0-9]+\.[0-9]+$"))]
     pub version: String,
 
-    /// Image of the members. Add a tag only if it differs from the version. The operator's default image if empty.
+    /// Image of the members. Add a tag only if it differs from the version. The operator's default
+    /// image if empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
@@ -88,16 +90,19 @@ pub struct MetaStoreClusterSpec {
     #[serde(default)]
     pub storage: Storage,
 
-    /// Size of the data in bytes above which a member rejects writes until enough space is free; 2 GiB if absent.
+    /// Size of the data in bytes above which a member rejects writes until enough space is free; 2
+    /// GiB if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 16_777_216))]
     pub quota_backend_bytes: Option<i64>,
 
-    /// Limits for parts of the data, and the recovery of a full store. A change restarts the members.
+    /// Limits for parts of the data, and the recovery of a full store. A change restarts the
+    /// members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quotas: Option<Quotas>,
 
-    /// How much history the members retain automatically. If absent, they remove none, as kube-apiserver requires.
+    /// How much history the members retain automatically. If absent, they remove none, as
+    /// kube-apiserver requires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auto_compaction: Option<AutoCompaction>,
 
@@ -109,8 +114,8 @@ pub struct MetaStoreClusterSpec {
     #[serde(default)]
     pub auth: Auth,
 
-    /// Initial data of a new cluster; none if absent. It can be corrected until the data is complete, and removed as soon as
-    /// `status.clusterId` exists.
+    /// Initial data of a new cluster; none if absent. It can be corrected until the data is
+    /// complete, and removed as soon as `status.clusterId` exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(
         validation = Rule::new("has(self.restore) != has(self.migrate)")
@@ -153,11 +158,13 @@ pub struct MetaStoreClusterSpec {
     #[x_kube(validation = name_rules::domain_rule())]
     pub cluster_domain: String,
 
-    /// While true, the operator makes no changes except to renew expiring certificates. It still updates the status.
+    /// While true, the operator makes no changes except to renew expiring certificates. It still
+    /// updates the status.
     #[serde(default)]
     pub paused: bool,
 
-    /// While true, Kubernetes refuses to delete the cluster and its namespace. The condition `DeletionProtected` confirms it.
+    /// While true, Kubernetes refuses to delete the cluster and its namespace. The condition
+    /// `DeletionProtected` confirms it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deletion_protection: bool,
 
@@ -165,8 +172,8 @@ pub struct MetaStoreClusterSpec {
     #[serde(default)]
     pub hibernated: bool,
 
-    /// Ordinal of a member that must not run, so that you can inspect its volume from its pod. It is stopped once the
-    /// others have a quorum without it, and restarted if they lose it.
+    /// Ordinal of a member that must not run, so that you can inspect its volume from its pod. It
+    /// is stopped once the others have a quorum without it, and restarted if they lose it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 8))]
     pub halted_member: Option<i32>,
@@ -198,26 +205,27 @@ const VERSION_RULE: &str = "self.spec.version.split('.')[0] == oldSelf.spec.vers
     && int(self.spec.version.split('.')[1]) - int(oldSelf.spec.version.split('.')[1]) <= 1 \
     && int(oldSelf.spec.version.split('.')[1]) - int(self.spec.version.split('.')[1]) <= 1";
 
-/// Without the record of the current source, members would lose the certificates that the others trust. An operator that does not
-/// support such a change writes no record.
+/// Without the record of the current source, members would lose the certificates that the others
+/// trust. An operator that does not support such a change writes no record.
 const ISSUER_RULE: &str = "!oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer) \
     || has(self.spec.tls.secrets) == has(oldSelf.spec.tls.secrets) \
     && has(self.spec.tls.certManager) == has(oldSelf.spec.tls.certManager) \
     && (!has(self.spec.tls.certManager) || self.spec.tls.certManager == oldSelf.spec.tls.certManager)";
 
-/// Without initial data a cluster would start empty. Once it has members, the field has no effect, but it would prevent a cluster that is
-/// created again from using its retained volumes.
+/// Without initial data a cluster would start empty. Once it has members, the field has no effect,
+/// but it would prevent a cluster that is created again from using its retained volumes.
 const BOOTSTRAP_RULE: &str = "has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) \
     || has(self.status) && has(self.status.clusterId)";
 
-/// A wrong source can be corrected until the operator has recorded the volume with the initial data.
+/// A wrong source can be corrected until the operator has recorded the volume with the initial
+/// data.
 const BOOTSTRAP_CHANGE_RULE: &str = "!has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) \
     || self.spec.bootstrap == oldSelf.spec.bootstrap \
     || !has(self.status) || !has(self.status.clusterId) && !has(self.status.volumes)";
 
-/// Prefixes of flags that follow from other fields. Three more are reserved because the operator changes the membership:
-/// one makes members reject a removal that was decided on an outdated state and would cost the quorum, one allows
-/// learners, and one would let members replace themselves.
+/// Prefixes of flags that follow from other fields. Three more are reserved because the operator
+/// changes the membership: one makes members reject a removal that was decided on an outdated state
+/// and would cost the quorum, one allows learners, and one would let members replace themselves.
 const OWN_FLAGS_RULE: &str = "self.all(flag, !['name', 'version', 'data-dir', 'wal-dir', 'config-file', 'listen-', 'advertise-', \
     'initial-', 'discovery', 'force-new-cluster', 'strict-reconfig-check', 'max-learners', 'storage-engine', \
     'quota-', 'group-', 'prefix-quota-', 'auto-compaction-', 'cert-file', 'key-file', 'trusted-ca-file', 'client-', 'peer-', \
@@ -237,8 +245,8 @@ pub enum Engine {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
-    /// Size of a volume, such as `8Gi`. Volumes grow if their storage class supports it. For a smaller size the members move to
-    /// new volumes one by one.
+    /// Size of a volume, such as `8Gi`. Volumes grow if their storage class supports it. For a
+    /// smaller size the members move to new volumes one by one.
     #[serde(default = "default_storage_size")]
     #[schemars(length(min = 1, max = 24))]
     #[x_kube(
@@ -247,19 +255,20 @@ pub struct Storage {
     )]
     pub size: String,
 
-    /// Storage class of the volumes; the default class if absent. If it changes, the members move to volumes of the new
-    /// class one by one, and receive their data from the others.
+    /// Storage class of the volumes; the default class if absent. If it changes, the members move
+    /// to volumes of the new class one by one, and receive their data from the others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub class_name: Option<String>,
 
-    /// What happens to the volumes when the cluster is deleted. A later cluster of the same name reuses retained
-    /// volumes.
+    /// What happens to the volumes when the cluster is deleted. A later cluster of the same name
+    /// reuses retained volumes.
     #[serde(default)]
     pub retention: VolumeRetention,
 
-    /// Seconds after which a member that cannot run on its node gives up its volume, and is rebuilt on another node. Choose more than
-    /// a reboot takes. If absent, that happens only when the node is deleted. Both need `watchNodes` in the operator's chart.
+    /// Seconds after which a member that cannot run on its node gives up its volume, and is rebuilt
+    /// on another node. Choose more than a reboot takes. If absent, that happens only when the node
+    /// is deleted. Both need `watchNodes` in the operator's chart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 10))]
     pub replace_after_seconds: Option<i32>,
@@ -299,7 +308,8 @@ pub struct AutoCompaction {
     pub retention: String,
 }
 
-/// What `--auto-compaction-retention` accepts: a number, or a duration in the format of Go, whose range ends at 2562047h.
+/// What `--auto-compaction-retention` accepts: a number, or a duration in the format of Go, whose
+/// range ends at 2562047h.
 const RETENTION_RULE: &str = "self.matches('^[+]?[0-9]{1,18}$') \
     || self.matches('^[-+]?(([0-9]+([.][0-9]*)?|[.][0-9]+)(ns|us|µs|ms|s|m|h))+$') && duration(self) <= duration('2562047h')";
 
@@ -316,15 +326,16 @@ pub enum CompactionMode {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Auth {
-    /// Whether clients must authenticate. MetaStoreUser and MetaStoreRole define all users and roles except root.
+    /// Whether clients must authenticate. MetaStoreUser and MetaStoreRole define all users and
+    /// roles except root.
     #[serde(default)]
     pub enabled: bool,
     /// Secret with root's password under `password`; the operator creates one if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub root_secret_name: Option<String>,
-    /// JSON web tokens for clients that authenticate with a password: members sign them and do not store them. Simple
-    /// tokens if absent.
+    /// JSON web tokens for clients that authenticate with a password: members sign them and do not
+    /// store them. Simple tokens if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jwt: Option<Jwt>,
 }
@@ -343,8 +354,8 @@ pub struct Jwt {
         "HS256", "HS384", "HS512", "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA",
     ]))]
     pub sign_method: String,
-    /// Secret with the key under `tls.key`: PEM, or any secret text for HS256, HS384 and HS512. For these the operator
-    /// creates one if absent.
+    /// Secret with the key under `tls.key`: PEM, or any secret text for HS256, HS384 and HS512. For
+    /// these the operator creates one if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
@@ -358,12 +369,14 @@ pub struct Jwt {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Bootstrap {
-    /// The backup to restore. The first member restores it, and the others receive the data from that member.
+    /// The backup to restore. The first member restores it, and the others receive the data from
+    /// that member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<BackupSource>,
-    /// An etcd or MetaStore cluster to migrate from, which remains in use. The first member's volume receives its data
-    /// and all changes until the annotation `metastore.io/finish-migration: "true"` declares that its clients are stopped.
-    /// Then the new cluster starts.
+    /// An etcd or MetaStore cluster to migrate from, which remains in use. The first member's
+    /// volume receives its data and all changes until the annotation
+    /// `metastore.io/finish-migration: "true"` declares that its clients are stopped. Then the new
+    /// cluster starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub migrate: Option<Migrate>,
 }
@@ -375,12 +388,13 @@ pub struct Migrate {
     /// Client URLs of its members, such as `https://etcd-0.etcd:2379`.
     #[schemars(length(min = 1, max = 16), inner(length(min = 1, max = 512)))]
     pub endpoints: Vec<String>,
-    /// Secret with the trusted CA certificates in `ca.crt`, and with `tls.crt` and `tls.key` if clients need a
-    /// certificate.
+    /// Secret with the trusted CA certificates in `ca.crt`, and with `tls.crt` and `tls.key` if
+    /// clients need a certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub tls_secret_name: Option<String>,
-    /// Secret with `username` and `password` of a user with the role root, if authentication is enabled.
+    /// Secret with `username` and `password` of a user with the role root, if authentication is
+    /// enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub user_secret_name: Option<String>,
@@ -390,13 +404,13 @@ pub struct Migrate {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Defragment {
-    /// Cron schedule in UTC, such as `0 3 * * *` or `@daily`; none if absent. A time that was missed by more than an hour is
-    /// skipped.
+    /// Cron schedule in UTC, such as `0 3 * * *` or `@daily`; none if absent. A time that was
+    /// missed by more than an hour is skipped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub schedule: Option<String>,
-    /// Reclaimable share of a member's data files, in percent, that triggers a defragmentation, if it is at least 8 MiB, and
-    /// at most once a day; never if absent.
+    /// Reclaimable share of a member's data files, in percent, that triggers a defragmentation, if
+    /// it is at least 8 MiB, and at most once a day; never if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 10, max = 95))]
     pub reclaimable_percent: Option<i32>,
@@ -452,7 +466,8 @@ pub struct ClientService {
     /// Which members Kubernetes prefers for a client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traffic_distribution: Option<TrafficDistribution>,
-    /// Whether the service gets an IPv4 and an IPv6 address; a new service gets one address if absent.
+    /// Whether the service gets an IPv4 and an IPv6 address; a new service gets one address if
+    /// absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ip_family_policy: Option<IpFamilyPolicy>,
 }
@@ -468,7 +483,8 @@ pub enum IpFamilyPolicy {
     RequireDualStack,
 }
 
-/// Which members Kubernetes prefers for a client. `PreferClose` needs Kubernetes 1.31, the others need 1.34.
+/// Which members Kubernetes prefers for a client. `PreferClose` needs Kubernetes 1.31, the others
+/// need 1.34.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrafficDistribution {
     /// Those in the client's zone; the older name of `PreferSameZone`.
@@ -507,7 +523,8 @@ pub struct NetworkPolicy {
     /// Whether a NetworkPolicy restricts the peer port to members.
     #[serde(default)]
     pub enabled: bool,
-    /// Clients that can then reach the client port, in the format of `from` in a NetworkPolicy; all if empty.
+    /// Clients that can then reach the client port, in the format of `from` in a NetworkPolicy; all
+    /// if empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     #[x_kube(validation = Rule::new(

@@ -1,5 +1,5 @@
-//! Conditions by the conventions of Kubernetes: a list keyed by type, whose transition time changes only with the
-//! status.
+//! Conditions by the conventions of Kubernetes: a list keyed by type, whose transition time changes
+//! only with the status.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::KubeSchema;
@@ -10,22 +10,26 @@ use serde::{Deserialize, Serialize};
 pub enum ConditionType {
     /// The members have a quorum, and the client Service leads to at least one of them.
     Available,
-    /// The operator is making a change, or waits for something that resolves by itself. False while it waits for a
-    /// user.
+    /// The operator is making a change, or waits for something that resolves by itself. False while
+    /// it waits for a user.
     Progressing,
     /// Something is wrong, though clients may not notice it.
     Degraded,
-    /// Too few members are left for a quorum, and a user must act. Unknown while no pod can mount their volumes.
+    /// Too few members are left for a quorum, and a user must act. Unknown while no pod can mount
+    /// their volumes.
     QuorumLost,
     /// Every member runs what the spec requests.
     UpToDate,
     /// The quorum survives the failure of any one member, node or zone.
     FaultTolerant,
-    /// The spec is fulfilled: all members of a cluster serve, a user exists in its cluster, a backup is complete.
+    /// The spec is fulfilled: all members of a cluster serve, a user exists in its cluster, a
+    /// backup is complete.
     Ready,
-    /// The operator is working on the current spec. It exists only while it is true, as kstatus defines it.
+    /// The operator is working on the current spec. It exists only while it is true, as kstatus
+    /// defines it.
     Reconciling,
-    /// The present spec cannot be fulfilled without a user. It exists only while it is true, as kstatus defines it.
+    /// The present spec cannot be fulfilled without a user. It exists only while it is true, as
+    /// kstatus defines it.
     Stalled,
     /// The last scheduled backup succeeded, and none is stalled.
     BackupHealthy,
@@ -33,14 +37,15 @@ pub enum ConditionType {
     CertificatesReady,
     /// A task or backup is finished; unknown while it is running.
     Succeeded,
-    /// A backup was restored into a temporary member, whose hash is the same as that of the cluster's members.
+    /// A backup was restored into a temporary member, whose hash is the same as that of the
+    /// cluster's members.
     Verified,
     /// The changes since a backup are archived continuously.
     Continuous,
     /// The API server enforces `deletionProtection`. It exists only while the spec requests that.
     DeletionProtected,
-    /// No autoscaler removes a node with a local volume that the cluster cannot lose. It exists only for hibernated clusters and
-    /// those of one or two members, on local volumes.
+    /// No autoscaler removes a node with a local volume that the cluster cannot lose. It exists
+    /// only for hibernated clusters and those of one or two members, on local volumes.
     VolumesProtected,
 }
 
@@ -67,7 +72,8 @@ impl ConditionType {
         }
     }
 
-    /// Returns whether a type is one of those that result from an object's other conditions, for tools that wait for it.
+    /// Returns whether a type is one of those that result from an object's other conditions, for
+    /// tools that wait for it.
     pub fn is_summary(type_: &str) -> bool {
         let summary = [Self::Ready, Self::Reconciling, Self::Stalled];
         summary.iter().any(|condition| condition.name() == type_)

@@ -29,15 +29,15 @@ pub fn definitions() -> Vec<(String, Value)> {
     .collect()
 }
 
-/// Gives new objects a status without a valid generation. Without one, kstatus considers an object that the operator has
-/// not seen yet as ready.
+/// Gives new objects a status without a valid generation. Without one, kstatus considers an object
+/// that the operator has not seen yet as ready.
 fn set_initial_status(definition: &mut Value) {
     let schema = &mut definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     schema["properties"]["status"]["default"] = json!({ "observedGeneration": -1 });
 }
 
-/// Adds a second version with the schema, the columns and the subresources of the stored one. The API server converts
-/// objects between the two without a webhook, by replacing `apiVersion`.
+/// Adds a second version with the schema, the columns and the subresources of the stored one. The
+/// API server converts objects between the two without a webhook, by replacing `apiVersion`.
 fn add_beta_version(definition: &mut Value) {
     let versions = definition["spec"]["versions"].as_array_mut();
     let versions = versions.expect("a definition has a list of versions");
@@ -53,7 +53,8 @@ pub fn to_yaml(definition: &Value) -> String {
     format!("# Generated from operator/crd by `make crds`.\n{yaml}")
 }
 
-/// Removes `nullable`. The API server then drops null values, so that `has` in a rule matches what a client reads.
+/// Removes `nullable`. The API server then drops null values, so that `has` in a rule matches what
+/// a client reads.
 pub(crate) fn without_nullable(definition: &CustomResourceDefinition) -> Value {
     let mut value = serde_json::to_value(definition).expect("a definition is plain data");
     drop_nullable(&mut value);

@@ -56,17 +56,18 @@ pub struct BackupSource {
     /// A file in a PersistentVolumeClaim. `path` names the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub claim: Option<ClaimDirectory>,
-    /// Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path` then names the
-    /// directory in which its backups were written.
+    /// Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path`
+    /// then names the directory in which its backups were written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub newest: Option<NewestBackup>,
-    /// Number that is added to the revision, so that clients with a cache notice the restore. It is added to the
-    /// backup's revision, or to the cluster's newest one if that is known and higher. 0 for none.
+    /// Number that is added to the revision, so that clients with a cache notice the restore. It is
+    /// added to the backup's revision, or to the cluster's newest one if that is known and higher.
+    /// 0 for none.
     #[serde(default = "default_revision_bump")]
     #[schemars(range(min = 0))]
     pub revision_bump: i64,
-    /// Also restores the archived changes since the backup, up to this point in time; `{}` for all changes. None if
-    /// absent.
+    /// Also restores the archived changes since the backup, up to this point in time; `{}` for all
+    /// changes. None if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<RecoveryTarget>,
 }
@@ -130,8 +131,8 @@ pub struct ObjectStore {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub ca_secret_name: Option<String>,
-    /// Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-    /// bucket in either case.
+    /// Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+    /// not contain the bucket in either case.
     #[serde(default)]
     pub virtual_hosted_style: bool,
     /// Server-side encryption; the bucket's default if absent.
@@ -141,8 +142,9 @@ pub struct ObjectStore {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 2048))]
     pub kms_key_id: Option<String>,
-    /// Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-    /// `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+    /// Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+    /// them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+    /// `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub credentials_secret_name: Option<String>,

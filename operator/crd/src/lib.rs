@@ -1,11 +1,12 @@
 //! The custom resources in the group [`GROUP`]: clusters, their backups, tasks, users and roles.
 //!
-//! These types are the source of `crds/*.yaml` ([`definitions`]): the description, default and validation rules of a
-//! field are defined at the field. The API server applies the rules before any program reads an object. What depends on
-//! other objects or on the running cluster is checked by `plan`.
+//! These types are the source of `crds/*.yaml` ([`definitions`]): the description, default and
+//! validation rules of a field are defined at the field. The API server applies the rules before
+//! any program reads an object. What depends on other objects or on the running cluster is checked
+//! by `plan`.
 //!
-//! Rules on changes are on fields that are required or have a default, or on their parent, since the API server skips a
-//! rule on a removed field.
+//! Rules on changes are on fields that are required or have a default, or on their parent, since
+//! the API server skips a rule on a removed field.
 //!
 //! Does not depend on: how the operator works; this crate has no client and no runtime.
 
@@ -73,9 +74,11 @@ pub use task::{
     RecoverQuorum, RecoveryStatus, ReplaceMember, RestoreInPlace, TaskRecord, TaskStatus,
 };
 
-/// The group of all kinds. The derive macros accept only literals; a test compares them with this constant.
+/// The group of all kinds. The derive macros accept only literals; a test compares them with this
+/// constant.
 pub const GROUP: &str = "metastore.io";
-/// The version that is stored, and that the operator and its plugin use: earlier operators know no other one.
+/// The version that is stored, and that the operator and its plugin use: earlier operators know no
+/// other one.
 pub const VERSION: &str = "v1alpha1";
 /// The version that users write, with the same schema.
 pub const BETA_VERSION: &str = "v1beta1";

@@ -1,7 +1,8 @@
-//! Validation rules for names: DNS, certificates, and Kubernetes' labels and annotations. An invalid name is thus
-//! rejected immediately, not when the operator uses it.
+//! Validation rules for names: DNS, certificates, and Kubernetes' labels and annotations. An
+//! invalid name is thus rejected immediately, not when the operator uses it.
 //!
-//! Kubernetes 1.30 does not support `isIP` in CRDs yet, so IP addresses are recognized by their form.
+//! Kubernetes 1.30 does not support `isIP` in CRDs yet, so IP addresses are recognized by their
+//! form.
 
 use kube::core::Rule;
 

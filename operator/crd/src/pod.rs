@@ -17,11 +17,12 @@ pub struct Scheduling {
     /// Whether two members can share a node.
     #[serde(default)]
     pub nodes: Spread,
-    /// Whether members can share a zone. `Required` distributes them evenly over at least two zones.
+    /// Whether members can share a zone. `Required` distributes them evenly over at least two
+    /// zones.
     #[serde(default)]
     pub zones: Spread,
-    /// Preferred zones of the leader, the best first. This requires `watchNodes` in the operator's chart, or
-    /// Kubernetes 1.35, whose pods have their zone as a label.
+    /// Preferred zones of the leader, the best first. This requires `watchNodes` in the operator's
+    /// chart, or Kubernetes 1.35, whose pods have their zone as a label.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 63)))]
     pub leader_zones: Vec<String>,
@@ -41,8 +42,9 @@ pub struct Scheduling {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub priority_class_name: Option<String>,
-    /// Whether pods of clusters with one or two members must not be evicted. Such a cluster is interrupted by each
-    /// eviction; with the default, nodes can still be drained and changes rolled out.
+    /// Whether pods of clusters with one or two members must not be evicted. Such a cluster is
+    /// interrupted by each eviction; with the default, nodes can still be drained and changes
+    /// rolled out.
     #[serde(default)]
     pub forbid_interruption: bool,
 }
@@ -78,7 +80,8 @@ pub struct PodOverrides {
         validation = name_rules::unreserved_annotations(),
     )]
     pub annotations: BTreeMap<String, String>,
-    /// Environment variables of the members. Flags are set in `extraArgs`, not by variables such as `ETCD_LOG_LEVEL`.
+    /// Environment variables of the members. Flags are set in `extraArgs`, not by variables such as
+    /// `ETCD_LOG_LEVEL`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     #[x_kube(
@@ -95,8 +98,9 @@ pub struct PodOverrides {
     #[serde(default = "default_grace_period_seconds")]
     #[schemars(range(min = 10, max = 3600))]
     pub termination_grace_period_seconds: i64,
-    /// Strategic merge patch of the members' pod template, with `metadata` and `spec`. The member's container is `metastore`. Its
-    /// command, its data volume and the pod's address cannot be changed.
+    /// Strategic merge patch of the members' pod template, with `metadata` and `spec`. The member's
+    /// container is `metastore`. Its command, its data volume and the pod's address cannot be
+    /// changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "any_object")]
     pub template: Option<Map<String, Value>>,
@@ -115,8 +119,8 @@ impl Default for PodOverrides {
     }
 }
 
-/// The schema of a pod template would make the definition too large for `kubectl apply`, and would reject a patch that leaves out
-/// required fields. The operator checks the patch.
+/// The schema of a pod template would make the definition too large for `kubectl apply`, and would
+/// reject a patch that leaves out required fields. The operator checks the patch.
 fn any_object(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
 }

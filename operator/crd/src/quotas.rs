@@ -1,6 +1,7 @@
 //! Limits for parts of the data, and the recovery of a full store.
 //!
-//! No field has a default in the schema, because members of earlier versions do not start with the flags for them.
+//! No field has a default in the schema, because members of earlier versions do not start with the
+//! flags for them.
 
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -10,7 +11,8 @@ use serde::{Deserialize, Serialize};
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Quotas {
-    /// Limits for the keys with a prefix. A prefix at its limit cannot grow; all other writes continue.
+    /// Limits for the keys with a prefix. A prefix at its limit cannot grow; all other writes
+    /// continue.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     // All prefixes are in one argument of the member, which Linux limits to 128 KiB.
     #[schemars(
@@ -18,8 +20,8 @@ pub struct Quotas {
         extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["prefix"])
     )]
     pub prefixes: Vec<PrefixQuota>,
-    /// Share of `quotaBackendBytes` for any one group of keys, such as a Kubernetes resource, in percent; 0 for no limit, 50 if
-    /// absent.
+    /// Share of `quotaBackendBytes` for any one group of keys, such as a Kubernetes resource, in
+    /// percent; 0 for no limit, 50 if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 100))]
     pub group_percent: Option<i32>,
@@ -30,7 +32,8 @@ pub struct Quotas {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 8))]
     pub group_depth: Option<i32>,
-    /// Which stores compact their oldest history at the quota instead of raising NOSPACE; `Kubernetes` if absent.
+    /// Which stores compact their oldest history at the quota instead of raising NOSPACE;
+    /// `Kubernetes` if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<QuotaRecovery>,
 }
@@ -70,7 +73,8 @@ pub enum GroupQuotaMode {
     Enforce,
 }
 
-/// Which stores compact their oldest history at the quota instead of raising NOSPACE; `Kubernetes` if absent.
+/// Which stores compact their oldest history at the quota instead of raising NOSPACE; `Kubernetes`
+/// if absent.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuotaRecovery {
     /// Those of a kube-apiserver.

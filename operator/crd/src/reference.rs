@@ -1,5 +1,6 @@
-//! The reference of all kinds for users: `docs/en/reference.md` and `docs/zh/reference.md`. The descriptions come from
-//! the fields' doc comments, and their translations from `reference/chinese.txt`.
+//! The reference of all kinds for users: `docs/en/reference.md` and `docs/zh/reference.md`. The
+//! descriptions come from the fields' doc comments, and their translations from
+//! `reference/chinese.txt`.
 
 use serde_json::Value;
 

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ContinuousArchiving, Destination};
 
-/// Scheduled backups of a cluster, and their retention. Only one backup runs at a time, and one backup makes up for all
-/// missed times. Deleting the schedule does not delete its backups.
+/// Scheduled backups of a cluster, and their retention. Only one backup runs at a time, and one
+/// backup makes up for all missed times. Deleting the schedule does not delete its backups.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[kube(
     group = "metastore.io",
@@ -53,14 +53,15 @@ pub struct MetaStoreBackupScheduleSpec {
     /// How long they are retained.
     #[serde(default)]
     pub retention: BackupRetention,
-    /// Copies each successful backup to a second location. Existing copies remain when this is removed.
+    /// Copies each successful backup to a second location. Existing copies remain when this is
+    /// removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copies: Option<Copies>,
     /// Whether each backup is restored into a temporary member, to compare the hashes.
     #[serde(default = "default_true")]
     pub verify: bool,
-    /// Archives all changes continuously, so that the cluster can be restored to any point in time since a backup. If
-    /// archiving cannot continue, another backup is created.
+    /// Archives all changes continuously, so that the cluster can be restored to any point in time
+    /// since a backup. If archiving cannot continue, another backup is created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub continuous: Option<ContinuousArchiving>,
     /// While true, no backups are created and no changes archived.
@@ -79,8 +80,8 @@ pub struct Copies {
     pub retention: BackupRetention,
 }
 
-/// How long backups and their files are retained. The newest successful backup is always retained; a failed one is
-/// deleted after a later one has succeeded.
+/// How long backups and their files are retained. The newest successful backup is always retained;
+/// a failed one is deleted after a later one has succeeded.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupRetention {
@@ -88,20 +89,23 @@ pub struct BackupRetention {
     #[serde(default = "default_backup_count")]
     #[schemars(range(min = 1, max = 1000))]
     pub count: i32,
-    /// Number of hours for which the last backup is also retained, in UTC; hours without a backup do not count.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = 1000))]
-    pub hourly: Option<i32>,
-    /// Number of days for which the last backup is also retained, in UTC; days without a backup do not count.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = 1000))]
-    pub daily: Option<i32>,
-    /// Number of weeks, starting on Monday, for which the last backup is also retained, in UTC; weeks without a backup
+    /// Number of hours for which the last backup is also retained, in UTC; hours without a backup
     /// do not count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1000))]
+    pub hourly: Option<i32>,
+    /// Number of days for which the last backup is also retained, in UTC; days without a backup do
+    /// not count.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1000))]
+    pub daily: Option<i32>,
+    /// Number of weeks, starting on Monday, for which the last backup is also retained, in UTC;
+    /// weeks without a backup do not count.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1000))]
     pub weekly: Option<i32>,
-    /// Number of months for which the last backup is also retained, in UTC; months without a backup do not count.
+    /// Number of months for which the last backup is also retained, in UTC; months without a backup
+    /// do not count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1000))]
     pub monthly: Option<i32>,

@@ -7,26 +7,30 @@ use serde::{Deserialize, Serialize};
 
 use crate::{IssuerStatus, RolloutStatus, TaskRecord};
 
-/// The state of the cluster when the operator last reconciled it. Values that change continuously may be 30 seconds
-/// old.
+/// The state of the cluster when the operator last reconciled it. Values that change continuously
+/// may be 30 seconds old.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct MetaStoreClusterStatus {
     /// Generation of the spec that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// Cluster ID, 16 hexadecimal digits; absent until the cluster is bootstrapped, and never removed afterwards.
+    /// Cluster ID, 16 hexadecimal digits; absent until the cluster is bootstrapped, and never
+    /// removed afterwards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
-    /// The volume of each member. It is recorded before an empty volume is used, so that no volume is used twice.
+    /// The volume of each member. It is recorded before an empty volume is used, so that no volume
+    /// is used twice.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["ordinal".into()]))]
     pub volumes: Vec<VolumeStatus>,
-    /// Identifies the data that the cluster uses: the start, as Unix time in seconds, of the MetaStoreTask that last
-    /// replaced it with a backup; absent if there was none. It is recorded before any member uses the data.
+    /// Identifies the data that the cluster uses: the start, as Unix time in seconds, of the
+    /// MetaStoreTask that last replaced it with a backup; absent if there was none. It is recorded
+    /// before any member uses the data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incarnation: Option<i64>,
-    /// Ordinal of the member from which the cluster is being recovered. It is recorded before any pod is stopped.
+    /// Ordinal of the member from which the cluster is being recovered. It is recorded before any
+    /// pod is stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub survivor: Option<i32>,
     /// UIDs of claims with data from before a recovery. The operator never deletes them.
@@ -36,41 +40,44 @@ pub struct MetaStoreClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["ordinal".into()]))]
     pub stranded_volumes: Vec<StrandedVolume>,
-    /// Progress of the migration from another cluster (`bootstrap.migrate`); absent at all other times.
+    /// Progress of the migration from another cluster (`bootstrap.migrate`); absent at all other
+    /// times.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub migration: Option<MigrationStatus>,
     /// Location of the backup that the last restore with `newest` has found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selected_backup: Option<String>,
-    /// UID of the StatefulSet that was deleted without its pods in order to recreate it, which happens even if the
-    /// cluster is paused.
+    /// UID of the StatefulSet that was deleted without its pods in order to recreate it, which
+    /// happens even if the cluster is paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub let_go: Option<String>,
-    /// Source of the members' certificates, and the change to another one; absent until the members use TLS.
+    /// Source of the members' certificates, and the change to another one; absent until the members
+    /// use TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_issuer: Option<IssuerStatus>,
     /// The certificates of the members and the operator, in the order of their expiry.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub certificates: Vec<CertificateStatus>,
-    /// Whether the spec requests TLS and no member uses it yet. Until then `tls` can be corrected, or disabled again.
+    /// Whether the spec requests TLS and no member uses it yet. Until then `tls` can be corrected,
+    /// or disabled again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tls_pending: bool,
     /// Record of rollouts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutStatus>,
-    /// MetaStoreTasks that have run, at most 512. One that is created again with the same name and spec is not run
-    /// again.
+    /// MetaStoreTasks that have run, at most 512. One that is created again with the same name and
+    /// spec is not run again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub task_history: Vec<TaskRecord>,
     /// The operator's last compaction: its revision and time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compaction: Option<RevisionAtTime>,
-    /// Revisions at earlier times, if `autoCompaction` is based on time: the operator's own compactions remove no newer
-    /// history.
+    /// Revisions at earlier times, if `autoCompaction` is based on time: the operator's own
+    /// compactions remove no newer history.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revisions: Vec<RevisionAtTime>,
-    /// The highest revision that any member has reported, including data that a backup has replaced since: clients may
-    /// have seen it.
+    /// The highest revision that any member has reported, including data that a backup has replaced
+    /// since: clients may have seen it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<i64>,
     /// Lowest version that a member runs.
@@ -101,7 +108,8 @@ pub struct MetaStoreClusterStatus {
     /// Selector of the members' pods, for `/scale`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
-    /// The operation in progress, from its first step to its last; absent if nothing is left to do or a user must act.
+    /// The operation in progress, from its first step to its last; absent if nothing is left to do
+    /// or a user must act.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<Operation>,
     /// Conditions.
@@ -179,7 +187,8 @@ pub struct MigrationStatus {
     /// The newest replicated revision; absent until the initial copy is complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<i64>,
-    /// Time when a newer revision was last found. It advances as long as the source receives writes.
+    /// Time when a newer revision was last found. It advances as long as the source receives
+    /// writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_write_time: Option<Time>,
 }

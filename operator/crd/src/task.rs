@@ -64,11 +64,12 @@ pub struct MetaStoreTaskSpec {
     /// Replaces the data of the whole cluster with a backup. The cluster is unavailable meanwhile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreInPlace>,
-    /// Recovers the cluster from one survivor after most members are permanently lost. Writes that the survivor has not
-    /// received are lost.
+    /// Recovers the cluster from one survivor after most members are permanently lost. Writes that
+    /// the survivor has not received are lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recover_quorum: Option<RecoverQuorum>,
-    /// Makes a cluster on copied volumes independent of the original: it gets new IDs and keys, and the data of its first member.
+    /// Makes a cluster on copied volumes independent of the original: it gets new IDs and keys, and
+    /// the data of its first member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detach_copy: Option<DetachCopy>,
     /// Seconds after which the finished task is deleted.
@@ -112,8 +113,8 @@ pub struct ReplaceMember {
     /// Ordinal of the member.
     #[schemars(range(min = 0, max = 8))]
     pub ordinal: i32,
-    /// Whether the member's node is known to be shut down. Its current pod is then deleted without confirmation by the
-    /// node.
+    /// Whether the member's node is known to be shut down. Its current pod is then deleted without
+    /// confirmation by the node.
     #[serde(default)]
     pub fenced: bool,
 }
@@ -136,8 +137,9 @@ pub struct RecoverQuorum {
     /// Ordinal of the member whose data is used from now on.
     #[schemars(range(min = 0, max = 8))]
     pub survivor: i32,
-    /// Number that is added to the revision, so that clients with a cache read all data again. 0 keeps the revision and the
-    /// history. The default is 1000000000 for a store of Kubernetes, and 0 for others.
+    /// Number that is added to the revision, so that clients with a cache read all data again. 0
+    /// keeps the revision and the history. The default is 1000000000 for a store of Kubernetes, and
+    /// 0 for others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 1_000_000_000_000_i64))]
     pub revision_bump: Option<i64>,
@@ -153,8 +155,8 @@ pub struct RecoverQuorum {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct DetachCopy {
-    /// Number that is added to the revision, so that clients of the original with a cache read all data again. 0 keeps the
-    /// revision and the history.
+    /// Number that is added to the revision, so that clients of the original with a cache read all
+    /// data again. 0 keeps the revision and the history.
     #[serde(default = "default_revision_bump")]
     #[schemars(range(min = 0))]
     pub revision_bump: i64,
@@ -173,11 +175,12 @@ pub struct TaskStatus {
     /// Time when it finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<Time>,
-    /// ID of the member to replace, 16 hexadecimal digits. The new member has another ID and is not replaced again.
+    /// ID of the member to replace, 16 hexadecimal digits. The new member has another ID and is not
+    /// replaced again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member_id: Option<String>,
-    /// UID of the pod whose node is shut down according to `fenced`: the pod at the start of the task. Later pods are
-    /// not deleted without confirmation by their nodes.
+    /// UID of the pod whose node is shut down according to `fenced`: the pod at the start of the
+    /// task. Later pods are not deleted without confirmation by their nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fenced_pod: Option<String>,
     /// Revision to compact to, as determined at the start.
@@ -192,8 +195,8 @@ pub struct TaskStatus {
     pub conditions: Vec<Condition>,
 }
 
-/// One run of a MetaStoreTask. It is recorded even after the task's object has been deleted, so that the same task is
-/// not run twice.
+/// One run of a MetaStoreTask. It is recorded even after the task's object has been deleted, so
+/// that the same task is not run twice.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct TaskRecord {
@@ -216,8 +219,8 @@ pub struct TaskRecord {
     pub succeeded: Option<bool>,
 }
 
-/// What a recovery continues from, and what it may lose: writes that were acknowledged before `quorumLostAt` and are
-/// not in `revision`.
+/// What a recovery continues from, and what it may lose: writes that were acknowledged before
+/// `quorumLostAt` and are not in `revision`.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct RecoveryStatus {
@@ -226,8 +229,8 @@ pub struct RecoveryStatus {
     /// Its newest revision; absent if it did not respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<i64>,
-    /// Number of log entries that another member has and the survivor lacks; absent unless the logs of all members that
-    /// may have data are known.
+    /// Number of log entries that another member has and the survivor lacks; absent unless the logs
+    /// of all members that may have data are known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub behind: Option<i64>,
     /// Time when the operator first found no quorum.

@@ -1,9 +1,9 @@
-//! Compares the users and roles that Kubernetes objects request with those of the members, and plans the calls that
-//! make them equal.
+//! Compares the users and roles that Kubernetes objects request with those of the members, and
+//! plans the calls that make them equal.
 //!
-//! Guarantees: root and the operator's own user are never deleted. Users and roles that the operator did not create
-//! stay, unless an object of the same name takes them over. This module never sees a password: it identifies one by
-//! the version of its Secret.
+//! Guarantees: root and the operator's own user are never deleted. Users and roles that the
+//! operator did not create stay, unless an object of the same name takes them over. This module
+//! never sees a password: it identifies one by the version of its Secret.
 
 mod certificate;
 mod ready;
@@ -24,8 +24,8 @@ pub const ROOT_NAME: &str = "root";
 /// Range end that is after every key.
 const END_OF_KEY_SPACE: &[u8] = &[0];
 
-/// A key with an empty end, or the first key of a range and the first key after it. An end of one zero byte is after
-/// every key.
+/// A key with an empty end, or the first key of a range and the first key after it. An end of one
+/// zero byte is after every key.
 pub type KeyRange = (Vec<u8>, Vec<u8>);
 /// Permissions of a role, by key range.
 pub type RangePermissions = BTreeMap<KeyRange, Grant>;
@@ -42,7 +42,8 @@ pub enum LoginMethod {
 /// The desired state of a user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
-    /// How the user authenticates; `None` if its Secret is missing. Such a user is neither created nor deleted.
+    /// How the user authenticates; `None` if its Secret is missing. Such a user is neither created
+    /// nor deleted.
     pub login: Option<LoginMethod>,
     pub roles: BTreeSet<String>,
     /// Whether users could no longer be changed without this one. Such a user is never deleted.
@@ -69,7 +70,8 @@ pub struct ActualAccess {
     pub roles: BTreeMap<String, RangePermissions>,
 }
 
-/// The operator's record of what it created. Nothing else distinguishes its users and roles from those of other clients.
+/// The operator's record of what it created. Nothing else distinguishes its users and roles from
+/// those of other clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccessRecord {
     /// The members' auth revision at which all passwords were known to be correct; 0 if unknown.
@@ -81,8 +83,9 @@ pub struct AccessRecord {
 }
 
 impl AccessRecord {
-    /// Returns the record to store before any call: all requested users and roles, and those created earlier that still
-    /// exist. After a crash the record thus still contains all that the operator created.
+    /// Returns the record to store before any call: all requested users and roles, and those
+    /// created earlier that still exist. After a crash the record thus still contains all that the
+    /// operator created.
     pub fn covering_pending_changes(&self, desired: &DesiredAccess, actual: &ActualAccess) -> Self {
         let mut record = self.clone();
         record
@@ -100,8 +103,9 @@ impl AccessRecord {
         record
     }
 
-    /// Records the members' auth revision after all calls. `has_concurrent_changes` means that another client made
-    /// changes meanwhile, which may include a password; `failed` are the calls that failed.
+    /// Records the members' auth revision after all calls. `has_concurrent_changes` means that
+    /// another client made changes meanwhile, which may include a password; `failed` are the calls
+    /// that failed.
     pub fn set_revision(
         &mut self,
         revision: u64,
@@ -148,7 +152,8 @@ pub enum AuthCall {
     DeleteRole(String),
     /// Add a user with this login.
     AddUser(String, LoginMethod),
-    /// Set a user's password to that of its login, or to a random one if the user authenticates with a certificate.
+    /// Set a user's password to that of its login, or to a random one if the user authenticates
+    /// with a certificate.
     SetPassword(String, LoginMethod),
     /// Grant a user (the first) a role (the second).
     GrantRole(String, String),
@@ -235,7 +240,8 @@ pub fn range(permission: &Permission) -> Option<KeyRange> {
     }
 }
 
-/// Returns the first key after all keys with this prefix. UTF-8 contains no 0xff byte that could overflow.
+/// Returns the first key after all keys with this prefix. UTF-8 contains no 0xff byte that could
+/// overflow.
 fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     let mut end = prefix.to_vec();
     if let Some(last) = end.last_mut() {
@@ -289,7 +295,8 @@ fn has_role(
     role == ROOT_NAME || desired.roles.contains_key(role) || is_unmanaged
 }
 
-/// Returns users with the role root that the operator did not create. `record` is the result of [`AccessRecord::covering_pending_changes`].
+/// Returns users with the role root that the operator did not create. `record` is the result of
+/// [`AccessRecord::covering_pending_changes`].
 pub fn unmanaged_root_users<'a>(actual: &'a ActualAccess, record: &AccessRecord) -> Vec<&'a str> {
     let users = actual.users.iter();
     let unmanaged = users
@@ -311,8 +318,8 @@ pub fn plan_auth_calls(
         let roles = user.roles.iter();
         let roles = roles.filter(|role| has_role(role, desired, actual, record));
         let (login, has_no_roles) = login_calls(name, user, actual, record);
-        // A user that is not taken over yet may belong to another client, whose password must not get the object's
-        // roles.
+        // A user that is not taken over yet may belong to another client, whose password must not
+        // get the object's roles.
         let is_managed =
             user.login.is_some() || record.users.get(name).is_some_and(Option::is_some);
         let actual_roles = actual
@@ -360,8 +367,8 @@ fn role_calls(
 
 /// Returns the calls that give a user its login, and whether the user has no roles afterwards.
 ///
-/// A password can be changed, but not added or removed. In these cases, and if the origin of the user is unknown, the
-/// user is recreated.
+/// A password can be changed, but not added or removed. In these cases, and if the origin of the
+/// user is unknown, the user is recreated.
 fn login_calls(
     name: &str,
     user: &User,
@@ -382,7 +389,8 @@ fn login_calls(
     if !keeps_method && !user.is_essential {
         return (vec![AuthCall::DeleteUser(name.to_owned()), add], true);
     }
-    // Before authentication is enabled, any client may have set a password on a user that should have none.
+    // Before authentication is enabled, any client may have set a password on a user that should
+    // have none.
     let has_no_password = login == &LoginMethod::Certificate && actual.enabled;
     let is_correct =
         has_no_password || (recorded == Some(login) && record.revision == actual.revision);

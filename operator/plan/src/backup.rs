@@ -29,7 +29,8 @@ pub use superseded::{is_superseded, retry_time};
 pub const SAVE_CONTAINER: &str = "save";
 /// Name of the container that verifies it with a temporary member.
 pub const VERIFY_CONTAINER: &str = "verify";
-/// Name of the container that downloads the original of a copy before [`SAVE_CONTAINER`] uploads it.
+/// Name of the container that downloads the original of a copy before [`SAVE_CONTAINER`] uploads
+/// it.
 pub const FETCH_CONTAINER: &str = "bring";
 /// Name of the container that finds the newest backup of a cluster before it is restored.
 pub const FIND_CONTAINER: &str = "find";
@@ -77,7 +78,8 @@ impl BackupJob {
         serde_json::from_str(self.success_message(SAVE_CONTAINER)?).ok()
     }
 
-    /// Returns the name of the file that [`FIND_CONTAINER`] has found, and its note about skipped files.
+    /// Returns the name of the file that [`FIND_CONTAINER`] has found, and its note about skipped
+    /// files.
     pub fn found_backup(&self) -> Option<(&str, Option<&str>)> {
         let mut lines = self.success_message(FIND_CONTAINER)?.lines();
         Some((lines.next()?, lines.next()))
@@ -91,7 +93,8 @@ impl BackupJob {
     }
 }
 
-/// Returns the file of the backup with this name and UID in the requested directory. The name is unique.
+/// Returns the file of the backup with this name and UID in the requested directory. The name is
+/// unique.
 pub fn backup_file(name: &str, uid: &str, directory: &Destination) -> Destination {
     let uid_prefix = uid.get(..8).unwrap_or(uid);
     file_in(
@@ -123,7 +126,8 @@ pub fn backup_destination(backup: &MetaStoreBackup) -> Destination {
     let uid = backup.metadata.uid.as_deref().unwrap_or_default();
     let status = backup.status.as_ref();
     let location = status.and_then(|status| status.location.as_deref());
-    // The recorded name may be that of an uncompressed file, or have the UID from before the object was restored.
+    // The recorded name may be that of an uncompressed file, or have the UID from before the object
+    // was restored.
     match location.and_then(|location| location.rsplit('/').next()) {
         Some(file) => file_in(&backup.spec.destination, file),
         None => backup_file(name, uid, &backup.spec.destination),
@@ -140,8 +144,8 @@ pub fn source_location(source: &BackupSource) -> Destination {
     }
 }
 
-/// Returns the location as a URL: `s3://bucket/path`, `gs://bucket/path`, `azure://account/container/path` or
-/// `claim://name/path`.
+/// Returns the location as a URL: `s3://bucket/path`, `gs://bucket/path`,
+/// `azure://account/container/path` or `claim://name/path`.
 pub fn location(file: &Destination) -> String {
     if let Some(store) = &file.s3 {
         format!("s3://{}/{}", store.bucket, store.path.trim_matches('/'))
@@ -220,7 +224,8 @@ pub fn has_succeeded(status: Option<&BackupStatus>) -> Option<bool> {
     Some(file_conditions(status).all(|condition| condition.status != "False"))
 }
 
-/// Returns the status from which a backup continues. One that has failed without a file starts again when its spec is corrected.
+/// Returns the status from which a backup continues. One that has failed without a file starts
+/// again when its spec is corrected.
 pub fn status_for_spec(backup: &MetaStoreBackup) -> BackupStatus {
     let generation = backup.metadata.generation;
     let is_outdated = |status: &BackupStatus| {
@@ -233,7 +238,8 @@ pub fn status_for_spec(backup: &MetaStoreBackup) -> BackupStatus {
         .unwrap_or_default()
 }
 
-/// Returns whether a backup can be restored: its file is written, and was not found corrupt. Its verification may still run.
+/// Returns whether a backup can be restored: its file is written, and was not found corrupt. Its
+/// verification may still run.
 pub fn is_restorable(status: Option<&BackupStatus>) -> bool {
     status.is_some_and(|status| {
         ConditionType::Succeeded.is_true_in(&status.conditions) == Some(true)
@@ -278,7 +284,8 @@ pub enum BackupPhase {
 }
 
 impl BackupPhase {
-    /// Returns the phase without the time before the operator's contact with the API server, in which no progress could be reported.
+    /// Returns the phase without the time before the operator's contact with the API server, in
+    /// which no progress could be reported.
     #[must_use]
     pub fn observed_since(mut self, contact: i64) -> Self {
         if let Self::Running { since, .. } = &mut self {
@@ -322,8 +329,8 @@ pub struct ScheduledBackup {
     pub progress: BackupPhase,
     /// State of its change archive.
     pub changes: ChangeArchive,
-    /// 0 for a scheduled backup. Others replace one whose change archive could not continue: the number of consecutive
-    /// replacements, including this one.
+    /// 0 for a scheduled backup. Others replace one whose change archive could not continue: the
+    /// number of consecutive replacements, including this one.
     pub replacement: u32,
 }
 
@@ -366,9 +373,10 @@ pub fn expired<'a>(
     outdated.chain(failed).collect()
 }
 
-/// Returns the backups to retain, whatever their age, from `successful`, which is sorted from newest to oldest.
-/// Replacements do not displace scheduled backups: the same number of them is retained, as far back as the scheduled
-/// ones reach. A replacement can also be the last backup of an hour, a day, a week or a month.
+/// Returns the backups to retain, whatever their age, from `successful`, which is sorted from
+/// newest to oldest. Replacements do not displace scheduled backups: the same number of them is
+/// retained, as far back as the scheduled ones reach. A replacement can also be the last backup of
+/// an hour, a day, a week or a month.
 fn retained<'a>(
     successful: &[&'a ScheduledBackup],
     retention: &BackupRetention,
@@ -392,8 +400,8 @@ fn retained<'a>(
     selected.chain(replacements.take(count)).collect()
 }
 
-/// Returns the positions in `successful` of the backups that are retained by number, or as the last of an hour, a day,
-/// a week or a month. `successful` is sorted from newest to oldest.
+/// Returns the positions in `successful` of the backups that are retained by number, or as the last
+/// of an hour, a day, a week or a month. `successful` is sorted from newest to oldest.
 fn retained_positions(
     successful: &[&ScheduledBackup],
     count: usize,
@@ -447,8 +455,9 @@ pub fn schedule_condition(backups: &[ScheduledBackup], now: i64) -> ConditionUpd
     backup_condition(status, reason, message)
 }
 
-/// Returns the condition of a schedule with the cause for which one of its `backups` cannot start. Its status changes only when
-/// that backup is stalled: the cause may be a node that is being added.
+/// Returns the condition of a schedule with the cause for which one of its `backups` cannot start.
+/// Its status changes only when that backup is stalled: the cause may be a node that is being
+/// added.
 pub fn with_blocked_backup<'a>(
     condition: ConditionUpdate,
     backups: impl IntoIterator<Item = &'a MetaStoreBackup>,
@@ -464,7 +473,8 @@ pub fn with_blocked_backup<'a>(
     }
 }
 
-/// Returns the condition for a stalled backup. Each may take twice as long as the slowest one before.
+/// Returns the condition for a stalled backup. Each may take twice as long as the slowest one
+/// before.
 fn stalled_condition(backups: &[ScheduledBackup], now: i64) -> Option<ConditionUpdate> {
     let timeouts = successful_backups(backups).filter_map(|backup| match backup.progress {
         BackupPhase::Finished(seconds) => Some(2 * seconds),

@@ -2,9 +2,9 @@
 //! needs (docs/decisions/0087-drains-take-nothing-needed.md).
 //!
 //! Kubernetes counts the ready pods, and the budget applies until the next reconcile pass, so it
-//! must also hold for what happens in between. A learner that responds may be promoted, so it counts
-//! as a voter already. The pod of a removed member stays ready for a while, and the remaining voters
-//! tolerate fewer failures, so the budget is raised before a removal.
+//! must also hold for what happens in between. A learner that responds may be promoted, so it
+//! counts as a voter already. The pod of a removed member stays ready for a while, and the
+//! remaining voters tolerate fewer failures, so the budget is raised before a removal.
 
 use serde::Serialize;
 

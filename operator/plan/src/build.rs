@@ -1,7 +1,8 @@
 //! The Kubernetes objects of a cluster, in the form for server-side apply.
 //!
-//! Their names derive from the cluster's name: `orders` is the StatefulSet, the client service, the service account and
-//! the disruption budget, `orders-peer` the headless service for the members, `orders-0` the first member's pod.
+//! Their names derive from the cluster's name: `orders` is the StatefulSet, the client service, the
+//! service account and the disruption budget, `orders-peer` the headless service for the members,
+//! `orders-0` the first member's pod.
 
 mod alerts;
 pub mod backup_jobs;
@@ -68,7 +69,8 @@ pub const CLUSTER_KIND: &str = "MetaStoreCluster";
 /// Label with the name of the binary that a pod runs.
 const NAME_LABEL: &str = "app.kubernetes.io/name";
 
-/// Returns the objects that every reconcile pass applies, whatever the step: all but the StatefulSet.
+/// Returns the objects that every reconcile pass applies, whatever the step: all but the
+/// StatefulSet.
 pub fn desired_objects(observed: &ObservedCluster) -> Vec<Value> {
     let cluster = &observed.cluster;
     let mut objects = vec![
@@ -83,8 +85,8 @@ pub fn desired_objects(observed: &ObservedCluster) -> Vec<Value> {
     objects
 }
 
-/// Returns the disruption budget to apply before this member is removed, if it differs from the current one. If the API
-/// server just rejected the budget, `None`: repairs must not wait for it.
+/// Returns the disruption budget to apply before this member is removed, if it differs from the
+/// current one. If the API server just rejected the budget, `None`: repairs must not wait for it.
 pub fn budget_after_removal<'a>(input: impl Into<PlanInput<'a>>, member: u64) -> Option<Value> {
     let input @ PlanInput { observed, .. } = input.into();
     let is_same = budget(observed, Some(member)) == budget(observed, None);
@@ -94,7 +96,8 @@ pub fn budget_after_removal<'a>(input: impl Into<PlanInput<'a>>, member: u64) ->
     (!is_same && !is_rejected).then_some(budget)
 }
 
-/// Returns objects that an earlier spec may have requested and the current one does not, so that they are deleted.
+/// Returns objects that an earlier spec may have requested and the current one does not, so that
+/// they are deleted.
 pub fn obsolete_objects(cluster: &ClusterObject) -> Vec<Value> {
     let mut other = cluster.clone();
     let spec = &mut other.spec;
@@ -106,9 +109,10 @@ pub fn obsolete_objects(cluster: &ClusterObject) -> Vec<Value> {
     objects
 }
 
-/// Returns patches, by ordinal, for claims whose owner does not match `storage.retention`: with `Delete`, the cluster
-/// owns its claims, and Kubernetes deletes them with it. Claims with data of another cluster of the same name are
-/// excluded. A protected cluster owns none, because no policy can keep it from being deleted with its CRD.
+/// Returns patches, by ordinal, for claims whose owner does not match `storage.retention`: with
+/// `Delete`, the cluster owns its claims, and Kubernetes deletes them with it. Claims with data of
+/// another cluster of the same name are excluded. A protected cluster owns none, because no policy
+/// can keep it from being deleted with its CRD.
 pub fn claim_owner_patches(observed: &ObservedCluster) -> Vec<(Ordinal, Value)> {
     let cluster = &observed.cluster;
     let should_own = cluster.spec.storage.retention == VolumeRetention::Delete
@@ -129,8 +133,8 @@ pub fn claim_owner_patches(observed: &ObservedCluster) -> Vec<(Ordinal, Value)> 
         .collect()
 }
 
-/// Returns the hash of the pod template for a cluster's spec, 16 hexadecimal digits. A changed hash restarts the
-/// members.
+/// Returns the hash of the pod template for a cluster's spec, 16 hexadecimal digits. A changed hash
+/// restarts the members.
 pub fn template_hash(cluster: &ClusterObject) -> String {
     hash_of(&pod::template(cluster))
 }

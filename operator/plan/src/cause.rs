@@ -1,5 +1,5 @@
-//! Why members do not run: the first cause that Kubernetes or a member reports, and what the user can do about it. A cause
-//! changes the reason and the message of a wait, never a step.
+//! Why members do not run: the first cause that Kubernetes or a member reports, and what the user
+//! can do about it. A cause changes the reason and the message of a wait, never a step.
 
 use crate::members::needed::held_restart;
 use crate::members::recovery::{is_quorum_lost, is_quorum_possibly_lost};
@@ -74,7 +74,8 @@ impl PodProblem {
 
 /// Returns the first known reason why members do not run or respond, with its message.
 pub(crate) fn first_cause(observed: &ObservedCluster) -> Option<(Reason, String)> {
-    // The operator replaces removed members and those with corrupt data, and has other messages for them.
+    // The operator replaces removed members and those with corrupt data, and has other messages for
+    // them.
     let is_needed = |(ordinal, pod): &(&Ordinal, &Pod)| {
         let is_removed = observed.members.is_some() && was_removed(observed, **ordinal, pod);
         !pod.is_terminating && !pod.has_corrupt_data && !is_removed
@@ -112,7 +113,8 @@ fn quorum_advice(observed: &ObservedCluster) -> &'static str {
     }
 }
 
-/// Describes a pending member that has a volume. Another node does not help if that is bound to a node or zone.
+/// Describes a pending member that has a volume. Another node does not help if that is bound to a
+/// node or zone.
 fn possibly_stranded(
     observed: &ObservedCluster,
     ordinal: Ordinal,

@@ -3,7 +3,8 @@
 use cronexpr::{FallbackTimezoneOption, MakeTimestamp, ParseOptions};
 use k8s_openapi::jiff::SignedDuration;
 
-/// Seconds after which a missed time is skipped: a job for the night should not start in the morning.
+/// Seconds after which a missed time is skipped: a job for the night should not start in the
+/// morning.
 const STARTING_DEADLINE_SECONDS: i64 = 3600;
 /// Expected maximum duration of a scheduled job, in seconds.
 const RUN_ALLOWANCE_SECONDS: i64 = 3600;
@@ -20,8 +21,8 @@ const DESCRIPTORS: [(&str, &str); 7] = [
     ("@annually", "0 0 1 1 *"),
 ];
 
-/// Returns whether a scheduled time has passed since `last`, but not long ago. Times are Unix times. An invalid
-/// schedule is never due ([`schedule_error`]).
+/// Returns whether a scheduled time has passed since `last`, but not long ago. Times are Unix
+/// times. An invalid schedule is never due ([`schedule_error`]).
 pub fn is_due(schedule: &str, last: Option<i64>, now: i64) -> bool {
     let since = last.unwrap_or(0).max(now - STARTING_DEADLINE_SECONDS);
     next(schedule, since).is_ok_and(|next| next <= now)
@@ -38,15 +39,16 @@ pub fn next(schedule: &str, after: i64) -> Result<i64, String> {
         return next_multiple(interval.trim(), after);
     }
     next_time(&expression(schedule)?, after).map_err(|error| {
-        // The library's message includes an arrow that points into the schedule, which only helps in a terminal.
+        // The library's message includes an arrow that points into the schedule, which only helps
+        // in a terminal.
         let message = error.to_string();
         let reason = message.lines().last().unwrap_or_default();
         reason.trim_start_matches([' ', '^']).to_owned()
     })
 }
 
-/// Returns the time by which a job that last succeeded at `last` must succeed again: one run may fail, and the next one
-/// has an hour. `None` for an invalid schedule.
+/// Returns the time by which a job that last succeeded at `last` must succeed again: one run may
+/// fail, and the next one has an hour. `None` for an invalid schedule.
 pub fn deadline(schedule: &str, last: i64) -> Option<i64> {
     let first = next(schedule, last).ok()?;
     let second = next(schedule, first).ok()?;
@@ -68,7 +70,8 @@ fn next_multiple(interval: &str, after: i64) -> Result<i64, String> {
     Ok(after - after.rem_euclid(seconds) + seconds)
 }
 
-/// Returns a schedule as the library expects it: without a descriptor, with names in upper case, and with `*` for `?`.
+/// Returns a schedule as the library expects it: without a descriptor, with names in upper case,
+/// and with `*` for `?`.
 fn expression(schedule: &str) -> Result<String, String> {
     if schedule.starts_with('@') {
         let known = DESCRIPTORS.iter().find(|(name, _)| *name == schedule);

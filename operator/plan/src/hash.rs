@@ -18,7 +18,8 @@ pub(crate) fn short_hash(hash: Sha256) -> String {
     first.map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Hashes fields in the order of their names: the order in a map depends on features that other crates enable.
+/// Hashes fields in the order of their names: the order in a map depends on features that other
+/// crates enable.
 fn hash_value(hash: &mut Sha256, value: &Value) {
     match value {
         Value::Object(fields) => {

@@ -1,4 +1,5 @@
-//! The input of the plan and of the status: what was observed, and what the API server has rejected since.
+//! The input of the plan and of the status: what was observed, and what the API server has rejected
+//! since.
 
 use crate::{ObjectConflict, ObservedCluster};
 

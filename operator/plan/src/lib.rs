@@ -1,20 +1,20 @@
-//! Decides what the operator does next for a cluster, from the observed state only: without clients, clock or randomness, and
-//! without errors.
+//! Decides what the operator does next for a cluster, from the observed state only: without
+//! clients, clock or randomness, and without errors.
 //!
 //! ```text
 //! Observed ─► stages, in order ─► a proposed step ─► safety rules ─► Plan { step, reason }
 //! ```
 //!
-//! Each [stage](stage::STAGES) proposes steps for one kind of work, the best first. The
-//! [safety rules](rules) are independent of the stages: they reject every step that could cost the quorum, the
-//! data or a member's identity, whichever stage proposed it. The first step that all rules allow is the plan. A new stage
-//! therefore cannot do harm that the rules know.
+//! Each [stage](stage::STAGES) proposes steps for one kind of work, the best first. The [safety
+//! rules](rules) are independent of the stages: they reject every step that could cost the quorum,
+//! the data or a member's identity, whichever stage proposed it. The first step that all rules
+//! allow is the plan. A new stage therefore cannot do harm that the rules know.
 //!
-//! Besides its step, a reconcile pass maintains objects and certificates: [`writes`] decides which of them are written, under rules
-//! of its own.
+//! Besides its step, a reconcile pass maintains objects and certificates: [`writes`] decides which
+//! of them are written, under rules of its own.
 //!
-//! A step names the state for which it was decided (a pod's UID, a member's ID, a volume). If that has changed meanwhile, the
-//! step does nothing.
+//! A step names the state for which it was decided (a pod's UID, a member's ID, a volume). If that
+//! has changed meanwhile, the step does nothing.
 
 pub mod access;
 pub mod backup;
@@ -68,7 +68,8 @@ pub fn plan<'a>(input: impl Into<PlanInput<'a>>) -> Plan {
     plan_without_rules(&[], input.into())
 }
 
-/// Returns the next step without some safety rules. The simulation removes them one by one and checks that it then fails.
+/// Returns the next step without some safety rules. The simulation removes them one by one and
+/// checks that it then fails.
 pub fn plan_without_rules(ignored: &[Rule], input: PlanInput<'_>) -> Plan {
     let plan = first_allowed(ignored, input);
     let plan = with_replacement_reason(input.observed, plan);

@@ -1,4 +1,5 @@
-//! What the state of the members permits: their quorum, disruptions, alarms, compactions and recovery.
+//! What the state of the members permits: their quorum, disruptions, alarms, compactions and
+//! recovery.
 
 pub(crate) mod alarm;
 pub mod countdown;

@@ -15,11 +15,12 @@ pub const MEMBER_CONTAINER: &str = "metastore";
 /// Name of the init container that gives a volume its ID and reports its content.
 pub const VOLUME_CONTAINER: &str = "volume";
 
-/// Annotation of the migration pod, with the value `true`, that declares the source's clients as stopped. The operator
-/// sets it when the cluster has the annotation [`FINISH_MIGRATION`].
+/// Annotation of the migration pod, with the value `true`, that declares the source's clients as
+/// stopped. The operator sets it when the cluster has the annotation [`FINISH_MIGRATION`].
 pub const SWITCH_OVER_ANNOTATION: &str = FINISH_MIGRATION.former_name;
 
-/// Common name of the operator's certificate, and therefore the user as which members authenticate the operator.
+/// Common name of the operator's certificate, and therefore the user as which members authenticate
+/// the operator.
 pub const OPERATOR_USER: &str = "metastore-operator";
 
 /// End of the common names with which the members of each cluster recognize each other.
@@ -69,7 +70,8 @@ pub fn secrets(cluster: &ClusterObject) -> Secrets {
     }
 }
 
-/// Returns the name of a Secret that the current issuer fills. Those of different issuers exist side by side.
+/// Returns the name of a Secret that the current issuer fills. Those of different issuers exist
+/// side by side.
 pub(crate) fn issuer_secret(cluster: &ClusterObject, content: &str) -> String {
     match cluster.issuer_change.number {
         0 => format!("{}-{content}", cluster.name),

@@ -1,12 +1,13 @@
-//! Objects that the operator could not create or update, because their names are taken or the API server rejected them.
-//! A running cluster is managed anyway. A new cluster waits: its data must not be mixed with that of other clusters,
-//! nor be deleted together with a former cluster of the same name.
+//! Objects that the operator could not create or update, because their names are taken or the API
+//! server rejected them. A running cluster is managed anyway. A new cluster waits: its data must
+//! not be mixed with that of other clusters, nor be deleted together with a former cluster of the
+//! same name.
 
 use crate::names::{CLUSTER_LABEL, peer_service};
 use crate::{ConflictCause, ObjectConflict, ObservedCluster, Ordinal, PlanInput, Reason, Step};
 
-/// Maximum number of characters of all messages together. Conditions have a limit of 32,768, and a policy can reject every
-/// object of a cluster with a long message.
+/// Maximum number of characters of all messages together. Conditions have a limit of 32,768, and a
+/// policy can reject every object of a cluster with a long message.
 pub(crate) const MAX_MESSAGE_CHARS: usize = 30_000;
 
 impl ObjectConflict {
@@ -30,8 +31,8 @@ pub(crate) fn messages<'a>(conflicts: impl IntoIterator<Item = &'a ObjectConflic
     all.join("; ").chars().take(MAX_MESSAGE_CHARS).collect()
 }
 
-/// Returns the missing pods that the API server refuses to create from the StatefulSet's current template, with its
-/// response.
+/// Returns the missing pods that the API server refuses to create from the StatefulSet's current
+/// template, with its response.
 pub(crate) fn refused_pods(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &str)> {
     let cluster = observed.cluster.name.as_str();
     let conflicts = observed.conflicts.iter();
@@ -110,7 +111,8 @@ pub(crate) fn starts_on_own_volume(observed: &ObservedCluster, step: &Step) -> b
     }
 }
 
-/// Returns the conflicts as a condition, and what the user can do about them; `None` if there are none.
+/// Returns the conflicts as a condition, and what the user can do about them; `None` if there are
+/// none.
 pub fn conflict_message<'a>(input: impl Into<PlanInput<'a>>) -> Option<(Reason, String)> {
     let input @ PlanInput { observed, .. } = input.into();
     let conflicts: Vec<_> = input.conflicts().collect();

@@ -1,4 +1,5 @@
-//! The state of a cluster at one moment. What could not be determined is represented as a value, not as an error.
+//! The state of a cluster at one moment. What could not be determined is represented as a value,
+//! not as an error.
 
 mod conflict;
 mod countdown;
@@ -42,8 +43,8 @@ pub type Ordinal = i32;
 pub struct ObservedCluster {
     pub cluster: ClusterObject,
     pub record: RecordedState,
-    /// Hash of the template for the spec (`build::template_hash`), or of the current template while a change
-    /// by a new operator version is deferred (`rollout::defer_operator_change`).
+    /// Hash of the template for the spec (`build::template_hash`), or of the current template while
+    /// a change by a new operator version is deferred (`rollout::defer_operator_change`).
     pub template: String,
     pub set: Option<StatefulSetState>,
     pub pods: BTreeMap<Ordinal, Pod>,
@@ -58,9 +59,11 @@ pub struct ObservedCluster {
     /// Ordinal of the survivor from which a user requested to recover the cluster.
     pub requested_survivor: Option<Ordinal>,
     pub isolation_pod: Option<IsolationPod>,
-    /// Progress of restoring or migrating the initial data; `None` if the cluster has none, or is bootstrapped already.
+    /// Progress of restoring or migrating the initial data; `None` if the cluster has none, or is
+    /// bootstrapped already.
     pub restoration: Option<RestoreProgress>,
-    /// Progress of an in-place restore; `None` unless a task has started one, or the Job that detaches a copy.
+    /// Progress of an in-place restore; `None` unless a task has started one, or the Job that
+    /// detaches a copy.
     pub in_place_restore: Option<InPlaceRestore>,
     /// The existing Jobs of both.
     pub restore_jobs: Vec<BackupJob>,
@@ -70,8 +73,9 @@ pub struct ObservedCluster {
     pub fenced: Option<String>,
     /// The user's active task, if any.
     pub task: Option<Task>,
-    /// `minAvailable` of the current disruption budget, which was computed from the last known members. It is 0 while a
-    /// quorum responds, or after the spec changed, because then the value is not needed.
+    /// `minAvailable` of the current disruption budget, which was computed from the last known
+    /// members. It is 0 while a quorum responds, or after the spec changed, because then the value
+    /// is not needed.
     pub min_available: usize,
     pub maintenance: MaintenanceState,
     /// Objects that are known to be in the way, invalid or refused before anything is written.
@@ -80,8 +84,9 @@ pub struct ObservedCluster {
     pub actual_domain: Option<String>,
 }
 
-/// Revision of the code that creates the pod template from a spec. Add one when that code creates another template for an
-/// unchanged spec. Then clusters keep their template, even if the version of the operator remains the same.
+/// Revision of the code that creates the pod template from a spec. Add one when that code creates
+/// another template for an unchanged spec. Then clusters keep their template, even if the version
+/// of the operator remains the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TemplateRevision {
     /// The init containers have fixed resources.
@@ -102,15 +107,18 @@ pub struct ClusterObject {
     pub generation: i64,
     /// Image of the members if the spec has none.
     pub default_image: String,
-    /// Whether Kubernetes assigns the IDs of user and group to the pods, as OpenShift does. Otherwise they have fixed ones.
+    /// Whether Kubernetes assigns the IDs of user and group to the pods, as OpenShift does.
+    /// Otherwise they have fixed ones.
     pub has_assigned_ids: bool,
     /// See `rollout::template_revision`.
     pub template_revision: TemplateRevision,
-    /// Whether the members require passwords. It is observed only if the spec requests `tls.client.passwordPort`.
+    /// Whether the members require passwords. It is observed only if the spec requests
+    /// `tls.client.passwordPort`.
     pub has_enabled_auth: bool,
     /// Value of the annotation `user_annotations::APPROVE_ROLLOUT`.
     pub rollout_approval: Option<String>,
-    /// Whether the annotation `user_annotations::FINISH_MIGRATION` declares that the source's clients are stopped.
+    /// Whether the annotation `user_annotations::FINISH_MIGRATION` declares that the source's
+    /// clients are stopped.
     pub switch_over: bool,
     /// The spec, already validated by the API server.
     pub spec: MetaStoreClusterSpec,
@@ -137,7 +145,8 @@ pub struct RecordedState {
     pub learners: BTreeSet<Ordinal>,
     /// The volume that each ordinal may start a member on.
     pub volumes: BTreeMap<Ordinal, VolumeIdentity>,
-    /// Incarnation of the data that the cluster uses. It starts at 0 and grows with each in-place restore.
+    /// Incarnation of the data that the cluster uses. It starts at 0 and grows with each in-place
+    /// restore.
     pub incarnation: i64,
     /// The newest revision that clients may have seen; 0 if unknown.
     pub revision: i64,
@@ -147,14 +156,16 @@ pub struct RecordedState {
     pub retained_claims: BTreeSet<String>,
     /// Whether the operator has deleted the StatefulSet in order to recreate it.
     pub has_orphaned_pods: bool,
-    /// Whether an operation was in progress in the last reconcile pass ([`crate::current_operation`]).
+    /// Whether an operation was in progress in the last reconcile pass
+    /// ([`crate::current_operation`]).
     pub had_operation: bool,
     /// The kind of that operation, which is the name of a reason.
     pub operation_kind: Option<String>,
-    /// For how long members have been unable to run on their nodes, and the announced deletions of their volumes.
+    /// For how long members have been unable to run on their nodes, and the announced deletions of
+    /// their volumes.
     pub countdowns: BTreeMap<Ordinal, Countdown>,
-    /// The last template that all members ran, a change that has failed since, and the templates of earlier operator
-    /// versions.
+    /// The last template that all members ran, a change that has failed since, and the templates of
+    /// earlier operator versions.
     pub rollout: RolloutStatus,
     /// Tasks that have run (`task::history`).
     pub tasks: Vec<TaskRecord>,
@@ -204,8 +215,8 @@ pub struct Member {
     pub health: Health,
 }
 
-/// The last entry of a member's log. The member with the greatest one has all acknowledged writes that remain: raft
-/// compares logs in the same way in elections.
+/// The last entry of a member's log. The member with the greatest one has all acknowledged writes
+/// that remain: raft compares logs in the same way in elections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LastLogId {
     pub term: u64,
@@ -213,7 +224,8 @@ pub struct LastLogId {
 }
 
 impl LastLogId {
-    /// Returns the minimum number of entries that this log lacks compared with one that ends at `greatest`.
+    /// Returns the minimum number of entries that this log lacks compared with one that ends at
+    /// `greatest`.
     pub fn entries_behind(self, greatest: Self) -> u64 {
         let missing = greatest.index.saturating_sub(self.index);
         // The other log may be shorter and still contain entries of a later leader.
@@ -235,8 +247,8 @@ pub enum Health {
 }
 
 impl ObservedCluster {
-    /// Returns the newest revision that clients may have seen; 0 if unknown. The record has it even if no member is
-    /// left.
+    /// Returns the newest revision that clients may have seen; 0 if unknown. The record has it even
+    /// if no member is left.
     pub fn last_known_revision(&self) -> i64 {
         self.record.revision.max(self.maintenance.revision)
     }
@@ -265,7 +277,8 @@ impl ObservedCluster {
         self.known_members().filter(|member| !member.is_learner)
     }
 
-    /// Returns the incarnation for the pods of a new StatefulSet: that of the remaining pods, if there are any.
+    /// Returns the incarnation for the pods of a new StatefulSet: that of the remaining pods, if
+    /// there are any.
     pub fn incarnation(&self) -> i64 {
         let remaining = self.pods.values().map(|pod| pod.incarnation);
         remaining.min().unwrap_or(self.record.incarnation)
@@ -296,8 +309,8 @@ impl ObservedCluster {
         claim.is_some_and(|claim| claim.is_terminating)
     }
 
-    /// Returns whether the claim with this UID has data from before a recovery. If the cluster was recreated, only the
-    /// claim's annotation shows that.
+    /// Returns whether the claim with this UID has data from before a recovery. If the cluster was
+    /// recreated, only the claim's annotation shows that.
     pub(crate) fn is_retained(&self, uid: &str) -> bool {
         let is_marked = |claim: &Claim| claim.has_retained_annotation && claim.uid == uid;
         self.record.retained_claims.contains(uid) || self.claims.values().any(is_marked)

@@ -3,8 +3,9 @@
 use crate::members::zones::{is_on_leaving_node, leader_zone_rank};
 use crate::{Health, Member, ObservedCluster, Ordinal, Plan, Reason, StatefulSetState, Step};
 
-/// Transfers leadership if this member is the leader and another voter is up to date. Members that remain in the
-/// cluster and on their nodes are preferred, and among these the one in the best zone.
+/// Transfers leadership if this member is the leader and another voter is up to date. Members that
+/// remain in the cluster and on their nodes are preferred, and among these the one in the best
+/// zone.
 pub(crate) fn transfer_leadership(
     observed: &ObservedCluster,
     member: &Member,
@@ -52,7 +53,8 @@ pub(crate) fn delete_volume(observed: &ObservedCluster, ordinal: Ordinal) -> Opt
     ))
 }
 
-/// Proposes to defragment the next due member. None while a member is unavailable, since this can wait.
+/// Proposes to defragment the next due member. None while a member is unavailable, since this can
+/// wait.
 pub(crate) fn defragment_one(
     observed: &ObservedCluster,
     is_due: impl Fn(&Member) -> bool,

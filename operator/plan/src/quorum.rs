@@ -6,8 +6,8 @@ pub fn quorum_size(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// Returns the number of reachable voters other than `member`. A voter with a terminating pod does not count, although
-/// it still responds.
+/// Returns the number of reachable voters other than `member`. A voter with a terminating pod does
+/// not count, although it still responds.
 pub(crate) fn reachable_peers(observed: &ObservedCluster, member: Option<u64>) -> usize {
     let is_not_terminating = |voter: &&Member| {
         let pod = observed.pods.get(&voter.ordinal);

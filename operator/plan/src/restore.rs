@@ -1,4 +1,5 @@
-//! The Jobs that restore or migrate data for a cluster: the changes that they need, and what they report.
+//! The Jobs that restore or migrate data for a cluster: the changes that they need, and what they
+//! report.
 
 pub mod migration;
 
@@ -6,10 +7,12 @@ use crate::backup::job::AfterFailure;
 use crate::build::backup_jobs::{is_restore_job, restore_name};
 use crate::{BackupJob, JobAction, JobChange, JobInputs, ObservedCluster, Plan, Reason, Step};
 
-/// Time for which stopped members wait for a Job that cannot start. An autoscaler can add a node within it.
+/// Time for which stopped members wait for a Job that cannot start. An autoscaler can add a node
+/// within it.
 const START_TIMEOUT_SECONDS: i64 = 300;
 
-/// Replaces Jobs whose spec was corrected or whose volume is lost, and stops those that a sidecar keeps running.
+/// Replaces Jobs whose spec was corrected or whose volume is lost, and stops those that a sidecar
+/// keeps running.
 pub(crate) fn change_jobs(observed: &ObservedCluster) -> Vec<Plan> {
     let bootstrap = observed.cluster.spec.bootstrap.as_ref();
     let migrates = bootstrap.is_some_and(|bootstrap| bootstrap.migrate.is_some());
@@ -30,11 +33,13 @@ fn next_change(observed: &ObservedCluster, job: &BackupJob) -> Option<JobChange>
         let change = job.next_change(&JobInputs::for_cluster(cluster), AfterFailure::Keep);
         return change.or_else(|| in_place_change(observed, job));
     }
-    // The claim was deleted because `storage` was corrected. The next one is created together with the next Job.
+    // The claim was deleted because `storage` was corrected. The next one is created together with
+    // the next Job.
     if job.pending_reason.is_some() && !observed.claims.contains_key(&0) {
         return Some(job.change(JobAction::Delete));
     }
-    // An earlier operator did not record the request. Its Job must not lose its work for that reason.
+    // An earlier operator did not record the request. Its Job must not lose its work for that
+    // reason.
     let desired = match job.inputs.request {
         Some(_) => JobInputs::for_bootstrap(cluster),
         None => JobInputs::for_cluster(cluster),
@@ -42,8 +47,8 @@ fn next_change(observed: &ObservedCluster, job: &BackupJob) -> Option<JobChange>
     job.next_change(&desired, AfterFailure::Retry)
 }
 
-/// Returns the change that the Job of an in-place restore needs, for which the members are stopped: it starts again if its volume is
-/// lost, and fails if it does not start.
+/// Returns the change that the Job of an in-place restore needs, for which the members are stopped:
+/// it starts again if its volume is lost, and fails if it does not start.
 fn in_place_change(observed: &ObservedCluster, job: &BackupJob) -> Option<JobChange> {
     let task = observed.task.as_ref()?;
     if task.spec.restore.is_none()
@@ -62,7 +67,8 @@ fn in_place_change(observed: &ObservedCluster, job: &BackupJob) -> Option<JobCha
     Some(job.change(JobAction::Abort { cause }))
 }
 
-/// Returns whether the first member has a claim whose volume is neither being deleted nor gone with its node.
+/// Returns whether the first member has a claim whose volume is neither being deleted nor gone with
+/// its node.
 pub(crate) fn keeps_first_volume(observed: &ObservedCluster) -> bool {
     let claim = observed.claims.get(&0);
     claim.is_some_and(|claim| !claim.is_terminating) && !observed.is_volume_gone(0)
@@ -81,7 +87,8 @@ pub(crate) fn retry_message(observed: &ObservedCluster) -> Option<String> {
     Some(format!("retrying after an error: {error}"))
 }
 
-/// Returns which files the search for the newest backup has skipped, as an addition to a message; empty if there are none.
+/// Returns which files the search for the newest backup has skipped, as an addition to a message;
+/// empty if there are none.
 pub(crate) fn skipped_files_note(observed: &ObservedCluster) -> String {
     let mut jobs = observed.restore_jobs.iter();
     let note = jobs.find_map(|job| job.found_backup()?.1);

@@ -1,5 +1,6 @@
-//! Rollout of a pod template. If all members run it, it is recorded. If a member fails with it, the StatefulSet returns
-//! to the template that was recorded last (docs/decisions/0033-last-stable-template.md).
+//! Rollout of a pod template. If all members run it, it is recorded. If a member fails with it, the
+//! StatefulSet returns to the template that was recorded last
+//! (docs/decisions/0033-last-stable-template.md).
 
 pub mod approval;
 pub(crate) mod blockers;
@@ -17,7 +18,8 @@ use crate::{
     VolumeContent,
 };
 
-/// Returns the pods that were created from another template than the StatefulSet has now, or before a request to restart them.
+/// Returns the pods that were created from another template than the StatefulSet has now, or before
+/// a request to restart them.
 pub(crate) fn outdated_pods(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &Pod)> {
     let is_outdated = move |pod: &Pod| {
         let set = observed.set.as_ref();
@@ -27,7 +29,8 @@ pub(crate) fn outdated_pods(observed: &ObservedCluster) -> impl Iterator<Item = 
     pods.filter(move |(_, pod)| is_outdated(pod) && !pod.is_terminating)
 }
 
-/// Returns whether all pods run the template for the spec, and no failure can revert them to an earlier one.
+/// Returns whether all pods run the template for the spec, and no failure can revert them to an
+/// earlier one.
 pub(crate) fn is_rolled_out(observed: &ObservedCluster) -> bool {
     observed.set.as_ref().is_some_and(|set| {
         set.template == observed.template
@@ -36,7 +39,8 @@ pub(crate) fn is_rolled_out(observed: &ObservedCluster) -> bool {
     })
 }
 
-/// Returns the template to revert to and the failure that requires it; `None` without a failure or a recorded template.
+/// Returns the template to revert to and the failure that requires it; `None` without a failure or
+/// a recorded template.
 pub(crate) fn revert_target(observed: &ObservedCluster) -> Option<(String, FailedTemplate)> {
     let set = observed.set.as_ref()?;
     let rollout = &observed.record.rollout;
@@ -91,8 +95,8 @@ fn is_held_up_by_node(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -
     node.not_ready_since.is_some() || has_just_returned || is_drained
 }
 
-/// Returns the members whose missing pods the API server refuses, with its response. The pod of an additional member does
-/// not count: a quota may refuse it with any template.
+/// Returns the members whose missing pods the API server refuses, with its response. The pod of an
+/// additional member does not count: a quota may refuse it with any template.
 fn refused_members(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &str)> {
     let last_members = &observed.record.members;
     refused_pods(observed).filter(move |(ordinal, _)| match &observed.members {
@@ -112,7 +116,8 @@ fn depends_on_template(
     is_current && !was_removed(observed, ordinal, pod)
 }
 
-/// Returns whether a pod has the data of a removed member, as far as is known. Such a pod exits with any template.
+/// Returns whether a pod has the data of a removed member, as far as is known. Such a pod exits
+/// with any template.
 pub(crate) fn was_removed(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> bool {
     let last_members = &observed.record.members;
     let is_member = match (&observed.members, &pod.volume) {
@@ -126,7 +131,8 @@ pub(crate) fn was_removed(observed: &ObservedCluster, ordinal: Ordinal, pod: &Po
     pod.has_data() && !is_member
 }
 
-/// Returns whether the members serve although the operator cannot reach them: a ready member has a quorum.
+/// Returns whether the members serve although the operator cannot reach them: a ready member has a
+/// quorum.
 pub(crate) fn is_operator_partitioned(observed: &ObservedCluster) -> bool {
     observed.members.is_none() && observed.pods.values().any(|pod| pod.is_ready)
 }
@@ -140,8 +146,8 @@ pub enum TemplateSource {
     Record,
 }
 
-/// Returns where to find the template with the StatefulSet's current hash; `None` if that template is about to change
-/// and unknown. Call this with the result of [`defer_operator_change`].
+/// Returns where to find the template with the StatefulSet's current hash; `None` if that template
+/// is about to change and unknown. Call this with the result of [`defer_operator_change`].
 pub fn template_source(observed: &ObservedCluster) -> Option<TemplateSource> {
     let current = Some(&observed.set.as_ref()?.template);
     let rollout = &observed.record.rollout;
@@ -152,7 +158,8 @@ pub fn template_source(observed: &ObservedCluster) -> Option<TemplateSource> {
     }
 }
 
-/// Returns the record to keep when the spec requests a template: the failure of any other template is removed.
+/// Returns the record to keep when the spec requests a template: the failure of any other template
+/// is removed.
 pub fn retained_status(rollout: &RolloutStatus, desired: &str) -> RolloutStatus {
     let failed = rollout.failed.clone();
     RolloutStatus {
@@ -161,9 +168,10 @@ pub fn retained_status(rollout: &RolloutStatus, desired: &str) -> RolloutStatus 
     }
 }
 
-/// Returns an earlier revision if an operator has created the template for the current spec with it.
-/// Such a cluster keeps that template until its spec requests another one. A deferred change would not wait that long: it is applied as
-/// soon as any member fails, and after a change that was taken back. `current` is the hash of the StatefulSet's template.
+/// Returns an earlier revision if an operator has created the template for the current spec with
+/// it. Such a cluster keeps that template until its spec requests another one. A deferred change
+/// would not wait that long: it is applied as soon as any member fails, and after a change that was
+/// taken back. `current` is the hash of the StatefulSet's template.
 pub fn template_revision(
     cluster: &ClusterObject,
     current: Option<&str>,
@@ -191,9 +199,10 @@ pub fn template_revision(
         .unwrap_or(TemplateRevision::Current)
 }
 
-/// Defers a template change that has no other cause than a new operator version. Otherwise an upgrade of the operator
-/// would restart the members of all clusters at once. The members take the new template together with their next
-/// change. `version` is the operator's; `same_spec` is whether the spec is unchanged since the last reconcile pass.
+/// Defers a template change that has no other cause than a new operator version. Otherwise an
+/// upgrade of the operator would restart the members of all clusters at once. The members take the
+/// new template together with their next change. `version` is the operator's; `same_spec` is
+/// whether the spec is unchanged since the last reconcile pass.
 pub fn defer_operator_change(
     mut observed: ObservedCluster,
     version: &str,
@@ -201,8 +210,8 @@ pub fn defer_operator_change(
 ) -> ObservedCluster {
     let image = &observed.cluster.default_image;
     let operator = format!("{version}+{} {image}", TemplateRevision::Current as u32);
-    // The phases of a change to another issuer rely on their templates. Only these have that of the previous phase. They last until the
-    // user approves the next one.
+    // The phases of a change to another issuer rely on their templates. Only these have that of the
+    // previous phase. They last until the user approves the next one.
     let awaits_clients = [
         IssuerPhase::ReplaceClientCertificates,
         IssuerPhase::RestoreClientCertificates,
@@ -258,8 +267,8 @@ pub(crate) fn rejected_change(observed: &ObservedCluster) -> Option<&FailedTempl
     failed.filter(|failed| failed.template == observed.template)
 }
 
-/// Returns whether this pod, the last one to be updated, waits for approval of a supervised rollout. The leader is
-/// always the last. Reverting a change needs no approval.
+/// Returns whether this pod, the last one to be updated, waits for approval of a supervised
+/// rollout. The leader is always the last. Reverting a change needs no approval.
 pub(crate) fn awaits_approval(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let (Some(set), Some(pod)) = (&observed.set, observed.pods.get(&ordinal)) else {
         return false;
@@ -275,8 +284,8 @@ pub(crate) fn awaits_approval(observed: &ObservedCluster, ordinal: Ordinal) -> b
     cluster.spec.rollout.supervised && is_new_template && !is_approved && pod.is_ready && is_last
 }
 
-/// Returns whether a pod must not be deleted: it serves, the cluster has no spare member, and the spec forbids
-/// interruptions.
+/// Returns whether a pod must not be deleted: it serves, the cluster has no spare member, and the
+/// spec forbids interruptions.
 pub(crate) fn forbids_interruption(observed: &ObservedCluster, pod: &Pod) -> bool {
     let forbids = observed.cluster.spec.scheduling.forbid_interruption;
     forbids && !observed.tolerates_failure() && pod.is_ready
@@ -295,8 +304,8 @@ pub(crate) fn records_stable_template(observed: &ObservedCluster, step: &Step) -
     }) && observed.pods.values().all(|pod| pod.template == *template)
 }
 
-/// Returns whether another template may repair a pod: it has a problem with the StatefulSet's current one, or is not
-/// stable with one that is just as untested as the next.
+/// Returns whether another template may repair a pod: it has a problem with the StatefulSet's
+/// current one, or is not stable with one that is just as untested as the next.
 fn may_need_other_template(
     observed: &ObservedCluster,
     set: &StatefulSetState,
@@ -310,9 +319,10 @@ fn may_need_other_template(
     (pod.failure.is_some() || is_stuck) && depends_on_template(observed, set, ordinal, pod)
 }
 
-/// Rule: the template changes only while all members are stable, because a pod that fails restarts from the new
-/// template. Members that do not run with the current template, or whose pods the API server refuses, do not count: the change
-/// may repair them. A return to the template that all members ran last is always allowed.
+/// Rule: the template changes only while all members are stable, because a pod that fails restarts
+/// from the new template. Members that do not run with the current template, or whose pods the API
+/// server refuses, do not count: the change may repair them. A return to the template that all
+/// members ran last is always allowed.
 pub(crate) fn changes_when_members_healthy(observed: &ObservedCluster, step: &Step) -> bool {
     let (Step::SetTemplate { template }, Some(set)) = (step, &observed.set) else {
         return false;
@@ -331,8 +341,8 @@ pub(crate) fn changes_when_members_healthy(observed: &ObservedCluster, step: &St
             let ordinal = member.ordinal;
             is_stable_member(observed, member) || fails(&ordinal) || is_refused(ordinal)
         }),
-        // Pods that still run the former template may restore the quorum when they restart from the current one, unless the
-        // API server refuses that one.
+        // Pods that still run the former template may restore the quorum when they restart from the
+        // current one, unless the API server refuses that one.
         None => {
             let all_run_current = outdated_pods(observed).next().is_none();
             let is_needed = all_run_current && observed.pods.keys().any(fails)

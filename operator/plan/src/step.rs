@@ -66,10 +66,11 @@ pub enum Step {
     ForceDeletePod { ordinal: Ordinal, pod: String },
     /// Prevent the pod of one ordinal, or of none, from starting its member after its next restart.
     SetHaltedMember { ordinal: Option<Ordinal> },
-    /// Evict a pod, so that it restarts from the current template. An unready pod is deleted instead
-    /// if the budget refuses all evictions ([`crate::budget::is_short`]).
+    /// Evict a pod, so that it restarts from the current template. An unready pod is deleted
+    /// instead if the budget refuses all evictions ([`crate::budget::is_short`]).
     EvictPod { ordinal: Ordinal, pod: String },
-    /// Record from which member the cluster is recovered, and the UIDs of the others' claims that are retained.
+    /// Record from which member the cluster is recovered, and the UIDs of the others' claims that
+    /// are retained.
     RecordSurvivor {
         survivor: Ordinal,
         retained: Vec<String>,
@@ -90,7 +91,8 @@ pub enum Step {
     ChangeJob { change: JobChange },
     /// Inform the migration pod, by its unique name, that the source's clients are stopped.
     SwitchOver { pod: String },
-    /// Record the volume with the restored or migrated data, from which the cluster is bootstrapped.
+    /// Record the volume with the restored or migrated data, from which the cluster is
+    /// bootstrapped.
     RecordRestoredVolume { volume: String },
     /// Test with a Job whether a backup can replace the cluster's data.
     TryRestore { incarnation: i64 },
@@ -100,9 +102,11 @@ pub enum Step {
     RecordRestoredData { incarnation: i64, volume: String },
     /// Create pods that use the recorded data, after all pods on former data have terminated.
     StartOnRestoredData { replicas: i32 },
-    /// Create the Job that gives the data on the first member's copied volume a new identity, next to the current data.
+    /// Create the Job that gives the data on the first member's copied volume a new identity, next
+    /// to the current data.
     PrepareDetach { incarnation: i64 },
-    /// Give a copy whose data is replaced its own keys and pod template, and mark its claims as its own.
+    /// Give a copy whose data is replaced its own keys and pod template, and mark its claims as its
+    /// own.
     DetachVolumes,
     /// Defragment a member.
     Defragment { ordinal: Ordinal },
@@ -112,7 +116,8 @@ pub enum Step {
     DisarmAlarm { alarm: Alarm },
     /// Expand a volume to the size in the spec.
     ExpandVolume { ordinal: Ordinal, claim: String },
-    /// Delete the StatefulSet but not its pods, in order to recreate it with changed immutable fields.
+    /// Delete the StatefulSet but not its pods, in order to recreate it with changed immutable
+    /// fields.
     OrphanPods,
 }
 
@@ -209,7 +214,7 @@ impl fmt::Display for Step {
 pub enum StartMode {
     /// As one of this number of initial members.
     NewCluster(i32),
-    /// As a new member of an existing cluster with these members, including itself. They reject a new member with a
-    /// different list.
+    /// As a new member of an existing cluster with these members, including itself. They reject a
+    /// new member with a different list.
     ExistingCluster(BTreeSet<Ordinal>),
 }

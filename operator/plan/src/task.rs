@@ -1,14 +1,16 @@
 //! Tasks: one-time operations that users request with a MetaStoreTask.
 //!
-//! Each kind has its own module, which determines a task's state: finished, or running with proposed steps. Steps and
-//! condition both derive from that state, so they cannot contradict each other.
+//! Each kind has its own module, which determines a task's state: finished, or running with
+//! proposed steps. Steps and condition both derive from that state, so they cannot contradict each
+//! other.
 //!
-//! A task can be interrupted at any point, and the next operator continues it: the cluster or a status contains
-//! everything that shows what is done. The target of a task, such as a member or a revision, is recorded before its
-//! first step.
+//! A task can be interrupted at any point, and the next operator continues it: the cluster or a
+//! status contains everything that shows what is done. The target of a task, such as a member or a
+//! revision, is recorded before its first step.
 //!
-//! Tasks come after repairs, and wait until all members are stable. A task that has not finished within an hour fails
-//! with its current message, so that the next one can start. Tasks that rescue a cluster neither wait nor time out.
+//! Tasks come after repairs, and wait until all members are stable. A task that has not finished
+//! within an hour fails with its current message, so that the next one can start. Tasks that rescue
+//! a cluster neither wait nor time out.
 
 mod compact;
 mod defragment;
@@ -88,9 +90,9 @@ impl State {
     }
 }
 
-/// Returns the condition of a task without a matching cluster: there is none with this name, or it was created after
-/// the task. A task for a deleted cluster must not affect the next one of the same name. Both creation times are
-/// Unix times.
+/// Returns the condition of a task without a matching cluster: there is none with this name, or it
+/// was created after the task. A task for a deleted cluster must not affect the next one of the
+/// same name. Both creation times are Unix times.
 pub fn unassigned_task_condition(
     task: &MetaStoreTaskSpec,
     task_created: i64,
@@ -138,7 +140,8 @@ pub fn task_condition(observed: &ObservedCluster, task: &Task) -> ConditionUpdat
     task_state(observed, task).into_condition()
 }
 
-/// Returns a warning about a rescue task that waits: it has no time limit, so it can stop the members long after it was forgotten.
+/// Returns a warning about a rescue task that waits: it has no time limit, so it can stop the
+/// members long after it was forgotten.
 pub(crate) fn waiting_rescue_message(observed: &ObservedCluster) -> Option<String> {
     let task = observed.task.as_ref()?;
     let state = task_state(observed, task);

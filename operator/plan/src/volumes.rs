@@ -1,4 +1,5 @@
-//! Volume sizes in Kubernetes' notation, and volumes whose size or storage class differs from the spec.
+//! Volume sizes in Kubernetes' notation, and volumes whose size or storage class differs from the
+//! spec.
 
 pub mod copied;
 pub(crate) mod leftover;
@@ -12,7 +13,8 @@ use crate::{
 /// Disk space in bytes that a member needs for its log, besides twice the size of its data.
 const LOG_RESERVE_BYTES: i64 = 256 << 20;
 
-/// Returns the number of bytes in a size such as `8Gi`, `1.5T` or `12e9`, rounded up; `None` if it is invalid.
+/// Returns the number of bytes in a size such as `8Gi`, `1.5T` or `12e9`, rounded up; `None` if it
+/// is invalid.
 pub fn parse_quantity(size: &str) -> Option<i64> {
     let is_unit = |character: char| !character.is_ascii_digit() && character != '.';
     let end = size.find(is_unit).unwrap_or(size.len());
@@ -72,8 +74,8 @@ pub(crate) fn undersized_volumes(
     claims.filter(move |(_, claim)| claim.capacity > 0 && claim.capacity < desired)
 }
 
-/// Returns the claim to expand next, by its ordinal. A dry run checks whether this one can be expanded
-/// ([`crate::Rejections::expansion`]).
+/// Returns the claim to expand next, by its ordinal. A dry run checks whether this one can be
+/// expanded ([`crate::Rejections::expansion`]).
 pub fn next_to_expand(observed: &ObservedCluster) -> Option<(Ordinal, &Claim)> {
     let first = undersized_volumes(observed).next();
     let desired = desired_bytes(&observed.cluster);
@@ -81,14 +83,15 @@ pub fn next_to_expand(observed: &ObservedCluster) -> Option<(Ordinal, &Claim)> {
     first.filter(|(_, claim)| claim.requested < desired || has_former_size(observed, claim))
 }
 
-/// Returns whether a claim has the size of an earlier spec. One that a user has expanded or prepared keeps its size.
+/// Returns whether a claim has the size of an earlier spec. One that a user has expanded or
+/// prepared keeps its size.
 fn has_former_size(observed: &ObservedCluster, claim: &Claim) -> bool {
     claim.recorded_size == Some(claim.requested)
         && claim.requested != desired_bytes(&observed.cluster)
 }
 
-/// Returns whether a claim has to record that its size follows the spec. Only the StatefulSet shows that the spec has changed,
-/// until it is recreated.
+/// Returns whether a claim has to record that its size follows the spec. Only the StatefulSet shows
+/// that the spec has changed, until it is recreated.
 pub(crate) fn needs_size_record(observed: &ObservedCluster, claim: &Claim) -> bool {
     let desired = desired_bytes(&observed.cluster);
     let is_affected = |set: &StatefulSetState| {
@@ -99,15 +102,16 @@ pub(crate) fn needs_size_record(observed: &ObservedCluster, claim: &Claim) -> bo
     observed.set.as_ref().is_some_and(is_affected) && claim.recorded_size != Some(claim.requested)
 }
 
-/// Returns whether a claim requests more than the spec, and cannot be corrected by another expansion.
+/// Returns whether a claim requests more than the spec, and cannot be corrected by another
+/// expansion.
 fn is_oversized(observed: &ObservedCluster, claim: &Claim) -> bool {
     let desired = desired_bytes(&observed.cluster);
     let follows_spec = has_former_size(observed, claim) || needs_size_record(observed, claim);
     follows_spec && claim.requested > desired && claim.capacity >= desired
 }
 
-/// Returns why the volumes are not replaced with smaller ones: the data would not fit. A member needs its size again for a
-/// snapshot or a defragmentation.
+/// Returns why the volumes are not replaced with smaller ones: the data would not fit. A member
+/// needs its size again for a snapshot or a defragmentation.
 pub(crate) fn too_small_message(observed: &ObservedCluster) -> Option<String> {
     let desired = desired_bytes(&observed.cluster);
     let is_set_reduced = observed
@@ -153,14 +157,16 @@ pub(crate) fn has_no_data(observed: &ObservedCluster, ordinal: Ordinal) -> bool 
     is_empty && !claim.has_source
 }
 
-/// Returns whether a claim was created for this cluster, and nothing shows that a member has ever run on it.
+/// Returns whether a claim was created for this cluster, and nothing shows that a member has ever
+/// run on it.
 fn is_unused(observed: &ObservedCluster, claim: &Claim) -> bool {
     let is_marked =
         claim.host.is_some() || claim.has_used_by_annotation || claim.has_retained_annotation;
     claim.created >= observed.cluster.created && !is_marked
 }
 
-/// Returns whether the operator has created a claim for the initial data, and the next Job would write it from the start.
+/// Returns whether the operator has created a claim for the initial data, and the next Job would
+/// write it from the start.
 fn awaits_initial_data(observed: &ObservedCluster, claim: &Claim) -> bool {
     let starts_again = match observed.restoration {
         Some(RestoreProgress::Ready(_)) => true,
@@ -187,7 +193,8 @@ pub(crate) fn outdated_empty_claims(
     })
 }
 
-/// Returns whether new claims would have the class of the spec. `is_recorded` is whether an earlier spec has named `class`.
+/// Returns whether new claims would have the class of the spec. `is_recorded` is whether an earlier
+/// spec has named `class`.
 pub(crate) fn matches_class(
     observed: &ObservedCluster,
     class: Option<&String>,
@@ -199,7 +206,8 @@ pub(crate) fn matches_class(
     }
 }
 
-/// Returns the claims of pods that can only get the class or the size of the spec by a replacement, by ordinal.
+/// Returns the claims of pods that can only get the class or the size of the spec by a replacement,
+/// by ordinal.
 pub(crate) fn volumes_to_replace(
     observed: &ObservedCluster,
 ) -> impl Iterator<Item = (Ordinal, &Claim)> {
@@ -214,8 +222,8 @@ fn is_of_class(observed: &ObservedCluster, class: Option<&String>) -> bool {
     desired.is_none() || class == desired
 }
 
-/// Returns a message about a volume whose actual class differs from the requested one. It is not replaced, since the
-/// next one would have the same class.
+/// Returns a message about a volume whose actual class differs from the requested one. It is not
+/// replaced, since the next one would have the same class.
 pub(crate) fn changed_class_message(observed: &ObservedCluster) -> Option<String> {
     let desired = observed.cluster.spec.storage.class_name.as_ref()?;
     let matching =

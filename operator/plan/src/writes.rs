@@ -1,12 +1,12 @@
-//! Decides what a reconcile pass writes in addition to its step: the objects of the cluster, its certificates, and the
-//! annotations of its claims.
+//! Decides what a reconcile pass writes in addition to its step: the objects of the cluster, its
+//! certificates, and the annotations of its claims.
 //!
 //! ```text
 //! ObservedCluster, ObservedObjects ─► proposed writes ─► rules ─► Vec<Write>
 //! ```
 //!
-//! As for steps, the [rules](WRITE_RULES) are independent of what proposes a write, and reject all that could disconnect
-//! members or mix the data of two clusters.
+//! As for steps, the [rules](WRITE_RULES) are independent of what proposes a write, and reject all
+//! that could disconnect members or mix the data of two clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +45,8 @@ pub enum Write {
     },
     /// Write this for the other issuer, while the issuer of the certificates is being changed.
     ForOtherIssuer(Box<Self>),
-    /// Store the CAs of both issuers, which members, the operator and clients trust during such a change.
+    /// Store the CAs of both issuers, which members, the operator and clients trust during such a
+    /// change.
     StoreTrust,
     /// Copy the client certificate for applications from the Secret of its issuer.
     CopyClientCertificate,
@@ -111,7 +112,8 @@ pub struct ObservedCa {
 pub struct ObservedObjects {
     /// The CAs that exist.
     pub cas: Vec<ObservedCa>,
-    /// The CAs of the other issuer that exist, if the operator issues its certificates; `true` is the peer CA.
+    /// The CAs of the other issuer that exist, if the operator issues its certificates; `true` is
+    /// the peer CA.
     pub other_cas: BTreeSet<bool>,
     /// Whether the CAs of both issuers are known, and have to be stored.
     pub lacks_trust: bool,
@@ -125,7 +127,8 @@ pub struct ObservedObjects {
     pub may_have_obsolete: bool,
     /// The metadata of the claims, by ordinal.
     pub claim_metadata: BTreeMap<Ordinal, ObjectMeta>,
-    /// The metadata of the Secrets that the operator has created; none unless their owners or `extraMetadata` may be outdated.
+    /// The metadata of the Secrets that the operator has created; none unless their owners or
+    /// `extraMetadata` may be outdated.
     pub secret_metadata: Vec<ObjectMeta>,
     /// Whether the StatefulSet is known to be as the operator has written it.
     pub is_template_verified: bool,
@@ -168,7 +171,8 @@ pub const WRITE_RULES: &[WriteRule] = &[
     },
 ];
 
-/// Returns what to write, in this order. `runbooks` is the URL of the page that explains alerts, or empty.
+/// Returns what to write, in this order. `runbooks` is the URL of the page that explains alerts, or
+/// empty.
 pub fn writes(observed: &ObservedCluster, objects: &ObservedObjects, runbooks: &str) -> Vec<Write> {
     let mut writes = propose_certificates(observed, objects);
     writes.extend(propose_issuer_change(observed, objects));
@@ -203,7 +207,8 @@ fn propose_certificates(observed: &ObservedCluster, objects: &ObservedObjects) -
     if !issues_certificates(&cluster.spec) {
         return writes;
     }
-    // Until the bootstrap the issuer changes without phases. cert-manager would replace the certificates that the operator issues.
+    // Until the bootstrap the issuer changes without phases. cert-manager would replace the
+    // certificates that the operator issues.
     if objects.may_have_obsolete && !observed.record.is_bootstrapped() {
         let competing = competing_certificate_objects(cluster).into_iter();
         writes.extend(competing.map(Write::Delete));
@@ -228,7 +233,8 @@ fn propose_issuer_change(observed: &ObservedCluster, objects: &ObservedObjects) 
     let mut writes = Vec::new();
     if let Some(other) = observed.cluster.with_other_issuer() {
         if observed.cluster.issuer_change.phase.is_none() && issues_certificates(&other.spec) {
-            // The user may have requested cert-manager before. Until a change starts, the next issuer keeps its number.
+            // The user may have requested cert-manager before. Until a change starts, the next
+            // issuer keeps its number.
             let competing = competing_certificate_objects(&other).into_iter();
             writes.extend(competing.map(Write::Delete));
         }
@@ -262,8 +268,8 @@ fn other_issuer_writes(other: &ClusterObject, objects: &ObservedObjects) -> Vec<
     writes
 }
 
-/// Returns the certificates to issue, the operator's own first: it is valid for a day only, and without it the operator
-/// cannot reach any member.
+/// Returns the certificates to issue, the operator's own first: it is valid for a day only, and
+/// without it the operator cannot reach any member.
 fn outdated_certificates(
     observed: &ObservedCluster,
     objects: &ObservedObjects,
@@ -331,8 +337,8 @@ fn propose_extra_metadata(observed: &ObservedCluster, objects: &ObservedObjects)
     claims.chain(secrets).collect()
 }
 
-/// Members would reject each other after their certificates have expired, so these are renewed during a pause, too. Such
-/// a cluster gets no new CA.
+/// Members would reject each other after their certificates have expired, so these are renewed
+/// during a pause, too. Such a cluster gets no new CA.
 fn respects_pause(observed: &ObservedCluster, objects: &ObservedObjects, write: &Write) -> bool {
     let has_cas = objects.has_ca(false) && objects.has_ca(true);
     match write {
@@ -347,8 +353,8 @@ fn respects_pause(observed: &ObservedCluster, objects: &ObservedObjects, write: 
     }
 }
 
-/// Returns whether the cluster gets certificates. The members of a bootstrapped cluster need them even if another object
-/// blocks their StatefulSet. A new cluster waits until its names are free.
+/// Returns whether the cluster gets certificates. The members of a bootstrapped cluster need them
+/// even if another object blocks their StatefulSet. A new cluster waits until its names are free.
 pub fn needs_certificates(observed: &ObservedCluster) -> bool {
     let mut conflicts = observed.conflicts.iter();
     let are_names_free =
@@ -377,8 +383,8 @@ fn waits_for_conflicts(observed: &ObservedCluster, _: &ObservedObjects, write: &
     }
 }
 
-/// Members are checked, but clients are not: they would be locked out if the certificates of a phase were not stored
-/// before the next one starts.
+/// Members are checked, but clients are not: they would be locked out if the certificates of a
+/// phase were not stored before the next one starts.
 fn rotates_confirmed_phase(
     observed: &ObservedCluster,
     objects: &ObservedObjects,
@@ -400,7 +406,8 @@ fn has_stored_certificates(observed: &ObservedCluster, objects: &ObservedObjects
     has_cas && outdated_certificates(observed, objects).next().is_none()
 }
 
-/// Returns the rotations in progress. `started` has the phases that have just started, by whether the CA is the peer CA.
+/// Returns the rotations in progress. `started` has the phases that have just started, by whether
+/// the CA is the peer CA.
 pub fn ca_rotations(
     cluster: &ClusterObject,
     objects: &ObservedObjects,

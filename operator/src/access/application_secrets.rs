@@ -1,7 +1,7 @@
 //! Secrets in the namespaces of applications, in which the operator stores certificates of users.
 //!
-//! Guarantees: the operator creates no Secret in another namespace than the user's. It changes one only while an annotation there
-//! names the user, and removes only what it has stored.
+//! Guarantees: the operator creates no Secret in another namespace than the user's. It changes one
+//! only while an annotation there names the user, and removes only what it has stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,24 +20,27 @@ use crate::apply::{apply, ignore_not_found, precondition_uid};
 use crate::rejection::is_rejected;
 use crate::runtime::FIELD_MANAGER;
 
-/// Annotation of a Secret that allows the operator to store the certificate of a MetaStoreUser in it. Its value is the namespace
-/// and name of that object, such as `shop/orders-ann`.
+/// Annotation of a Secret that allows the operator to store the certificate of a MetaStoreUser in
+/// it. Its value is the namespace and name of that object, such as `shop/orders-ann`.
 const CONSENT_ANNOTATION: &str = "metastore.io/certificate-of";
-/// The only type without required values. With those, each apply of the manifest would replace the certificate.
+/// The only type without required values. With those, each apply of the manifest would replace the
+/// certificate.
 const SECRET_TYPE: &str = "Opaque";
 /// Key of the record in its ConfigMap.
 const RECORD_KEY: &str = "secrets";
 
-/// The Secrets of other namespaces that contain certificates of a cluster's users. A ConfigMap records them, `orders-user-secrets`
-/// for `orders`: an object cannot have an owner in another namespace, with which Kubernetes would delete it. The ConfigMap has no owner
-/// either, because it is needed after the cluster was deleted.
+/// The Secrets of other namespaces that contain certificates of a cluster's users. A ConfigMap
+/// records them, `orders-user-secrets` for `orders`: an object cannot have an owner in another
+/// namespace, with which Kubernetes would delete it. The ConfigMap has no owner either, because it
+/// is needed after the cluster was deleted.
 pub(super) struct ApplicationSecrets {
     client: Client,
     /// Metadata of the ConfigMap.
     metadata: ObjectMeta,
     /// UID of the ConfigMap, if it exists and belongs to the cluster.
     uid: Option<String>,
-    /// Names of the MetaStoreUsers, by the namespace and name of the Secret, such as `billing/orders-ann`.
+    /// Names of the MetaStoreUsers, by the namespace and name of the Secret, such as
+    /// `billing/orders-ann`.
     users: BTreeMap<String, String>,
 }
 
@@ -88,7 +91,8 @@ impl ApplicationSecrets {
     ) -> kube::Result<()> {
         let location = location(secret);
         let name = user.name_any();
-        // The record comes first, so that the operator can remove the certificate after a crash between the two writes.
+        // The record comes first, so that the operator can remove the certificate after a crash
+        // between the two writes.
         if self.users.get(&location) != Some(&name) {
             self.users.insert(location, name);
             self.write_record().await?;
@@ -96,8 +100,9 @@ impl ApplicationSecrets {
         self.write_files(secret, files).await
     }
 
-    /// Removes the certificates of users whose MetaStoreUser is not among the `existing` ones, because it was deleted. If the API
-    /// server rejects that, it is tried again after the next change of the cluster or its users.
+    /// Removes the certificates of users whose MetaStoreUser is not among the `existing` ones,
+    /// because it was deleted. If the API server rejects that, it is tried again after the next
+    /// change of the cluster or its users.
     pub(super) async fn remove_former(&mut self, existing: &BTreeSet<String>) -> kube::Result<()> {
         let users = self.users.clone().into_iter();
         let former: Vec<_> = users.filter(|(_, user)| !existing.contains(user)).collect();
@@ -140,7 +145,8 @@ impl ApplicationSecrets {
         ignore_not_found(maps.delete(&name, &precondition_uid(&uid)).await)
     }
 
-    /// Removes the certificate of a user from a Secret, unless the Secret no longer allows the operator to change it.
+    /// Removes the certificate of a user from a Secret, unless the Secret no longer allows the
+    /// operator to change it.
     async fn remove_files(&self, location: &str, user: &str) -> kube::Result<()> {
         let Some((namespace, name)) = location.split_once('/') else {
             return Ok(());
@@ -154,8 +160,9 @@ impl ApplicationSecrets {
         }
     }
 
-    /// Replaces the files that the operator has stored in a Secret. Server-side apply retains those of other clients. The version
-    /// ensures that the Secret still exists and still has its annotation.
+    /// Replaces the files that the operator has stored in a Secret. Server-side apply retains those
+    /// of other clients. The version ensures that the Secret still exists and still has its
+    /// annotation.
     async fn write_files(
         &self,
         secret: &Secret,
@@ -197,7 +204,8 @@ fn record_name(cluster: &str) -> String {
     format!("{cluster}-user-secrets")
 }
 
-/// Returns the clusters that have a record among these ConfigMaps, whether or not the clusters exist.
+/// Returns the clusters that have a record among these ConfigMaps, whether or not the clusters
+/// exist.
 pub(super) async fn recorded_clusters(
     maps: &Api<ConfigMap>,
 ) -> kube::Result<Vec<ObjectRef<MetaStoreCluster>>> {
@@ -241,14 +249,15 @@ fn is_location(text: &str) -> bool {
     parts.is_some_and(|(namespace, name)| is_name(namespace) && is_name(name))
 }
 
-/// Returns whether a Secret allows the operator to store the certificate of this MetaStoreUser in it.
+/// Returns whether a Secret allows the operator to store the certificate of this MetaStoreUser in
+/// it.
 fn names_user(secret: &Secret, namespace: &str, user: &str) -> bool {
     let consent = secret.annotations().get(CONSENT_ANNOTATION);
     consent.and_then(|consent| consent.split_once('/')) == Some((namespace, user))
 }
 
-/// Checks whether the operator may store the certificate of a user in the Secret of another namespace that the user requests.
-/// Otherwise returns the condition of the user.
+/// Checks whether the operator may store the certificate of a user in the Secret of another
+/// namespace that the user requests. Otherwise returns the condition of the user.
 pub(super) fn check_consent(
     user: &MetaStoreUser,
     existing: Option<&Secret>,
@@ -264,7 +273,8 @@ pub(super) fn check_consent(
         spec.certificate_secret_name.as_deref().unwrap_or_default(),
     );
     let Some(existing) = existing.filter(|existing| names_user(existing, &namespace, &name)) else {
-        // The same message for both, because the user may not be allowed to know which Secrets exist there.
+        // The same message for both, because the user may not be allowed to know which Secrets
+        // exist there.
         let message = format!(
             "there is no Secret {secret} with the annotation `{CONSENT_ANNOTATION}: {namespace}/{name}`, which allows the operator to \
              store the certificate there"
@@ -282,7 +292,8 @@ pub(super) fn check_consent(
     }
 }
 
-/// Returns the condition of a user if the operator is not allowed to read Secrets in the namespace of the application.
+/// Returns the condition of a user if the operator is not allowed to read Secrets in the namespace
+/// of the application.
 pub(super) fn permission_condition(namespace: &str, error: &str) -> ConditionUpdate {
     let message = format!(
         "{error}; to store a certificate there, the operator needs a Role in {namespace} that allows it to get and patch this Secret"
@@ -298,7 +309,8 @@ mod tests {
     use super::*;
     use crate::testing::{api_with, failure, fake_api, resource};
 
-    /// Returns the MetaStoreUser `shop/orders-ann`, whose application is in the namespace `billing`.
+    /// Returns the MetaStoreUser `shop/orders-ann`, whose application is in the namespace
+    /// `billing`.
     fn user() -> MetaStoreUser {
         let spec = json!({
             "clusterName": "orders",
@@ -320,7 +332,8 @@ mod tests {
         json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": "Opaque" })
     }
 
-    /// Returns the reason and message of the user's condition; `None` if the operator may store the certificate.
+    /// Returns the reason and message of the user's condition; `None` if the operator may store the
+    /// certificate.
     fn refusal(secret: Option<Value>) -> Option<(Reason, String)> {
         let secret = secret.map(|secret| serde_json::from_value(secret).unwrap());
         let condition = check_consent(&user(), secret.as_ref()).err()?;
@@ -390,7 +403,8 @@ mod tests {
         json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data })
     }
 
-    /// Otherwise nothing would name a cluster that was deleted together with its users while no operator ran.
+    /// Otherwise nothing would name a cluster that was deleted together with its users while no
+    /// operator ran.
     #[tokio::test]
     async fn a_cluster_is_found_by_its_record() {
         let mut other = record_map();
@@ -415,7 +429,8 @@ mod tests {
         assert!(clusters(StatusCode::SERVICE_UNAVAILABLE).await.is_err());
     }
 
-    /// Deletes the MetaStoreUser whose certificate is in a Secret with this annotation. Returns what the operator writes.
+    /// Deletes the MetaStoreUser whose certificate is in a Secret with this annotation. Returns
+    /// what the operator writes.
     async fn after_deletion(consent: &str) -> Vec<Value> {
         let (client, written) = api_with(&[secret(consent), record_map()]);
         let mut stored = record(&client).await;

@@ -1,7 +1,9 @@
-//! The client certificates that users request. Each is in a Secret that belongs to its MetaStoreUser, and Kubernetes deletes it
-//! together with the user; or in a Secret of another namespace, which [`ApplicationSecrets`] fills.
+//! The client certificates that users request. Each is in a Secret that belongs to its
+//! MetaStoreUser, and Kubernetes deletes it together with the user; or in a Secret of another
+//! namespace, which [`ApplicationSecrets`] fills.
 //!
-//! This needs no member. So certificates are renewed even if the cluster is paused, hibernated or has no quorum.
+//! This needs no member. So certificates are renewed even if the cluster is paused, hibernated or
+//! has no quorum.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -22,8 +24,9 @@ use crate::secret::text_value;
 use crate::tls::{Ca, not_after};
 
 impl UserCertificates {
-    /// Issues the requested certificates that are missing, and renews those that expire soon or have another CA than the cluster.
-    /// Removes the certificates of deleted users from the Secrets of other namespaces.
+    /// Issues the requested certificates that are missing, and renews those that expire soon or
+    /// have another CA than the cluster. Removes the certificates of deleted users from the Secrets
+    /// of other namespaces.
     pub(super) async fn issue(
         client: &Client,
         caches: &Arc<Caches>,
@@ -92,7 +95,8 @@ impl UserCertificates {
         let reader = &issuer.reader;
         let cluster = issuer.cluster;
         let other_namespace = user.application_namespace();
-        // Secrets of several namespaces can have the same name, and that of cert-manager is in the user's namespace.
+        // Secrets of several namespaces can have the same name, and that of cert-manager is in the
+        // user's namespace.
         let name = match other_namespace {
             Some(_) => user.name_any(),
             None => secret.clone(),

@@ -44,8 +44,8 @@ impl IdleAccess {
         })
     }
 
-    /// Returns whether neither the members nor the Secrets have changed, and no certificate must be renewed. Changes of users
-    /// and roles cause events.
+    /// Returns whether neither the members nor the Secrets have changed, and no certificate must be
+    /// renewed. Changes of users and roles cause events.
     pub(super) async fn is_unchanged(&self, reader: &Reader) -> bool {
         if self.renew_at.is_some_and(|time| time <= SystemTime::now()) {
             return false;

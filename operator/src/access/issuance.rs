@@ -47,7 +47,8 @@ pub(super) struct Issuer<'a> {
     pub(super) cluster: &'a ClusterObject,
     /// The operator's CA, if it issues the certificates and exists.
     pub(super) ca: Option<&'a Ca>,
-    /// The CAs that clients trust instead of those of the issuer, while the issuer is being changed.
+    /// The CAs that clients trust instead of those of the issuer, while the issuer is being
+    /// changed.
     pub(super) trust: Option<&'a String>,
 }
 
@@ -113,8 +114,9 @@ impl Issuance<'_> {
         Ok(Some(with_trust(issued, &trust)))
     }
 
-    /// Requests the certificate from cert-manager, and returns a copy; `None` if it is stored already. cert-manager overwrites any
-    /// Secret of this name and does not delete it, so the user becomes an owner of that Secret.
+    /// Requests the certificate from cert-manager, and returns a copy; `None` if it is stored
+    /// already. cert-manager overwrites any Secret of this name and does not delete it, so the user
+    /// becomes an owner of that Secret.
     async fn request(&self, object: &Value) -> Result<Option<Secret>, Error> {
         let requested = self.issuer.reader.metadata(object).await?;
         let is_requested = match requested {
@@ -137,7 +139,8 @@ impl Issuance<'_> {
             }
             applied => applied?,
         }
-        // While the issuer is being changed, the Secret may still have a certificate of the former one.
+        // While the issuer is being changed, the Secret may still have a certificate of the former
+        // one.
         let issuer = certificate_issuer(self.issuer.cluster, &self.desired);
         let issued =
             issued.filter(|issued| issuer.is_some_and(|issuer| is_issued_by(issued, issuer)));
@@ -169,8 +172,9 @@ impl Issuance<'_> {
         Ok(Some(copy))
     }
 
-    /// Returns whether a Secret has a certificate that was issued for this user, and has lost its owner: tools such as Velero
-    /// restore objects without their owners. The Secrets of a cluster have its label.
+    /// Returns whether a Secret has a certificate that was issued for this user, and has lost its
+    /// owner: tools such as Velero restore objects without their owners. The Secrets of a cluster
+    /// have its label.
     fn is_restored(&self, secret: &Secret) -> bool {
         let certificate = text_value(secret, "tls.crt");
         let is_from_cert_manager = self.issued.as_ref().is_some_and(|issued| {
@@ -184,8 +188,8 @@ impl Issuance<'_> {
             && (is_from_cert_manager || secret.annotations().contains_key(NAMES_ANNOTATION))
     }
 
-    /// Makes the user the owner of the `Certificate`, if there is one and it was restored with its Secret. Returns whether that
-    /// Secret is the user's.
+    /// Makes the user the owner of the `Certificate`, if there is one and it was restored with its
+    /// Secret. Returns whether that Secret is the user's.
     async fn adopt_restored_request(
         &self,
         object: &Value,
@@ -307,7 +311,8 @@ mod tests {
         )
     }
 
-    /// Issues the certificate of [`user`], and returns what was written, or the reason of the user's condition.
+    /// Issues the certificate of [`user`], and returns what was written, or the reason of the
+    /// user's condition.
     async fn issue(
         cluster: &ClusterObject,
         ca: Option<&Ca>,
@@ -455,7 +460,8 @@ mod tests {
         assert_eq!(written[0]["metadata"]["ownerReferences"][0]["uid"], "7a2d");
     }
 
-    /// Otherwise the user would seem to have its certificate, which members reject after the change of the issuer.
+    /// Otherwise the user would seem to have its certificate, which members reject after the change
+    /// of the issuer.
     #[tokio::test]
     async fn a_certificate_of_a_former_issuer_of_cert_manager_is_not_copied() {
         let (cluster, user) = (cert_manager_cluster(), user());

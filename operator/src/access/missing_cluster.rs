@@ -1,5 +1,6 @@
-//! Users and roles whose cluster does not exist: their conditions say so, and certificates of a deleted cluster are removed from the
-//! Secrets of other namespaces. Kubernetes deletes what the cluster has owned in its own namespace.
+//! Users and roles whose cluster does not exist: their conditions say so, and certificates of a
+//! deleted cluster are removed from the Secrets of other namespaces. Kubernetes deletes what the
+//! cluster has owned in its own namespace.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -24,13 +25,15 @@ use crate::observe::{Caches, Reader};
 use crate::reconcile_cache::RESYNC_INTERVAL;
 use crate::rejection::is_rejected;
 
-/// Time between two lists of the records. Each list is a request to the API server, also while all clusters are idle.
+/// Time between two lists of the records. Each list is a request to the API server, also while all
+/// clusters are idle.
 const RECORDS_INTERVAL: Duration = Duration::from_secs(3600);
 /// Pauses before the next attempts if the API server does not respond.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(5)];
 
-/// Returns the clusters that users, roles or `records` name, but that do not exist, in regular intervals. For these the controller finds
-/// no object to reconcile, which [`report_missing_cluster`] handles.
+/// Returns the clusters that users, roles or `records` name, but that do not exist, in regular
+/// intervals. For these the controller finds no object to reconcile, which
+/// [`report_missing_cluster`] handles.
 pub(super) fn missing_clusters(
     caches: Arc<Caches>,
     clusters: Store<MetaStoreCluster>,
@@ -45,8 +48,9 @@ pub(super) fn missing_clusters(
     named_or_recorded.filter(move |cluster| ready(clusters.get(cluster).is_none()))
 }
 
-/// Returns the clusters with a record of certificates in other namespaces, at the start and then regularly. Only the record names a
-/// cluster that was deleted together with its users while no operator ran, or whose certificates could not be removed.
+/// Returns the clusters with a record of certificates in other namespaces, at the start and then
+/// regularly. Only the record names a cluster that was deleted together with its users while no
+/// operator ran, or whose certificates could not be removed.
 fn all_recorded_clusters(
     records: Api<ConfigMap>,
 ) -> impl Stream<Item = ObjectRef<MetaStoreCluster>> {
@@ -65,8 +69,8 @@ fn all_recorded_clusters(
     lists.flatten()
 }
 
-/// Sets the conditions of the users and roles of a cluster that the controller has not found, and removes their certificates from other
-/// namespaces.
+/// Sets the conditions of the users and roles of a cluster that the controller has not found, and
+/// removes their certificates from other namespaces.
 pub(super) async fn report_missing_cluster(context: &Context, cluster: &ObjectRef<DynamicObject>) {
     let namespace = cluster.namespace.as_deref().unwrap_or_default();
     let name = cluster.name.as_str();
@@ -102,8 +106,8 @@ async fn clean_up(context: &Context, namespace: &str, name: &str) -> kube::Resul
         .await
 }
 
-/// Removes the certificates of the cluster's users from other namespaces. While members outlive their cluster, only those of deleted
-/// users are removed.
+/// Removes the certificates of the cluster's users from other namespaces. While members outlive
+/// their cluster, only those of deleted users are removed.
 async fn remove_certificates(
     client: &Client,
     reader: &Reader,
@@ -118,8 +122,9 @@ async fn remove_certificates(
     stored.remove_former(&objects.user_object_names()).await
 }
 
-/// Returns whether the cluster was deleted without its members, with `--cascade=orphan`. They still serve clients, and a new cluster
-/// of this name adopts them. Otherwise the StatefulSet has an owner until Kubernetes deletes it.
+/// Returns whether the cluster was deleted without its members, with `--cascade=orphan`. They still
+/// serve clients, and a new cluster of this name adopts them. Otherwise the StatefulSet has an
+/// owner until Kubernetes deletes it.
 async fn has_orphaned_members(client: &Client, namespace: &str, name: &str) -> kube::Result<bool> {
     let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
     let set = sets.get_metadata_opt(name).await?;

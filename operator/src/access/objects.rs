@@ -1,5 +1,5 @@
-//! The MetaStoreUsers and MetaStoreRoles of one cluster: the users and roles that they request together, and their
-//! conditions.
+//! The MetaStoreUsers and MetaStoreRoles of one cluster: the users and roles that they request
+//! together, and their conditions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -27,7 +27,8 @@ use crate::observe::Reader;
 pub(super) struct UserCertificates {
     /// Why a user has no certificate, by the name of its object.
     pub(super) errors: BTreeMap<String, ConditionUpdate>,
-    /// Versions of the Secrets that were read, by namespace and name; `None` for one that did not exist.
+    /// Versions of the Secrets that were read, by namespace and name; `None` for one that did not
+    /// exist.
     pub(super) versions: BTreeMap<(String, String), Option<String>>,
     /// Time when the next certificate must be renewed.
     pub(super) renew_at: Option<SystemTime>,
@@ -38,7 +39,8 @@ pub(super) struct AccessObjects {
     /// Objects without effect, because an older one has the same user name.
     duplicates: Vec<MetaStoreUser>,
     pub(super) roles: Vec<MetaStoreRole>,
-    /// The certificates that the users request. They are issued separately, and determine only conditions here.
+    /// The certificates that the users request. They are issued separately, and determine only
+    /// conditions here.
     pub(super) certificates: UserCertificates,
 }
 
@@ -69,7 +71,8 @@ impl AccessObjects {
         users.map(|user| user.name_any()).collect()
     }
 
-    /// Returns whether the users' certificates remain as they are until a Secret changes or they expire.
+    /// Returns whether the users' certificates remain as they are until a Secret changes or they
+    /// expire.
     pub(super) fn has_settled_certificates(&self, cluster: &ClusterObject) -> bool {
         self.certificates.errors.is_empty() && cluster.with_other_issuer().is_none()
     }
@@ -149,8 +152,8 @@ impl AccessObjects {
         Ok(())
     }
 
-    /// Sets the same condition on all objects, when none of them is applied. Users without the certificate that they request have
-    /// a condition that reports this.
+    /// Sets the same condition on all objects, when none of them is applied. Users without the
+    /// certificate that they request have a condition that reports this.
     pub(super) async fn update_all_conditions(
         &self,
         client: Client,
@@ -167,8 +170,8 @@ impl AccessObjects {
         Ok(())
     }
 
-    /// Does the same, but only for objects that the cluster does not have as they request. The others remain ready while nothing is
-    /// applied.
+    /// Does the same, but only for objects that the cluster does not have as they request. The
+    /// others remain ready while nothing is applied.
     pub(super) async fn update_pending_conditions(
         mut self,
         client: Client,
@@ -185,7 +188,8 @@ impl AccessObjects {
         self.update_all_conditions(client, condition).await
     }
 
-    /// Sets the condition of new objects while no member of their cluster responds. Other objects remain unchanged.
+    /// Sets the condition of new objects while no member of their cluster responds. Other objects
+    /// remain unchanged.
     pub(super) async fn update_new_conditions(mut self, client: Client) -> kube::Result<()> {
         self.users.retain(|user| AccessObject::from(user).is_new());
         self.duplicates

@@ -1,5 +1,5 @@
-//! The operator's record of the users and roles that it created, in a ConfigMap of the cluster: `orders-access` for
-//! `orders`. Without it, users whose object was deleted would remain.
+//! The operator's record of the users and roles that it created, in a ConfigMap of the cluster:
+//! `orders-access` for `orders`. Without it, users whose object was deleted would remain.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 use crate::apply::apply;
 
 const RECORD_KEY: &str = "record";
-/// Key of the incarnation of the members' data at that time; absent until the first in-place restore.
+/// Key of the incarnation of the members' data at that time; absent until the first in-place
+/// restore.
 const INCARNATION_KEY: &str = "incarnation";
 
 fn name(cluster: &ClusterObject) -> String {
@@ -75,8 +76,8 @@ pub(super) async fn write_if_changed(
     apply(client, &json!(map)).await
 }
 
-/// A user's value is the version of its Secret, an empty string for a certificate, or null while the user is being
-/// created.
+/// A user's value is the version of its Secret, an empty string for a certificate, or null while
+/// the user is being created.
 fn to_json(record: &AccessRecord) -> Value {
     let users = record.users.iter().map(|(name, login)| {
         let login = match login {

@@ -93,7 +93,8 @@ impl Logins {
     }
 }
 
-/// Returns the users whose objects determine their login. Root's login comes from the cluster's spec only.
+/// Returns the users whose objects determine their login. Root's login comes from the cluster's
+/// spec only.
 fn managed_users(users: &[MetaStoreUser]) -> impl Iterator<Item = &MetaStoreUser> {
     users.iter().filter(|user| user.user_name() != ROOT_NAME)
 }
@@ -117,7 +118,8 @@ pub(super) fn random_password() -> String {
     Alphanumeric.sample_string(&mut rand::rng(), PASSWORD_LENGTH)
 }
 
-/// Returns the Secret that the operator creates for root with a random password, or why an existing one is not trusted.
+/// Returns the Secret that the operator creates for root with a random password, or why an existing
+/// one is not trusted.
 async fn load_or_create_root_secret(
     secrets: &Api<Secret>,
     cluster: &ClusterObject,

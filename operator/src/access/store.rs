@@ -210,8 +210,8 @@ impl AccessClient {
 }
 
 impl CallErrors {
-    /// Returns whether a call must be skipped after these errors: a user that may still belong to another client gets
-    /// no roles.
+    /// Returns whether a call must be skipped after these errors: a user that may still belong to
+    /// another client gets no roles.
     fn blocks_call(&self, call: &AuthCall) -> bool {
         matches!(call, AuthCall::GrantRole(user, _) if self.users.contains_key(user))
     }

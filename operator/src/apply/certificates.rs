@@ -1,8 +1,8 @@
 //! Creates CAs and certificates, and rotates CAs.
 //!
-//! Certificates are renewed long before they expire, and CAs are replaced in phases. Members reload all files
-//! automatically. Certificates are also renewed while a cluster is paused or hibernated, since its members would
-//! otherwise reject each other after the expiry.
+//! Certificates are renewed long before they expire, and CAs are replaced in phases. Members reload
+//! all files automatically. Certificates are also renewed while a cluster is paused or hibernated,
+//! since its members would otherwise reject each other after the expiry.
 
 use std::time::SystemTime;
 
@@ -31,9 +31,10 @@ use crate::tls::{Ca, TLS_SECRET_TYPE, new_certificate};
 /// Issuer that the annotation of a certificate names which the operator has issued or copied.
 const OPERATOR: &str = "metastore-operator";
 
-/// Renews the operator's own certificate if it has expired or is about to. This is the only write that does not come
-/// from the plan: the certificate is valid for a day, and after a longer downtime the operator could not reach the
-/// members that the plan needs to know. It changes nothing that a member uses. If it fails, the plan tries again.
+/// Renews the operator's own certificate if it has expired or is about to. This is the only write
+/// that does not come from the plan: the certificate is valid for a day, and after a longer
+/// downtime the operator could not reach the members that the plan needs to know. It changes
+/// nothing that a member uses. If it fails, the plan tries again.
 pub(crate) async fn renew_operator_certificate(
     client: Client,
     cluster: &ClusterObject,
@@ -76,7 +77,8 @@ pub(super) async fn create_ca(
     let mut secret = new_secret(cluster, &name, TLS_SECRET_TYPE, data);
     secret.annotations_mut().extend(first.annotations());
     let api: Api<Secret> = Api::namespaced(client, &cluster.namespace);
-    // This fails if the name is taken, or if another operator created the CA meanwhile, which the next pass then finds.
+    // This fails if the name is taken, or if another operator created the CA meanwhile, which the
+    // next pass then finds.
     let secret = api.create(&PostParams::default(), &secret).await?;
     tls.cas.extend(Ca::read(&secret, peer));
     Ok(())
@@ -131,8 +133,8 @@ pub(super) async fn rotate_ca(
     Ok(())
 }
 
-/// Replaces the operator's CAs at once, with CAs that nothing connects to them. No member may run. The next pass issues new
-/// certificates.
+/// Replaces the operator's CAs at once, with CAs that nothing connects to them. No member may run.
+/// The next pass issues new certificates.
 pub(super) async fn replace_cas(pass: &Pass<'_>) -> Result<(), Error> {
     let tls = &pass.outcome.tls;
     let namespace = &pass.cluster().namespace;
@@ -159,8 +161,8 @@ pub(super) async fn store_trust(
     Ok(apply(client, &json!(secret)).await?)
 }
 
-/// Copies the client certificate for applications from the Secret of its issuer. Until the first change of the issuer, cert-manager
-/// has filled the Secret of the applications itself.
+/// Copies the client certificate for applications from the Secret of its issuer. Until the first
+/// change of the issuer, cert-manager has filled the Secret of the applications itself.
 pub(super) async fn copy_client_certificate(
     client: Client,
     cluster: &ClusterObject,
@@ -174,8 +176,9 @@ pub(super) async fn copy_client_certificate(
     Ok(apply(client, &json!(secret)).await?)
 }
 
-/// Adds the annotation that names the issuer. cert-manager may have to fill the Secret later. Without the annotation it would accept the
-/// current certificate, and replace it with one of another CA only when that expires.
+/// Adds the annotation that names the issuer. cert-manager may have to fill the Secret later.
+/// Without the annotation it would accept the current certificate, and replace it with one of
+/// another CA only when that expires.
 fn name_issuer(secret: &mut Secret) {
     let annotations = secret.metadata.annotations.get_or_insert_default();
     annotations.insert(ISSUER_ANNOTATIONS[0].to_owned(), OPERATOR.to_owned());
@@ -226,7 +229,8 @@ mod tests {
         assert!(result.is_ok(), "{result:?}");
     }
 
-    /// The user may request cert-manager before the bootstrap, or before a change to the operator's CA has started.
+    /// The user may request cert-manager before the bootstrap, or before a change to the operator's
+    /// CA has started.
     #[tokio::test]
     async fn cert_manager_replaces_certificates_of_the_operator() {
         let (client, cluster) = (api_with(&[]).0, default_cluster());

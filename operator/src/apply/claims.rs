@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use super::objects::{ignore_not_found, precondition_uid};
 use super::pass::Pass;
 
-/// Deletes the claim of an ordinal and its pod. The claim is deleted when its pod terminates, and the StatefulSet
-/// creates both again.
+/// Deletes the claim of an ordinal and its pod. The claim is deleted when its pod terminates, and
+/// the StatefulSet creates both again.
 pub(super) async fn delete_volume(
     pass: &Pass<'_>,
     ordinal: Ordinal,
@@ -48,8 +48,9 @@ pub(super) async fn patch(
         .map(drop)
 }
 
-/// Expands a claim to the size in the spec, or checks with a dry run whether that is allowed. That also considers quotas and
-/// policies, which the storage class does not show, and needs no cluster-wide permission.
+/// Expands a claim to the size in the spec, or checks with a dry run whether that is allowed. That
+/// also considers quotas and policies, which the storage class does not show, and needs no
+/// cluster-wide permission.
 pub(super) async fn expand(
     client: Client,
     cluster: &ClusterObject,

@@ -2,8 +2,8 @@
 
 use metastore_plan::{ConflictCause, ObjectConflict};
 
-/// Converts an error into a conflict about an object. Errors that are not about the object, such as an unreachable API
-/// server, remain errors.
+/// Converts an error into a conflict about an object. Errors that are not about the object, such as
+/// an unreachable API server, remain errors.
 pub(crate) fn conflict_from_error(
     kind: &str,
     name: &str,

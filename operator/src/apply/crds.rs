@@ -1,5 +1,6 @@
-//! Hands the CRDs that an uninstalled release of the chart has left to another release, and upgrades them. Helm refuses to change
-//! objects of another release, so a hook of the chart runs this (docs/decisions/0060-crds-of-an-uninstalled-release.md).
+//! Hands the CRDs that an uninstalled release of the chart has left to another release, and
+//! upgrades them. Helm refuses to change objects of another release, so a hook of the chart runs
+//! this (docs/decisions/0060-crds-of-an-uninstalled-release.md).
 
 use anyhow::Context as _;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
@@ -11,7 +12,8 @@ use serde_json::json;
 /// Helm's own name, so that its next server-side apply has no conflicts.
 const FIELD_MANAGER: &str = "helm";
 
-/// Replaces each existing CRD by that of this version, as an object of the release. Helm creates those that do not exist.
+/// Replaces each existing CRD by that of this version, as an object of the release. Helm creates
+/// those that do not exist.
 pub(crate) async fn adopt_crds(
     client: Client,
     namespace: &str,

@@ -24,8 +24,8 @@ pub(super) async fn prepare_detach(pass: &Pass<'_>, incarnation: i64) -> Result<
     Ok(create_job(pass.client(), &observed.cluster, &job).await?)
 }
 
-/// Replaces what a copy still shares with the original, and then marks the claims as its own. No pod runs, so an interrupted
-/// step is simply repeated.
+/// Replaces what a copy still shares with the original, and then marks the claims as its own. No
+/// pod runs, so an interrupted step is simply repeated.
 pub(super) async fn detach_volumes(pass: &Pass<'_>) -> Result<(), Error> {
     let observed = pass.observed();
     if is_copy(observed) {
@@ -42,7 +42,8 @@ pub(super) async fn detach_volumes(pass: &Pass<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Replaces the key for JWTs, unless the user provides it: the original would accept the tokens of the copy.
+/// Replaces the key for JWTs, unless the user provides it: the original would accept the tokens of
+/// the copy.
 async fn replace_token_key(pass: &Pass<'_>) -> kube::Result<()> {
     let cluster = pass.cluster();
     let jwt = cluster.spec.auth.jwt.as_ref();

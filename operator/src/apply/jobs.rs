@@ -44,7 +44,8 @@ pub(crate) async fn change_job(
     let parameters = PatchParams::default();
     match &change.action {
         JobAction::Delete => {
-            // The next Job has the same name, so its pods cannot write to a volume together with those of this one.
+            // The next Job has the same name, so its pods cannot write to a volume together with
+            // those of this one.
             let parameters = DeleteParams {
                 preconditions: precondition_uid(&change.uid).preconditions,
                 ..DeleteParams::foreground()

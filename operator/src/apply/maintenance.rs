@@ -40,7 +40,8 @@ pub(super) async fn disarm_alarm(pass: &Pass<'_>, alarm: Alarm) -> Result<(), Er
     Ok(members.disarm_alarm(alarm_member(alarm)).await?)
 }
 
-/// Records the result, even if another client has changed the object meanwhile: otherwise the step would be repeated.
+/// Records the result, even if another client has changed the object meanwhile: otherwise the step
+/// would be repeated.
 async fn record_in_status(
     pass: &Pass<'_>,
     change: impl Fn(&mut MetaStoreClusterStatus),

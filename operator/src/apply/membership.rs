@@ -31,8 +31,9 @@ pub(super) async fn update_peer_url(
     Ok(pass.observation.members.update(member, &url).await?)
 }
 
-/// Removes a member. First tightens the disruption budget to what the remaining members need, so that none of them is evicted meanwhile.
-/// If a pod was evicted between the observation and that change, the step fails and the cluster is observed again.
+/// Removes a member. First tightens the disruption budget to what the remaining members need, so
+/// that none of them is evicted meanwhile. If a pod was evicted between the observation and that
+/// change, the step fails and the cluster is observed again.
 pub(super) async fn remove(pass: &Pass<'_>, member: u64) -> Result<(), Error> {
     let input = pass.outcome.plan_input(pass.observation);
     if let Some(budget) = budget_after_removal(input, member) {
@@ -44,8 +45,8 @@ pub(super) async fn remove(pass: &Pass<'_>, member: u64) -> Result<(), Error> {
     Ok(pass.observation.members.remove(member).await?)
 }
 
-/// Returns whether a pod has been deleted, or is terminating, since the cluster was observed. The pod of the `removed`
-/// member does not count.
+/// Returns whether a pod has been deleted, or is terminating, since the cluster was observed. The
+/// pod of the `removed` member does not count.
 async fn is_pod_missing(pass: &Pass<'_>, removed: u64) -> kube::Result<bool> {
     let observed = pass.observed();
     let cluster = pass.cluster();

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use crate::observe::{Reader, api_and_name};
 use crate::runtime::FIELD_MANAGER;
 
-/// Applies an object, unless its kind is unknown: without the Prometheus operator its objects are not needed. Returns the
-/// metadata of the result.
+/// Applies an object, unless its kind is unknown: without the Prometheus operator its objects are
+/// not needed. Returns the metadata of the result.
 pub(super) async fn apply_if_known(
     client: Client,
     object: &Value,
@@ -42,7 +42,8 @@ pub(super) async fn remove(
     Ok(())
 }
 
-/// Returns the metadata of the existing object with this kind and name, or an error if it does not belong to the cluster.
+/// Returns the metadata of the existing object with this kind and name, or an error if it does not
+/// belong to the cluster.
 async fn owned_object(client: Client, object: &Value) -> kube::Result<Option<ObjectMeta>> {
     let existing = Reader::new(client).metadata(object).await?;
     if existing
@@ -58,7 +59,8 @@ async fn owned_object(client: Client, object: &Value) -> kube::Result<Option<Obj
     Err(kube::Error::Api(status.boxed()))
 }
 
-/// Applies an object with server-side apply. An existing object of another owner remains unchanged and is an error.
+/// Applies an object with server-side apply. An existing object of another owner remains unchanged
+/// and is an error.
 pub(crate) async fn apply(client: Client, object: &Value) -> kube::Result<()> {
     apply_object(client, object).await.map(drop)
 }
@@ -69,8 +71,8 @@ pub(super) async fn apply_object(client: Client, object: &Value) -> kube::Result
     let (api, name) = api_and_name(client, object);
     let mut desired = object.clone();
     let mut parameters = PatchParams::apply(FIELD_MANAGER);
-    // An object that is created by another client meanwhile is not overwritten. A POST would also prevent that, but
-    // later applies could not remove the fields that it sets.
+    // An object that is created by another client meanwhile is not overwritten. A POST would also
+    // prevent that, but later applies could not remove the fields that it sets.
     if let Some(existing) = existing {
         desired["metadata"]["uid"] = json!(existing.uid);
         parameters = parameters.force();
@@ -121,14 +123,15 @@ mod tests {
     use super::*;
     use crate::testing::{cluster_with, fake_api, not_found, ok};
 
-    /// Returns what is created when monitoring is enabled, depending on whether the API server knows the kinds of the
-    /// Prometheus operator.
+    /// Returns what is created when monitoring is enabled, depending on whether the API server
+    /// knows the kinds of the Prometheus operator.
     async fn created_kinds(knows_prometheus: bool) -> Vec<String> {
         let log = Arc::new(Mutex::new(Vec::new()));
         let written = log.clone();
         let client = fake_api(move |method, uri, _| {
             let path = uri.path();
-            // The API server reports an unknown kind in plain text, and a missing object as a Status.
+            // The API server reports an unknown kind in plain text, and a missing object as a
+            // Status.
             if !knows_prometheus && path.contains("monitoring.coreos.com") {
                 return (StatusCode::NOT_FOUND, "404 page not found".into());
             }

@@ -14,7 +14,8 @@ use super::objects::{ignore_not_found, precondition_uid};
 use super::pass::Pass;
 use crate::observe::is_ready;
 
-/// Sets the annotations for which a pod with an empty volume waits: they determine how it starts its member.
+/// Sets the annotations for which a pod with an empty volume waits: they determine how it starts
+/// its member.
 pub(super) async fn assign_volume(
     pass: &Pass<'_>,
     ordinal: Ordinal,

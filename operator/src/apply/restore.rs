@@ -22,7 +22,8 @@ pub(super) async fn restore_initial_data(pass: &Pass<'_>) -> kube::Result<()> {
     apply_all(pass, &objects).await
 }
 
-/// Returns the user as which members authenticate the operator, or an error if its certificate has no name.
+/// Returns the user as which members authenticate the operator, or an error if its certificate has
+/// no name.
 pub(super) fn operator_user(pass: &Pass<'_>) -> kube::Result<String> {
     restored_operator_user(pass.cluster(), &pass.outcome.tls).map_err(|error| {
         let status = Status::failure(&error, "Invalid").with_code(422);
@@ -45,8 +46,8 @@ pub(super) async fn try_restore(pass: &Pass<'_>, incarnation: i64) -> Result<(),
     Ok(create_job(pass.client(), &observed.cluster, &job).await?)
 }
 
-/// Creates the Job that restores a backup next to the first member's data, and the first member's claim if that is
-/// missing.
+/// Creates the Job that restores a backup next to the first member's data, and the first member's
+/// claim if that is missing.
 pub(super) async fn prepare_restore(pass: &Pass<'_>, incarnation: i64) -> Result<(), Error> {
     let observed = pass.observed();
     let operator = operator_user(pass)?;
@@ -58,7 +59,8 @@ pub(super) async fn prepare_restore(pass: &Pass<'_>, incarnation: i64) -> Result
     Ok(apply_all(pass, &objects).await?)
 }
 
-/// Returns the task of an in-place restore and its backup, if the Job with this `progress` can start.
+/// Returns the task of an in-place restore and its backup, if the Job with this `progress` can
+/// start.
 fn ready_backup<'a>(
     pass: &'a Pass<'_>,
     progress: fn(&InPlaceRestore) -> &RestoreProgress,
@@ -91,7 +93,8 @@ pub(super) async fn record_restored_data(
 ) -> kube::Result<()> {
     pass.update_status(|status| {
         reset_status(status, incarnation, volume);
-        // A copied status refers to the pod templates of the original, to which no change must be reverted.
+        // A copied status refers to the pod templates of the original, to which no change must be
+        // reverted.
         if is_copy(pass.observed()) {
             status.rollout = None;
         }
@@ -99,8 +102,9 @@ pub(super) async fn record_restored_data(
     .await
 }
 
-/// Resets what was recorded about the former data. The first member's volume must not be used to bootstrap a new
-/// cluster. The other volumes are assigned when their pods have reported them as empty.
+/// Resets what was recorded about the former data. The first member's volume must not be used to
+/// bootstrap a new cluster. The other volumes are assigned when their pods have reported them as
+/// empty.
 fn reset_status(status: &mut MetaStoreClusterStatus, incarnation: i64, volume: &str) {
     status.incarnation = Some(incarnation);
     status.volumes = vec![VolumeStatus {
@@ -114,7 +118,8 @@ fn reset_status(status: &mut MetaStoreClusterStatus, incarnation: i64, volume: &
     status.revisions.clear();
 }
 
-/// Creates pods that use the restored data. Changes both fields in one request, so that no pod is created with the former data in between.
+/// Creates pods that use the restored data. Changes both fields in one request, so that no pod is
+/// created with the former data in between.
 pub(super) async fn start_on_restored_data(pass: &Pass<'_>, replicas: i32) -> Result<(), Error> {
     let incarnation = pass.observed().record.incarnation.to_string();
     let template =

@@ -44,7 +44,8 @@ pub(super) async fn set_template(pass: &Pass<'_>, template: Option<Value>) -> Re
     Ok(apply(pass.client(), &desired).await?)
 }
 
-/// Returns the StatefulSet with this template, or with the one for the spec, and its current number of pods.
+/// Returns the StatefulSet with this template, or with the one for the spec, and its current number
+/// of pods.
 pub(super) fn with_template(
     observed: &ObservedCluster,
     set: &StatefulSet,
@@ -85,7 +86,8 @@ pub(super) async fn patch(pass: &Pass<'_>, spec: Value) -> Result<(), Error> {
     Ok(pass.patch::<StatefulSet>(&set.name_any(), patch).await?)
 }
 
-/// Makes the pod of an ordinal wait before its next start of its member, or none. Running pods are unaffected.
+/// Makes the pod of an ordinal wait before its next start of its member, or none. Running pods are
+/// unaffected.
 pub(super) async fn set_halted_member(
     pass: &Pass<'_>,
     ordinal: Option<Ordinal>,
@@ -101,7 +103,8 @@ pub(super) async fn orphan_pods(
     between_writes: impl FnOnce(),
 ) -> Result<(), Error> {
     let set = pass.set().ok_or(Error::Outdated)?;
-    // Recorded before the deletion: the next operator must know that the StatefulSet has to be recreated.
+    // Recorded before the deletion: the next operator must know that the StatefulSet has to be
+    // recreated.
     pass.update_status(|status| status.let_go = set.uid())
         .await?;
     between_writes();

@@ -10,8 +10,8 @@ use metastore_plan::Ordinal;
 
 use super::pass::Pass;
 
-/// Writes an object's status, unless another client has changed the object since it was read. Returns the stored
-/// object.
+/// Writes an object's status, unless another client has changed the object since it was read.
+/// Returns the stored object.
 pub(crate) async fn write_status<K>(client: Client, object: &K) -> kube::Result<K>
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + DeserializeOwned + Serialize,

@@ -1,5 +1,6 @@
-//! Pod templates that all members have run. Each is stored under its hash as a ControllerRevision, which is immutable.
-//! The cluster's status names the current one (docs/decisions/0033-last-stable-template.md).
+//! Pod templates that all members have run. Each is stored under its hash as a ControllerRevision,
+//! which is immutable. The cluster's status names the current one
+//! (docs/decisions/0033-last-stable-template.md).
 
 use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet};
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
@@ -19,9 +20,9 @@ use super::stateful_set::{set_template, with_template};
 use crate::observe::{KnownObjects, Observation};
 use crate::runtime::FIELD_MANAGER;
 
-/// Reverts changes that another client made to the StatefulSet: the hash does not reveal them, and failed pods
-/// restart from the changed template. Fields that other clients added remain. Returns the stored StatefulSet; `None` if the
-/// template is unknown.
+/// Reverts changes that another client made to the StatefulSet: the hash does not reveal them, and
+/// failed pods restart from the changed template. Fields that other clients added remain. Returns
+/// the stored StatefulSet; `None` if the template is unknown.
 pub(super) async fn restore_template(
     client: Client,
     observation: &Observation,
@@ -112,7 +113,8 @@ pub(super) async fn revert(
     pass.update_status(|status| {
         let rollout = status.rollout.get_or_insert_default();
         rollout.failed = Some(failed.clone());
-        // A user deleted the revision: the change cannot be reverted, and only another change of the spec helps.
+        // A user deleted the revision: the change cannot be reverted, and only another change of
+        // the spec helps.
         if former.is_none() {
             rollout.template = None;
         }
@@ -137,7 +139,8 @@ async fn load_template(
     Ok(data.map(|data| without_restart_request(cluster, data.0)))
 }
 
-/// Removes the request for a restart that a template had when it was stored. It would replace a later one, and count as new.
+/// Removes the request for a restart that a template had when it was stored. It would replace a
+/// later one, and count as new.
 fn without_restart_request(cluster: &ClusterObject, mut template: Value) -> Value {
     if let Some(annotations) = template["metadata"]["annotations"].as_object_mut() {
         annotations.retain(|name, value| {

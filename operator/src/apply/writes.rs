@@ -1,5 +1,5 @@
-//! Executes the writes of a plan. What the API server rejects is recorded as a conflict and does not end the reconcile
-//! pass.
+//! Executes the writes of a plan. What the API server rejects is recorded as a conflict and does
+//! not end the reconcile pass.
 
 use std::collections::BTreeMap;
 
@@ -127,7 +127,8 @@ async fn execute_write(
     }
 }
 
-/// Executes a write that creates a CA or a certificate. `tls` has those of the same issuer as `cluster`.
+/// Executes a write that creates a CA or a certificate. `tls` has those of the same issuer as
+/// `cluster`.
 async fn write_certificate(
     client: Client,
     object: &MetaStoreCluster,
@@ -159,7 +160,8 @@ async fn create_token_key(client: Client, cluster: &ClusterObject, name: &str) -
     created.map(drop)
 }
 
-/// Records a write that the API server rejected. Other errors, such as an unreachable API server, end the pass.
+/// Records a write that the API server rejected. Other errors, such as an unreachable API server,
+/// end the pass.
 fn record_failure(
     outcome: &mut Outcome,
     cluster: &ClusterObject,
@@ -167,7 +169,8 @@ fn record_failure(
     error: Error,
 ) -> Result<(), Error> {
     match (write, &error) {
-        // A rejection, for example by a quota or a webhook without support for dry runs, must not prevent repairs.
+        // A rejection, for example by a quota or a webhook without support for dry runs, must not
+        // prevent repairs.
         (Write::CheckExpansion { .. }, Error::Kubernetes(kube::Error::Api(status))) => {
             outcome.rejections.expansion = Some(status.message.clone());
             return Ok(());

@@ -22,7 +22,8 @@ pub(super) async fn announce_deletions(
             action: "Announce".into(),
             secondary: None,
         };
-        // A recorder merges events that differ only in their notes, and would show only the first volume and time.
+        // A recorder merges events that differ only in their notes, and would show only the first
+        // volume and time.
         let recorder = Recorder::new(context.client.clone(), context.reporter.clone());
         publish(&recorder, object, &event).await;
     }

@@ -1,5 +1,6 @@
-//! Remembers `status.strandedVolumes` for an API server that does not store it. The CRDs can be older
-//! than the operator, and no stranded member is rebuilt unless a later pass finds that field again.
+//! Remembers `status.strandedVolumes` for an API server that does not store it. The CRDs can be
+//! older than the operator, and no stranded member is rebuilt unless a later pass finds that field
+//! again.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,5 @@
-//! Checks whether a cluster that had nothing to do still has nothing to do, without requests to the API server.
+//! Checks whether a cluster that had nothing to do still has nothing to do, without requests to the
+//! API server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,8 +21,8 @@ use crate::observe::{
 };
 use crate::status::{has_status_changes, write_cluster_status};
 
-/// Maximum time between two checks of all objects and members of a cluster: for what depends only on the time, and for a member
-/// that does not respond although Kubernetes considers it ready.
+/// Maximum time between two checks of all objects and members of a cluster: for what depends only
+/// on the time, and for a member that does not respond although Kubernetes considers it ready.
 const CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
 /// A cluster that had nothing to do when it was last checked.
@@ -36,8 +37,8 @@ pub(super) struct IdleCluster {
 }
 
 impl IdleCluster {
-    /// Returns the state of a cluster after a pass; `None` if there was something to do, or if a user is expected
-    /// to correct something that causes no event.
+    /// Returns the state of a cluster after a pass; `None` if there was something to do, or if a
+    /// user is expected to correct something that causes no event.
     pub(super) async fn after_pass(
         context: &Context,
         observation: &Observation,
@@ -47,7 +48,8 @@ impl IdleCluster {
     ) -> kube::Result<Option<Arc<Self>>> {
         let certificates = outcome.tls_condition.as_ref();
         let certificates = certificates.map_or(Reason::AsWanted, |condition| condition.reason);
-        // The caches lack what decides where a stranded member could run, and a new node or volume causes no event.
+        // The caches lack what decides where a stranded member could run, and a new node or volume
+        // causes no event.
         let mut countdowns = countdowns(&observation.observed).into_values();
         let has_stranded_member = countdowns.any(|countdown| countdown.paused_at.is_none());
         let is_idle = plan.step == Step::NoOp
@@ -95,8 +97,8 @@ impl IdleCluster {
         })))
     }
 
-    /// Returns whether a member is in the same state as before, and the others and the objects need no check yet. Each write
-    /// and each alarm changes the state of all members.
+    /// Returns whether a member is in the same state as before, and the others and the objects need
+    /// no check yet. Each write and each alarm changes the state of all members.
     async fn is_settled(&self) -> bool {
         if Instant::now() >= self.settled_until {
             return false;
@@ -118,9 +120,10 @@ fn comparable_status(status: StatusResponse) -> StatusResponse {
     }
 }
 
-/// Queries a member, and checks the other members and the cluster's objects in the caches if that is due. Returns the time until the next
-/// pass if there is nothing to do. Otherwise returns `None`: what to do is decided by a pass that reads everything from
-/// the API server, because the caches may be outdated.
+/// Queries a member, and checks the other members and the cluster's objects in the caches if that
+/// is due. Returns the time until the next pass if there is nothing to do. Otherwise returns
+/// `None`: what to do is decided by a pass that reads everything from the API server, because the
+/// caches may be outdated.
 pub(super) async fn check_idle(
     context: &Context,
     object: &MetaStoreCluster,
@@ -156,7 +159,8 @@ pub(super) async fn check_idle(
     let clusters = &context.metrics.clusters;
     clusters.set_members(object, observation);
     clusters.set_certificates(object, &outcome.tls.validities());
-    // Values that change continuously, if they have changed. The API server rejects them if the cached object is outdated.
+    // Values that change continuously, if they have changed. The API server rejects them if the
+    // cached object is outdated.
     match write_cluster_status(client, object, observation, outcome, &plan).await {
         Err(kube::Error::Api(status)) if status.code == 409 => return Ok(None),
         written => drop(written?),

@@ -9,7 +9,8 @@ use crate::apply;
 use crate::observe::{Observation, restore_task};
 use crate::rejection::is_rejected;
 
-/// Returns the conflict about the object that a step could not create or change, if that is why it has failed.
+/// Returns the conflict about the object that a step could not create or change, if that is why it
+/// has failed.
 pub(super) fn rejected_object(
     observation: &Observation,
     step: &Step,

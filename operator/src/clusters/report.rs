@@ -48,8 +48,8 @@ pub(super) async fn publish_step(
         "step"
     );
     context.metrics.count_step(&namespace, &name, reason);
-    // Events that differ only in their notes are merged, and only the first note is shown. The related pod keeps them
-    // apart, and its UID those about a member and its successor.
+    // Events that differ only in their notes are merged, and only the first note is shown. The
+    // related pod keeps them apart, and its UID those about a member and its successor.
     let uid_of = |member: &str| {
         Some(
             observation
@@ -77,8 +77,9 @@ pub(super) async fn publish_step(
     publish(&context.recorder, object, &event).await;
 }
 
-/// Publishes an event when the cluster starts to wait for a user, when a conflict occurs, when an even number of members is
-/// requested, when the memory limit becomes too low, and when the store becomes full. The previous status shows whether this is new.
+/// Publishes an event when the cluster starts to wait for a user, when a conflict occurs, when an
+/// even number of members is requested, when the memory limit becomes too low, and when the store
+/// becomes full. The previous status shows whether this is new.
 pub(super) async fn publish_warnings(
     context: &Context,
     object: &MetaStoreCluster,
@@ -112,7 +113,8 @@ pub(super) async fn publish_warnings(
     }
 }
 
-/// Returns the warning about the memory limit if the condition `UpToDate` contains it now, and did not before.
+/// Returns the warning about the memory limit if the condition `UpToDate` contains it now, and did
+/// not before.
 fn new_memory_warning(
     object: &MetaStoreCluster,
     input: PlanInput<'_>,
@@ -127,7 +129,8 @@ fn new_memory_warning(
     (is_current && !was_reported).then_some(note)
 }
 
-/// Returns the reason and the message of the condition `Degraded` if it reports a full store now, and had another reason before.
+/// Returns the reason and the message of the condition `Degraded` if it reports a full store now,
+/// and had another reason before.
 fn new_space_warning(
     before: &[Condition],
     current: Vec<ConditionUpdate>,

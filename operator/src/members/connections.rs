@@ -1,5 +1,6 @@
-//! Connections to members that stay open between reconcile passes. Opening one costs more than all requests of a pass: a TCP
-//! and a TLS handshake, and the parsing of certificates. But each needs about 56 kB, so an idle cluster keeps only one.
+//! Connections to members that stay open between reconcile passes. Opening one costs more than all
+//! requests of a pass: a TCP and a TLS handshake, and the parsing of certificates. But each needs
+//! about 56 kB, so an idle cluster keeps only one.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};

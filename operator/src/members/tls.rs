@@ -1,4 +1,5 @@
-//! TLS connections to members. They need little memory, because the operator keeps one open to each member of each cluster.
+//! TLS connections to members. They need little memory, because the operator keeps one open to each
+//! member of each cluster.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
@@ -20,7 +21,8 @@ use tonic::codegen::http::Uri;
 use super::CONNECT_TIMEOUT;
 use crate::tls::client_config;
 
-/// What the operator presents to the members of a cluster, and the CAs that it trusts. All are PEM texts.
+/// What the operator presents to the members of a cluster, and the CAs that it trusts. All are PEM
+/// texts.
 #[derive(Hash)]
 pub(crate) struct ClientIdentity {
     pub(crate) certificate: String,

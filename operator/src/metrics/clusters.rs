@@ -1,4 +1,5 @@
-//! Metrics about the state of clusters, for alerts: members by state, conditions, and the expiry of certificates.
+//! Metrics about the state of clusters, for alerts: members by state, conditions, and the expiry of
+//! certificates.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -187,7 +188,8 @@ fn label((name, value): (&str, &str)) -> LabelPair {
 /// The clusters by namespace and name.
 type Clusters = BTreeMap<(String, String), ClusterState>;
 
-/// The metrics of all clusters. Their series are created for each scrape, because they need much more memory than the state.
+/// The metrics of all clusters. Their series are created for each scrape, because they need much
+/// more memory than the state.
 #[derive(Clone)]
 pub(crate) struct ClusterMetrics {
     descriptions: Arc<Vec<Desc>>,
@@ -256,7 +258,8 @@ impl ClusterMetrics {
     }
 }
 
-/// Returns the kind of failure that the condition `FaultTolerant` names. Fewer than three members are not meant to survive one.
+/// Returns the kind of failure that the condition `FaultTolerant` names. Fewer than three members
+/// are not meant to survive one.
 fn fatal_failure(object: &MetaStoreCluster) -> Option<&'static str> {
     let status = object
         .status
@@ -273,7 +276,8 @@ fn fatal_failure(object: &MetaStoreCluster) -> Option<&'static str> {
         .find_map(|(reason, kind)| (condition.reason == reason.name()).then_some(kind))
 }
 
-/// Returns whether a condition is true; `None` if it is unknown, or false on purpose, so that no alert fires.
+/// Returns whether a condition is true; `None` if it is unknown, or false on purpose, so that no
+/// alert fires.
 fn is_true(object: &MetaStoreCluster, condition: ConditionType) -> Option<bool> {
     let status = object.status.as_ref();
     let is_migrating = status.is_some_and(|status| status.migration.is_some());
@@ -283,8 +287,8 @@ fn is_true(object: &MetaStoreCluster, condition: ConditionType) -> Option<bool> 
     condition.is_true_in(object.status.iter().flat_map(|status| &status.conditions))
 }
 
-/// Returns the number of members in a state. Without a quorum all known members count as unreachable, unless the
-/// cluster is hibernated.
+/// Returns the number of members in a state. Without a quorum all known members count as
+/// unreachable, unless the cluster is hibernated.
 fn members_in_state(observed: &ObservedCluster, state: &str) -> f64 {
     let count = match &observed.members {
         Some(members) => members

@@ -9,7 +9,8 @@ use tokio::net::{TcpListener, TcpSocket};
 /// Maximum number of connections that wait to be accepted.
 const BACKLOG: u32 = 1024;
 
-/// Opens a listener. As for members, `0.0.0.0` includes IPv6: pods may have addresses of that family only.
+/// Opens a listener. As for members, `0.0.0.0` includes IPv6: pods may have addresses of that
+/// family only.
 pub(super) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let mut result = Err(io::ErrorKind::AddrNotAvailable.into());
     for address in candidates(address) {

@@ -1,5 +1,5 @@
-//! Detects copied volumes by the peer URLs of running members. This is the last resort for members of older images on claims
-//! without annotations, which have started although they are a copy.
+//! Detects copied volumes by the peer URLs of running members. This is the last resort for members
+//! of older images on claims without annotations, which have started although they are a copy.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,8 @@ use super::cluster::ordinal;
 /// The hosts in the peer URLs of another cluster's members, by member ID.
 pub(super) type ForeignHosts = BTreeMap<u64, String>;
 
-/// Returns the hosts of the members if all of them are pods of another cluster, and otherwise none. A single member has no peer
-/// that it could disturb, and may have been moved here by hand.
+/// Returns the hosts of the members if all of them are pods of another cluster, and otherwise none.
+/// A single member has no peer that it could disturb, and may have been moved here by hand.
 pub(super) fn foreign_hosts(cluster: &ClusterObject, members: &[pb::Member]) -> ForeignHosts {
     let foreign = |member: &pb::Member| {
         let (_, address) = member.peer_urls.first()?.split_once("://")?;
@@ -26,8 +26,8 @@ pub(super) fn foreign_hosts(cluster: &ClusterObject, members: &[pb::Member]) -> 
     hosts.filter(|hosts| hosts.len() > 1).unwrap_or_default()
 }
 
-/// Marks the volumes with the data of these members as copied. The IDs must match, because another cluster may respond at an
-/// address that was a member's a moment ago.
+/// Marks the volumes with the data of these members as copied. The IDs must match, because another
+/// cluster may respond at an address that was a member's a moment ago.
 pub(super) fn mark_copied(
     mut pods: BTreeMap<Ordinal, Pod>,
     foreign: &ForeignHosts,
@@ -50,7 +50,8 @@ mod tests {
     use crate::observe::pods::pod_states;
     use crate::testing::default_cluster;
 
-    /// Returns the foreign hosts of members with the IDs 0, 1, … whose peer URLs have these domains.
+    /// Returns the foreign hosts of members with the IDs 0, 1, … whose peer URLs have these
+    /// domains.
     fn foreign(domains: &[&str]) -> ForeignHosts {
         let member = |(id, domain): (u64, &&str)| pb::Member {
             id,

@@ -1,4 +1,5 @@
-//! Records the objects that the operator has applied, so that an unchanged object is not written again.
+//! Records the objects that the operator has applied, so that an unchanged object is not written
+//! again.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -21,7 +22,8 @@ pub(crate) struct KnownObjects {
     pub(crate) applied: AppliedObjects,
 }
 
-/// Generations of StatefulSets that were verified, by UID. The same generation needs no other check.
+/// Generations of StatefulSets that were verified, by UID. The same generation needs no other
+/// check.
 #[derive(Default)]
 pub(crate) struct VerifiedStatefulSets(Mutex<HashMap<String, i64>>);
 
@@ -31,8 +33,8 @@ impl VerifiedStatefulSets {
         self.0.lock().extend(verified);
     }
 
-    /// Returns whether there is nothing to revert: the StatefulSet has not changed since it was verified, or is missing or
-    /// terminating.
+    /// Returns whether there is nothing to revert: the StatefulSet has not changed since it was
+    /// verified, or is missing or terminating.
     pub(super) fn is_verified(&self, set: Option<&StatefulSet>) -> bool {
         let exists = |set: &&StatefulSet| set.metadata.deletion_timestamp.is_none();
         set.filter(exists).is_none_or(|set| {
@@ -46,17 +48,19 @@ struct AppliedObject {
     /// Hash of what was applied.
     content: String,
     uid: Option<String>,
-    /// Version that the API server assigned to the result. Any later change, also one by another client, increases it.
+    /// Version that the API server assigned to the result. Any later change, also one by another
+    /// client, increases it.
     version: Option<String>,
 }
 
-/// The objects of all clusters that the operator has applied since it started, by namespace, kind and name.
+/// The objects of all clusters that the operator has applied since it started, by namespace, kind
+/// and name.
 #[derive(Default)]
 pub(crate) struct AppliedObjects(Mutex<HashMap<(String, String, String), AppliedObject>>);
 
 impl AppliedObjects {
-    /// Records an object that was applied, with the metadata that the API server returned; `None` if it does not know the
-    /// kind.
+    /// Records an object that was applied, with the metadata that the API server returned; `None`
+    /// if it does not know the kind.
     pub(crate) fn record(&self, object: &Value, stored: Option<&ObjectMeta>) {
         let Some(stored) = stored else {
             return;
@@ -80,7 +84,8 @@ impl AppliedObjects {
         });
     }
 
-    /// Returns which of a cluster's objects are still as the operator has applied them, by kind and name.
+    /// Returns which of a cluster's objects are still as the operator has applied them, by kind and
+    /// name.
     pub(super) async fn current(
         &self,
         reader: &Reader,

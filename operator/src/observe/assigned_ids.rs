@@ -1,4 +1,5 @@
-//! Whether Kubernetes assigns the IDs of user and group to the pods of a cluster, as OpenShift does.
+//! Whether Kubernetes assigns the IDs of user and group to the pods of a cluster, as OpenShift
+//! does.
 //!
 //! The members' files belong to these IDs, so a cluster keeps those with which it was created.
 
@@ -13,8 +14,9 @@ use metastore_plan::{ClusterObject, Ordinal};
 use super::cluster::cluster;
 use super::reader::Reader;
 
-/// Returns whether the pods of a cluster have assigned IDs, according to its StatefulSet, or to the existing pods if there is no
-/// StatefulSet. `assigns_ids` says whether this Kubernetes assigns them, which determines those of a new cluster.
+/// Returns whether the pods of a cluster have assigned IDs, according to its StatefulSet, or to the
+/// existing pods if there is no StatefulSet. `assigns_ids` says whether this Kubernetes assigns
+/// them, which determines those of a new cluster.
 pub(super) fn has_assigned_ids(
     assigns_ids: bool,
     set: Option<&StatefulSet>,
@@ -34,8 +36,8 @@ pub(super) fn has_assigned_ids(
     }
 }
 
-/// Returns a cluster for Jobs that connect to no member. They have the same IDs as the members and as all other Jobs, which may use the
-/// same volumes.
+/// Returns a cluster for Jobs that connect to no member. They have the same IDs as the members and
+/// as all other Jobs, which may use the same volumes.
 pub(crate) async fn cluster_for_jobs(
     reader: &Reader,
     object: &MetaStoreCluster,

@@ -17,8 +17,8 @@ use crate::tls::{Ca, PemKeyPair, Subject, TlsProber, host_and_port, issue_leaf};
 
 const PROBE_CERTIFICATE_LIFETIME: Duration = Duration::from_secs(3600);
 
-/// Returns the state of each CA, and a conflict for each with an unusable key, whose rotation does not continue. `request`
-/// is the current rotation request.
+/// Returns the state of each CA, and a conflict for each with an unusable key, whose rotation does
+/// not continue. `request` is the current rotation request.
 pub(super) async fn observe_cas(
     observed: &ObservedCluster,
     existing: &[Ca],

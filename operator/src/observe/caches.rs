@@ -1,9 +1,9 @@
-//! Shared caches of the objects that clusters consist of, with one reflector for each kind. Each change of an object also
-//! triggers the controllers that depend on it.
+//! Shared caches of the objects that clusters consist of, with one reflector for each kind. Each
+//! change of an object also triggers the controllers that depend on it.
 //!
-//! The caches only answer whether there is anything to do for a cluster. A reconcile pass that finds something reads
-//! everything from the API server before it decides: a step that removes a member or deletes a volume is never based on
-//! a cache, which may be outdated.
+//! The caches only answer whether there is anything to do for a cluster. A reconcile pass that
+//! finds something reads everything from the API server before it decides: a step that removes a
+//! member or deletes a volume is never based on a cache, which may be outdated.
 
 use std::collections::HashSet;
 use std::future::pending;
@@ -40,8 +40,8 @@ const MAX_WAITING_CHANGES: usize = 64;
 /// The cache of a kind; `None` if the operator is not allowed to watch it.
 pub(super) type Cache<C> = Option<C>;
 
-/// The caches for one namespace, or for all. Some have only the metadata, which show whether another client has changed
-/// an object.
+/// The caches for one namespace, or for all. Some have only the metadata, which show whether
+/// another client has changed an object.
 #[derive(Default)]
 pub(crate) struct Caches {
     /// The namespace whose objects are cached; all if empty.
@@ -75,8 +75,8 @@ pub(crate) struct ControllerEvents {
 type Listeners = Vec<(mpsc::Sender<Change>, Urgency)>;
 
 impl Caches {
-    /// Returns the caches for a namespace, or for all if `namespace` is empty, the changes that they notice, and the task
-    /// that keeps them current.
+    /// Returns the caches for a namespace, or for all if `namespace` is empty, the changes that
+    /// they notice, and the task that keeps them current.
     pub(crate) async fn start(
         client: &Client,
         namespace: &str,
@@ -110,7 +110,8 @@ impl Caches {
             schedules: Some(reflectors.start(all(), later)),
             users: Some(reflectors.start(all(), users)),
             roles: Some(reflectors.start(all(), users)),
-            // The Role of an earlier version does not allow to watch these, and the default one no Secrets.
+            // The Role of an earlier version does not allow to watch these, and the default one no
+            // Secrets.
             claims: reflectors.start_if_allowed(labelled(), later).await,
             secrets: SecretCache::new(reflectors.start_if_allowed(secrets, later).await),
             services: reflectors.start_if_allowed(labelled(), later).await,
@@ -156,7 +157,8 @@ impl Caches {
         self.namespace.is_empty() || self.namespace == namespace
     }
 
-    /// Returns the metadata of an object, or `None` if there is no such object; an outer `None` if the kind is not cached.
+    /// Returns the metadata of an object, or `None` if there is no such object; an outer `None` if
+    /// the kind is not cached.
     pub(super) fn metadata(
         &self,
         kind: &str,
@@ -182,8 +184,8 @@ impl Caches {
     }
 }
 
-/// Returns an object from a cache, or `None` if there is no such object; an outer `None` if the cache has not received all
-/// existing objects yet.
+/// Returns an object from a cache, or `None` if there is no such object; an outer `None` if the
+/// cache has not received all existing objects yet.
 pub(super) fn find<K: Watched>(
     cache: &Store<K>,
     namespace: &str,
@@ -192,8 +194,8 @@ pub(super) fn find<K: Watched>(
     is_ready(cache).then(|| cache.get(&ObjectRef::new(name).within(namespace)))
 }
 
-/// Returns the objects with a label, or all, in the order of their names; `None` if the cache has not received all existing
-/// objects yet.
+/// Returns the objects with a label, or all, in the order of their names; `None` if the cache has
+/// not received all existing objects yet.
 pub(super) fn list<K: Watched>(
     cache: &Store<K>,
     namespace: &str,
@@ -307,8 +309,9 @@ async fn run<K: Watched>(
     }
 }
 
-/// Returns the object of an event if it has changed. At the start of the operator every cluster is reconciled anyway.
-/// After an interruption the API server returns all objects, most of which are unchanged.
+/// Returns the object of an event if it has changed. At the start of the operator every cluster is
+/// reconciled anyway. After an interruption the API server returns all objects, most of which are
+/// unchanged.
 fn changed_object<'a, K>(
     cache: &impl ObjectWriter<K>,
     event: &'a watcher::Event<K>,

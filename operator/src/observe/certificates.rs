@@ -1,5 +1,6 @@
-//! The certificates of a cluster. The operator has two CAs for it, one for the client port and one for peers, whose keys
-//! are in Secrets that no pod mounts. If another issuer provides the certificates, the operator only checks them.
+//! The certificates of a cluster. The operator has two CAs for it, one for the client port and one
+//! for peers, whose keys are in Secrets that no pod mounts. If another issuer provides the
+//! certificates, the operator only checks them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
@@ -27,7 +28,8 @@ use crate::members::ClientIdentity;
 use crate::secret::text_value;
 use crate::tls::{Ca, is_still_valid, not_after, share_certificate, validities};
 
-/// Key of the CAs that clients trust, including the operator, in the Secret with the CAs of both issuers.
+/// Key of the CAs that clients trust, including the operator, in the Secret with the CAs of both
+/// issuers.
 pub(crate) const CLIENT_TRUST: &str = "client.crt";
 /// Annotations with which cert-manager records the name, kind and group of a certificate's issuer.
 pub(crate) const ISSUER_ANNOTATIONS: [&str; 3] = [
@@ -109,8 +111,8 @@ impl Certificates {
         self.cas.iter().find(|ca| ca.peer == peer)
     }
 
-    /// Returns whether a certificate is correct and need not be renewed yet. While the cluster is paused, only an
-    /// expiring one is renewed.
+    /// Returns whether a certificate is correct and need not be renewed yet. While the cluster is
+    /// paused, only an expiring one is renewed.
     pub(crate) fn is_current(&self, cluster: &ClusterObject, desired: &Certificate) -> bool {
         let secret = self.secrets.get(&desired.secret);
         let Some((secret, issuer)) = secret.zip(self.ca(desired.peer)) else {
@@ -167,8 +169,8 @@ impl Certificates {
         is_expired(&names.operator).then_some(ExpiredCertificates::Operator)
     }
 
-    /// Returns what an issuer of a cluster still has to issue. The Secret for clients may have a certificate of another issuer, to which
-    /// a change was cancelled.
+    /// Returns what an issuer of a cluster still has to issue. The Secret for clients may have a
+    /// certificate of another issuer, to which a change was cancelled.
     pub(super) fn unissued(&self, cluster: &ClusterObject) -> Vec<String> {
         let errors = self.errors(cluster);
         if !errors.is_empty() {
@@ -237,7 +239,8 @@ impl Certificates {
         bundles.is_some_and(|(clients, members)| share_certificate(&clients, &members))
     }
 
-    /// Returns the client certificate of the operator; `None` for a cluster without TLS or certificates.
+    /// Returns the client certificate of the operator; `None` for a cluster without TLS or
+    /// certificates.
     pub(super) fn operator_identity(&self, cluster: &ClusterObject) -> Option<ClientIdentity> {
         let secret = self.secrets.get(&secrets(cluster).operator)?;
         let trust = combined_trust_secret(cluster).and_then(|name| self.secrets.get(&name));
@@ -262,7 +265,8 @@ pub(crate) async fn operator_identity(
     Ok(secret.map(|secret| identity(&secret, trust.as_ref())))
 }
 
-/// Returns the name of the Secret with the CAs of both issuers, if members may present certificates of either.
+/// Returns the name of the Secret with the CAs of both issuers, if members may present certificates
+/// of either.
 fn combined_trust_secret(cluster: &ClusterObject) -> Option<String> {
     trust_secret(cluster).filter(|_| cluster.issuer_change.trusts_both())
 }

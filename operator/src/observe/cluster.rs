@@ -118,7 +118,8 @@ pub(super) fn incarnation(annotations: &BTreeMap<String, String>) -> i64 {
     number.and_then(|number| number.parse().ok()).unwrap_or(0)
 }
 
-/// Returns whether the annotation of a cluster or pod declares that the source's clients are stopped.
+/// Returns whether the annotation of a cluster or pod declares that the source's clients are
+/// stopped.
 pub(crate) fn is_switch_over_requested(object: &impl kube::Resource) -> bool {
     let value = FINISH_MIGRATION.value(object.annotations());
     value.is_some_and(|value| value == "true")

@@ -1,6 +1,6 @@
-//! A cache of the objects of one kind, for kinds that idle clusters have many objects of. It differs from kube's cache in two
-//! ways: it stores objects as JSON, which needs much less memory, and it finds the objects of a namespace without a search through
-//! all others.
+//! A cache of the objects of one kind, for kinds that idle clusters have many objects of. It
+//! differs from kube's cache in two ways: it stores objects as JSON, which needs much less memory,
+//! and it finds the objects of a namespace without a search through all others.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -29,7 +29,8 @@ pub(super) struct CompactObject {
 
 impl CompactObject {
     pub(super) fn new<K: ResourceExt + Serialize>(object: &K, cluster: Option<&str>) -> Self {
-        // An object that cannot be written cannot be read either, so it is requested from the API server.
+        // An object that cannot be written cannot be read either, so it is requested from the API
+        // server.
         let json = serde_json::to_string(object).unwrap_or_default();
         Self {
             version: object.resource_version().map(String::into_boxed_str),
@@ -62,7 +63,8 @@ struct Contents {
 }
 
 impl Contents {
-    /// Replaces the objects by those of the new list. Returns the clusters of those that it no longer contains.
+    /// Replaces the objects by those of the new list. Returns the clusters of those that it no
+    /// longer contains.
     fn finish_list(&mut self) -> Vec<ObjectRef<MetaStoreCluster>> {
         let listed = std::mem::take(&mut self.listed);
         let former = std::mem::replace(&mut self.objects, listed);
@@ -155,11 +157,12 @@ impl<K: Watched> CompactCache<K> {
 
 /// What a reflector writes the objects of a kind to.
 pub(super) trait ObjectWriter<K> {
-    /// Returns whether the cache has this version of an object; `None` before it has received all existing objects.
+    /// Returns whether the cache has this version of an object; `None` before it has received all
+    /// existing objects.
     fn has_version(&self, object: &K) -> Option<bool>;
 
-    /// Applies an event. Returns the clusters of objects that a new list no longer contains: no other event reports that they were
-    /// deleted.
+    /// Applies an event. Returns the clusters of objects that a new list no longer contains: no
+    /// other event reports that they were deleted.
     fn apply(&mut self, event: Event<K>) -> Vec<ObjectRef<MetaStoreCluster>>;
 }
 

@@ -1,5 +1,6 @@
-//! Detects objects of other owners with names that a cluster needs. The operator records these conflicts and continues to
-//! manage the members; `metastore_plan::object_conflict` decides what follows.
+//! Detects objects of other owners with names that a cluster needs. The operator records these
+//! conflicts and continues to manage the members; `metastore_plan::object_conflict` decides what
+//! follows.
 
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
@@ -14,8 +15,8 @@ use super::cluster::{ordinal, recorded_state};
 use super::jobs::pods_of;
 use super::reader::Reader;
 
-/// Returns existing objects with names that the cluster needs: all names while it is new, later only those of its
-/// StatefulSet and of claims for future members.
+/// Returns existing objects with names that the cluster needs: all names while it is new, later
+/// only those of its StatefulSet and of claims for future members.
 pub(crate) async fn find_conflicts(
     reader: &Reader,
     object: &MetaStoreCluster,
@@ -45,8 +46,8 @@ pub(crate) async fn find_conflicts(
     Ok(conflicts)
 }
 
-/// Treats an object as missing if the operator may not read it, or if its kind is unknown. A conflict is then detected
-/// when the object is applied. Other errors remain.
+/// Treats an object as missing if the operator may not read it, or if its kind is unknown. A
+/// conflict is then detected when the object is applied. Other errors remain.
 pub(crate) fn ignore_inaccessible<T>(result: kube::Result<Option<T>>) -> kube::Result<Option<T>> {
     match result {
         Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => Ok(None),
@@ -54,8 +55,8 @@ pub(crate) fn ignore_inaccessible<T>(result: kube::Result<Option<T>>) -> kube::R
     }
 }
 
-/// Returns pods that still write to the first member's volume although their Job was deleted, with a deleted cluster of
-/// the same name or by a user. A restore at the same time would mix the data.
+/// Returns pods that still write to the first member's volume although their Job was deleted, with
+/// a deleted cluster of the same name or by a user. A restore at the same time would mix the data.
 async fn terminating_restore_pods(
     reader: &Reader,
     cluster: &ClusterObject,

@@ -1,4 +1,5 @@
-//! Tests whether the API server enforces `deletionProtection` (docs/decisions/0083-deletion-protection.md).
+//! Tests whether the API server enforces `deletionProtection`
+//! (docs/decisions/0083-deletion-protection.md).
 
 use metastore_crd::{ConditionType, MetaStoreCluster};
 use metastore_plan::{ConditionUpdate, Reason};

@@ -8,8 +8,8 @@ use tokio::time::timeout;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns the domain of this Kubernetes if the spec has another one, in which no service can be resolved. A DNS server can
-/// serve several domains. Sends no request if both are the same.
+/// Returns the domain of this Kubernetes if the spec has another one, in which no service can be
+/// resolved. A DNS server can serve several domains. Sends no request if both are the same.
 pub(super) async fn actual_domain(cluster: &ClusterObject) -> Option<String> {
     let configuration = tokio::fs::read_to_string("/etc/resolv.conf").await.ok()?;
     let domain = &cluster.spec.cluster_domain;

@@ -1,4 +1,5 @@
-//! The metadata of the Secrets that get the labels and annotations of `extraMetadata`, and their owner after a restore.
+//! The metadata of the Secrets that get the labels and annotations of `extraMetadata`, and their
+//! owner after a restore.
 
 use std::collections::BTreeSet;
 

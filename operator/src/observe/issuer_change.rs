@@ -1,5 +1,5 @@
-//! The change of a cluster's certificates to another issuer: which Secrets it still needs, and whether all members accept the
-//! certificates of both issuers.
+//! The change of a cluster's certificates to another issuer: which Secrets it still needs, and
+//! whether all members accept the certificates of both issuers.
 
 use std::time::SystemTime;
 
@@ -27,7 +27,8 @@ const PEER_TRUST: &str = "peer.crt";
 /// The files of a Secret.
 pub(crate) type Files = [(&'static str, String); 3];
 
-/// Adds to `objects` what the change needs, and records in `observed` whether its next phase is prepared.
+/// Adds to `objects` what the change needs, and records in `observed` whether its next phase is
+/// prepared.
 pub(super) async fn observe_issuer_change(
     reader: &Reader,
     observed: &mut ObservedCluster,
@@ -58,7 +59,8 @@ pub(super) async fn observe_issuer_change(
         && tls.is_complete(cluster)
         && other_tls.is_complete(&other);
     let is_prepared = match cluster.issuer_change.phase {
-        // Members that reject each other can move only to certificates that exist. Their current ones no longer matter.
+        // Members that reject each other can move only to certificates that exist. Their current
+        // ones no longer matter.
         _ if expired.is_some() => other_tls.unissued(&other).is_empty(),
         // The certificates of the other issuer no longer matter.
         Some(IssuerPhase::RestoreClientCertificates) => {
@@ -81,7 +83,8 @@ pub(super) async fn observe_issuer_change(
     (change.expired, change.is_prepared) = (expired, is_prepared);
 }
 
-/// Returns the CAs of both issuers; `None` until the certificates of both exist. A CA is removed only when the change ends.
+/// Returns the CAs of both issuers; `None` until the certificates of both exist. A CA is removed
+/// only when the change ends.
 pub(crate) fn combined_trust(cluster: &ClusterObject, tls: &Certificates) -> Option<Files> {
     let (other, other_tls) = cluster.with_other_issuer().zip(tls.other.as_deref())?;
     let stored = tls.secrets.get(&trust_secret(cluster)?);
@@ -104,8 +107,8 @@ pub(crate) fn combined_trust(cluster: &ClusterObject, tls: &Certificates) -> Opt
     ])
 }
 
-/// Returns the client certificate for applications, if the operator copies it: that of the issuer which clients use, with the CAs that
-/// they have to trust.
+/// Returns the client certificate for applications, if the operator copies it: that of the issuer
+/// which clients use, with the CAs that they have to trust.
 pub(crate) fn copied_client_certificate(
     cluster: &ClusterObject,
     tls: &Certificates,
@@ -133,7 +136,8 @@ fn lacks_client_certificate(cluster: &ClusterObject, tls: &Certificates) -> bool
     }
 }
 
-/// Returns whether all members run the current template and accept the certificates of the other issuer on both ports.
+/// Returns whether all members run the current template and accept the certificates of the other
+/// issuer on both ports.
 async fn accept_other_issuer(
     observed: &ObservedCluster,
     other: &ClusterObject,
@@ -171,8 +175,9 @@ async fn accept_other_issuer(
     results.into_iter().all(|result| result == accepted)
 }
 
-/// Returns whether the operator still has its permissions with its next certificate. Members authenticate it by the common name, which
-/// differs in certificates that the user provides. The controller for users creates the new user.
+/// Returns whether the operator still has its permissions with its next certificate. Members
+/// authenticate it by the common name, which differs in certificates that the user provides. The
+/// controller for users creates the new user.
 async fn accept_next_operator(
     reader: &Reader,
     observed: &ObservedCluster,

@@ -11,7 +11,8 @@ use super::cluster::created;
 use super::reader::Reader;
 use super::{kubelet, warnings};
 
-/// Seconds for which a new Job or pod may wait without a cause being reported: a new claim needs a moment to be bound.
+/// Seconds for which a new Job or pod may wait without a cause being reported: a new claim needs a
+/// moment to be bound.
 const START_GRACE_SECONDS: i64 = 5;
 /// Seconds after which a pod that has not started is reported although its status has no cause.
 const UNEXPLAINED_WAIT_SECONDS: i64 = 120;
@@ -49,7 +50,8 @@ pub(crate) async fn pods_of(
     reader.list(namespace, &labels).await
 }
 
-/// Returns the pod that a Job with this metadata and template would create, with all that quotas and policies evaluate.
+/// Returns the pod that a Job with this metadata and template would create, with all that quotas
+/// and policies evaluate.
 pub(crate) fn next_pod(job: &ObjectMeta, template: PodTemplateSpec) -> Pod {
     Pod {
         metadata: ObjectMeta {

@@ -1,4 +1,5 @@
-//! The kinds that the operator reads: which of them have a cache, and which parts of an object the caches store.
+//! The kinds that the operator reads: which of them have a cache, and which parts of an object the
+//! caches store.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -47,7 +48,8 @@ pub(super) trait Watched:
         false
     }
 
-    /// Removes what the operator does not read of the objects of idle clusters. The managed fields are a large part.
+    /// Removes what the operator does not read of the objects of idle clusters. The managed fields
+    /// are a large part.
     fn prune(&mut self) {
         self.meta_mut().managed_fields = None;
     }
@@ -57,7 +59,8 @@ pub(super) trait Watched:
 pub(crate) trait Readable:
     Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned
 {
-    /// Returns an object from the caches, or `None` if there is no such object; an outer `None` if the caches lack this kind.
+    /// Returns an object from the caches, or `None` if there is no such object; an outer `None` if
+    /// the caches lack this kind.
     fn find(_: &Caches, _namespace: &str, _name: &str) -> Option<Option<Self>> {
         None
     }
@@ -67,7 +70,8 @@ pub(crate) trait Readable:
         None
     }
 
-    /// Stores an object that was just read, if the caches do not receive this kind from the API server.
+    /// Stores an object that was just read, if the caches do not receive this kind from the API
+    /// server.
     fn cache_object(_: &Caches, _namespace: &str, _name: &str, _object: Option<&Self>) {}
 }
 

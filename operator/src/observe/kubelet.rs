@@ -1,5 +1,5 @@
-//! Evaluates what the kubelet reports about a pod, and detects unreachable nodes. Times compare those of the objects
-//! with the local clock.
+//! Evaluates what the kubelet reports about a pod, and detects unreachable nodes. Times compare
+//! those of the objects with the local clock.
 
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, PodCondition};
 use k8s_openapi::jiff::Timestamp;
@@ -7,12 +7,13 @@ use metastore_plan::names::MEMBER_CONTAINER;
 use metastore_plan::{PodProblem, is_node_down};
 use metastore_proto::exit;
 
-/// Seconds for which a pod must be ready before it counts as stable: some members crash shortly after they become
-/// ready.
+/// Seconds for which a pod must be ready before it counts as stable: some members crash shortly
+/// after they become ready.
 const MIN_READY_SECONDS: i64 = 15;
 /// Seconds after which a missing image, Secret or similar counts as a failure.
 const DEPENDENCY_GRACE_SECONDS: i64 = 60;
-/// Seconds after which a pod that has not started counts as stuck. Scheduling it and providing its volume takes a moment.
+/// Seconds after which a pod that has not started counts as stuck. Scheduling it and providing its
+/// volume takes a moment.
 const PENDING_GRACE_SECONDS: i64 = 10;
 /// Seconds for which a crash counts as the reason why a pod is not ready.
 const CRASH_MEMORY_SECONDS: i64 = 600;
@@ -35,7 +36,8 @@ const DIVERGED_ERRORS: [&str; 2] = [exit::DIFFERS_FROM_QUORUM, exit::WRONGLY_ALO
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock {
     pub(super) now: Timestamp,
-    /// Unix time before which the kubelet may have been unable to receive a pod, or to report on it.
+    /// Unix time before which the kubelet may have been unable to receive a pod, or to report on
+    /// it.
     pub(super) observed_since: i64,
 }
 
@@ -60,7 +62,8 @@ pub(crate) fn is_available(pod: &Pod, now: Timestamp) -> bool {
     is_ready(pod) && readiness_age(pod, now) >= MIN_READY_SECONDS
 }
 
-/// Returns the node of a pod that should have terminated long ago, or cannot because the node is down.
+/// Returns the node of a pod that should have terminated long ago, or cannot because the node is
+/// down.
 pub(super) fn unreachable_node(pod: &Pod, clock: Clock) -> Option<String> {
     let end = pod.metadata.deletion_timestamp.as_ref()?;
     let late = clock.now.as_second() - end.0.as_second();
@@ -72,15 +75,15 @@ pub(super) fn unreachable_node(pod: &Pod, clock: Clock) -> Option<String> {
         .filter(|_| is_overdue || is_node_down(pod))
 }
 
-/// Returns the seconds within which a pod must become ready: `least`, or more if members took long when they last
-/// started.
+/// Returns the seconds within which a pod must become ready: `least`, or more if members took long
+/// when they last started.
 pub(crate) fn deadline<'a>(pods: impl Iterator<Item = &'a Pod>, least: i64) -> i64 {
     let earlier = pods.filter_map(startup_seconds).min().unwrap_or(0);
     least.max((STARTUP_GROWTH_FACTOR * earlier).min(MAX_STARTUP_SECONDS))
 }
 
-/// Returns why a pod does not run: the error of a container, or that `deadline` has passed. The message contains no
-/// time, so that it does not change by itself.
+/// Returns why a pod does not run: the error of a container, or that `deadline` has passed. The
+/// message contains no time, so that it does not change by itself.
 pub(super) fn failure_reason(pod: &Pod, deadline: i64, clock: Clock) -> Option<String> {
     if is_ready(pod) || pod.metadata.deletion_timestamp.is_some() {
         return None;
@@ -94,7 +97,8 @@ pub(super) fn failure_reason(pod: &Pod, deadline: i64, clock: Clock) -> Option<S
     Some(text.chars().take(MAX_MESSAGE_CHARS).collect())
 }
 
-/// Returns what prevents a pod from starting: it cannot be scheduled, or a container lacks a dependency.
+/// Returns what prevents a pod from starting: it cannot be scheduled, or a container lacks a
+/// dependency.
 pub(crate) fn pending_reason(pod: &Pod) -> Option<String> {
     let unschedulable = scheduling_error(pod).map(str::to_owned);
     let missing = || {
@@ -165,7 +169,8 @@ pub(super) fn is_stuck_pending(pod: &Pod, now: Timestamp) -> bool {
     age >= PENDING_GRACE_SECONDS && !is_ready(pod) && !containers(pod).any(has_started)
 }
 
-/// Returns whether the kubelet has created the sandbox of a pod, which it does after it has mounted all volumes.
+/// Returns whether the kubelet has created the sandbox of a pod, which it does after it has mounted
+/// all volumes.
 pub(super) fn has_sandbox(pod: &Pod) -> bool {
     let sandbox = condition(pod, "PodReadyToStartContainers");
     sandbox.is_some_and(|condition| condition.status == "True")
@@ -182,7 +187,8 @@ pub(super) fn last_start(pod: &Pod) -> Option<Timestamp> {
     starts.map(|time| time.0).max()
 }
 
-/// Returns whether the kubelet has to prepare a pod again that has run before, as it must after a reboot.
+/// Returns whether the kubelet has to prepare a pod again that has run before, as it must after a
+/// reboot.
 pub(super) fn has_lost_its_sandbox(pod: &Pod) -> bool {
     let is_running = |container: &ContainerStatus| {
         let state = container.state.as_ref();
@@ -209,7 +215,8 @@ fn is_recent(exit: &ContainerStateTerminated, now: Timestamp) -> bool {
     end.is_some_and(|end| now.as_second() - end.0.as_second() < CRASH_MEMORY_SECONDS)
 }
 
-/// Returns whether a pod crashes repeatedly because the data on its volume is corrupt, rolled back or deleted.
+/// Returns whether a pod crashes repeatedly because the data on its volume is corrupt, rolled back
+/// or deleted.
 pub(crate) fn has_corrupt_data(pod: &Pod) -> bool {
     containers(pod).any(|container| {
         let last = container.last_state.as_ref();
@@ -257,8 +264,8 @@ fn exit_error(exit: &ContainerStateTerminated) -> String {
     last_error(exit.message.as_deref().unwrap_or_default())
 }
 
-/// Returns the error at the end of a container's output: without the usage that follows a wrong flag, and without the other
-/// fields of a log line.
+/// Returns the error at the end of a container's output: without the usage that follows a wrong
+/// flag, and without the other fields of a log line.
 fn last_error(output: &str) -> String {
     let lines = output.trim().lines();
     let line = lines.take_while(|line| *line != "Usage:").last();

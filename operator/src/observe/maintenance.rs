@@ -146,8 +146,8 @@ fn alarm(error: &str) -> Option<Alarm> {
     Some(Alarm { kind, member })
 }
 
-/// Returns hashes of the voters' data up to a common revision. The cluster rejects writes while this alarm is active,
-/// so slow members catch up.
+/// Returns hashes of the voters' data up to a common revision. The cluster rejects writes while
+/// this alarm is active, so slow members catch up.
 async fn hashes(
     cluster: &ClusterObject,
     members: &MemberClient,

@@ -18,8 +18,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum size of the response. That of a member is a tenth of it.
 const MAX_RESPONSE_BYTES: u64 = 4 << 20;
 
-/// Returns the last log entries of these members, as far as they report them. A member without a quorum may have
-/// acknowledged entries after its committed index.
+/// Returns the last log entries of these members, as far as they report them. A member without a
+/// quorum may have acknowledged entries after its committed index.
 pub(super) async fn last_log_ids(
     cluster: &ClusterObject,
     members: Vec<Ordinal>,
@@ -56,7 +56,8 @@ async fn scrape<T>(
     join_all(requests).await.into_iter().flatten().collect()
 }
 
-/// Returns the response of `/metrics`, including the HTTP headers, from `address`, a host and a port.
+/// Returns the response of `/metrics`, including the HTTP headers, from `address`, a host and a
+/// port.
 async fn get_metrics(address: &str) -> io::Result<String> {
     let mut stream = TcpStream::connect(address).await?;
     let request = format!("GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");

@@ -29,7 +29,8 @@ pub(super) struct MemberResponses {
     pub(super) foreign: ForeignHosts,
 }
 
-/// Queries the members with these ordinals. Their responses also determine the progress of enabling TLS.
+/// Queries the members with these ordinals. Their responses also determine the progress of enabling
+/// TLS.
 pub(super) async fn query_members(
     reader: &Reader,
     cluster: &mut ClusterObject,
@@ -67,9 +68,10 @@ pub(super) async fn query_members(
     }
 }
 
-/// Returns whether the response came from this cluster. Without TLS another cluster may respond at an address that was
-/// a member's a moment ago, and the operator would delete the volumes of members that it does not know. After an
-/// in-place restore, which creates a new cluster ID, no members are recorded.
+/// Returns whether the response came from this cluster. Without TLS another cluster may respond at
+/// an address that was a member's a moment ago, and the operator would delete the volumes of
+/// members that it does not know. After an in-place restore, which creates a new cluster ID, no
+/// members are recorded.
 fn is_expected_cluster(record: &RecordedState, list: &pb::MemberListResponse) -> bool {
     let cluster_id = list.header.as_ref().map(|header| header.cluster_id);
     record.members.is_empty() || record.cluster_id.is_none() || record.cluster_id == cluster_id
@@ -79,10 +81,11 @@ pub(super) fn cluster_id(list: pb::MemberListResponse) -> Option<u64> {
     Some(list.header?.cluster_id)
 }
 
-/// Returns the pods to query. This excludes pods on data that an in-place restore has replaced. Before the bootstrap it
-/// also excludes terminating pods: they may belong to a deleted cluster of the same name, which would be mistaken for
-/// this one. The same applies to pods that have not started: in a copy with the domain of the original, their names may be
-/// those of the original's members.
+/// Returns the pods to query. This excludes pods on data that an in-place restore has replaced.
+/// Before the bootstrap it also excludes terminating pods: they may belong to a deleted cluster of
+/// the same name, which would be mistaken for this one. The same applies to pods that have not
+/// started: in a copy with the domain of the original, their names may be those of the original's
+/// members.
 pub(super) fn member_ordinals(
     pods: &BTreeMap<Ordinal, Pod>,
     terminating: &BTreeSet<Ordinal>,
@@ -148,7 +151,8 @@ pub(super) fn damage(status: &StatusResponse) -> Option<Damage> {
     gone.or(status.has_damaged_files().then_some(Damage::Unreadable))
 }
 
-/// Returns the number of log entries that some member knows to be committed, and that this one has not applied.
+/// Returns the number of log entries that some member knows to be committed, and that this one has
+/// not applied.
 pub(crate) fn lag(status: &StatusResponse, statuses: &BTreeMap<Ordinal, StatusResponse>) -> u64 {
     let committed = statuses.values().map(StatusResponse::committed_position);
     let newest = committed.max().unwrap_or(0);

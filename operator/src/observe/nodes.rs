@@ -117,7 +117,8 @@ fn free_volumes(
     by_class
 }
 
-/// Returns the node of the backup that is about to be restored in place, if it is known to be on a local volume.
+/// Returns the node of the backup that is about to be restored in place, if it is known to be on a
+/// local volume.
 async fn node_of_backup(
     reader: &Reader,
     observed: &ObservedCluster,
@@ -134,7 +135,8 @@ async fn node_of_backup(
     Some(node_of_volume(nodes, &claim, &label))
 }
 
-/// Returns the name of the node that has the label of a local volume. A node that has only lost the label keeps the volume.
+/// Returns the name of the node that has the label of a local volume. A node that has only lost the
+/// label keeps the volume.
 fn node_of_volume(nodes: &NodesByName, claim: &PersistentVolumeClaim, label: &NodeLabel) -> String {
     let name = node_with_label(nodes, label);
     name.or(claim.annotations().get(SELECTED_NODE))
@@ -148,7 +150,8 @@ fn node_with_label<'a>(nodes: &'a NodesByName, label: &NodeLabel) -> Option<&'a 
     node.map(|(name, _)| name)
 }
 
-/// Reads those of the `used` nodes again that are missing or accept no pods, so that no volume is given up because of a cache.
+/// Reads those of the `used` nodes again that are missing or accept no pods, so that no volume is
+/// given up because of a cache.
 async fn confirm_failures(
     reader: &Reader,
     nodes: &mut NodesByName,

@@ -13,8 +13,9 @@ pub(crate) fn missing_secret(secret: &str) -> String {
     format!("the Secret {secret} does not exist")
 }
 
-/// Returns the user as which members authenticate the operator: the common name of its certificate, which may be
-/// provided by a user. Returns an error if it has none, because the operator would lock itself out.
+/// Returns the user as which members authenticate the operator: the common name of its certificate,
+/// which may be provided by a user. Returns an error if it has none, because the operator would
+/// lock itself out.
 pub(crate) async fn operator_user(
     reader: &Reader,
     cluster: &ClusterObject,
@@ -40,8 +41,8 @@ pub(super) fn name_in(name: &str, secret: Option<&Secret>) -> Result<String, Str
     })
 }
 
-/// Returns the same from certificates that were read already, for data that is restored. The user is not needed, and not
-/// checked, if authentication is disabled.
+/// Returns the same from certificates that were read already, for data that is restored. The user
+/// is not needed, and not checked, if authentication is disabled.
 pub(crate) fn restored_operator_user(
     cluster: &ClusterObject,
     tls: &Certificates,

@@ -11,8 +11,9 @@ use metastore_plan::{ClusterObject, Ordinal};
 use super::reader::Reader;
 use crate::members::MemberClient;
 
-/// Returns whether authentication is enabled; false for a cluster that does not request the port. Members are asked only until their pods
-/// have the port, so that it remains while they do not respond. `members` is `None` without a quorum.
+/// Returns whether authentication is enabled; false for a cluster that does not request the port.
+/// Members are asked only until their pods have the port, so that it remains while they do not
+/// respond. `members` is `None` without a quorum.
 pub(super) async fn has_enabled_auth(
     cluster: &ClusterObject,
     set: Option<&StatefulSet>,

@@ -35,8 +35,8 @@ pub(super) fn pod_states(
     pods.iter().map(state).collect()
 }
 
-/// `deadline` is the time in seconds within which a member must become ready. It does not apply to halted members and
-/// to those on an empty or copied volume.
+/// `deadline` is the time in seconds within which a member must become ready. It does not apply to
+/// halted members and to those on an empty or copied volume.
 fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
     let status = pod.status.as_ref();
     let now = Timestamp::now();

@@ -1,4 +1,5 @@
-//! Reads objects of the API server. Only this type is passed to the functions that observe a cluster, and it cannot write.
+//! Reads objects of the API server. Only this type is passed to the functions that observe a
+//! cluster, and it cannot write.
 
 use std::sync::Arc;
 
@@ -39,8 +40,8 @@ impl Reader {
         }
     }
 
-    /// Returns a reader that does the same, and updates the cached Secrets. All that decides about a change of a cluster
-    /// uses this one.
+    /// Returns a reader that does the same, and updates the cached Secrets. All that decides about
+    /// a change of a cluster uses this one.
     pub(crate) fn current(client: Client, caches: Arc<Caches>) -> Self {
         Self {
             client,
@@ -49,7 +50,8 @@ impl Reader {
         }
     }
 
-    /// Returns a reader that requests only objects which are not in the caches. What it returns may be outdated.
+    /// Returns a reader that requests only objects which are not in the caches. What it returns may
+    /// be outdated.
     pub(crate) fn cached(client: Client, caches: Arc<Caches>) -> Self {
         Self {
             client,
@@ -97,7 +99,8 @@ impl Reader {
         caches.filter(|caches| caches.has_namespace(namespace))
     }
 
-    /// Returns a client for members. It shares its connections with the other readers of these caches.
+    /// Returns a client for members. It shares its connections with the other readers of these
+    /// caches.
     pub(crate) fn member_client(
         &self,
         urls: Vec<String>,
@@ -125,7 +128,8 @@ impl Reader {
         Ok(object)
     }
 
-    /// Returns the objects with a label such as `metastore.io/cluster=orders`; all if `label` is empty.
+    /// Returns the objects with a label such as `metastore.io/cluster=orders`; all if `label` is
+    /// empty.
     pub(crate) async fn list<K: Readable>(
         &self,
         namespace: &str,
@@ -146,7 +150,8 @@ impl Reader {
         Ok(objects.list(&parameters).await?.items)
     }
 
-    /// Returns the metadata of the existing object with the kind and name of `object`, whatever its owner.
+    /// Returns the metadata of the existing object with the kind and name of `object`, whatever its
+    /// owner.
     pub(crate) async fn metadata(&self, object: &Value) -> kube::Result<Option<ObjectMeta>> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let kind = text(&object["kind"]);
@@ -170,7 +175,8 @@ impl Reader {
         caches.is_some_and(|caches| caches.metadata(kind, "", "").is_some())
     }
 
-    /// Returns which of the `missing` pods of a cluster have been missing for a while. `cluster` is its UID.
+    /// Returns which of the `missing` pods of a cluster have been missing for a while. `cluster` is
+    /// its UID.
     pub(super) fn overdue_pods(&self, cluster: &str, missing: &[Ordinal]) -> Vec<Ordinal> {
         let caches = self.caches.as_ref();
         let overdue = |caches: &Arc<Caches>| {
@@ -196,7 +202,8 @@ impl Reader {
         rejection::dry_run_status_update(&self.client, object, manager).await
     }
 
-    /// Returns the events about the object with this UID. They only explain a wait, so an error results in none.
+    /// Returns the events about the object with this UID. They only explain a wait, so an error
+    /// results in none.
     pub(super) async fn events(&self, namespace: &str, uid: &str) -> Vec<Event> {
         let events: Api<Event> = Api::namespaced(self.client.clone(), namespace);
         let parameters = ListParams::default().fields(&format!("regarding.uid={uid}"));

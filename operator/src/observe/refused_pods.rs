@@ -1,5 +1,6 @@
-//! Missing pods and claims that the API server refuses, for example because of a quota or a policy. Only the StatefulSet controller
-//! receives that response, so the operator requests it with a dry run.
+//! Missing pods and claims that the API server refuses, for example because of a quota or a policy.
+//! Only the StatefulSet controller receives that response, so the operator requests it with a dry
+//! run.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -19,8 +20,8 @@ use tokio::time::Instant;
 use super::kinds::Readable;
 use super::reader::Reader;
 
-/// Time after which a missing pod is checked. Its StatefulSet usually creates it within a second, but a quota still counts
-/// the former pod for a few seconds.
+/// Time after which a missing pod is checked. Its StatefulSet usually creates it within a second,
+/// but a quota still counts the former pod for a few seconds.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// A cluster that was not observed for this time counts as deleted.
 const OBSERVATION_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -56,8 +57,8 @@ impl MissingPods {
     }
 }
 
-/// Returns the pods that the StatefulSet should have created by now, and that the API server refuses. Sends no request if
-/// there is no such pod.
+/// Returns the pods that the StatefulSet should have created by now, and that the API server
+/// refuses. Sends no request if there is no such pod.
 pub(super) async fn refused_pods(
     reader: &Reader,
     observed: &ObservedCluster,
@@ -127,7 +128,8 @@ fn next_claim(set: &StatefulSet, ordinal: Ordinal) -> Option<PersistentVolumeCla
     Some(claim)
 }
 
-/// Returns the pod that the StatefulSet controller creates for an ordinal, with all that quotas and policies evaluate.
+/// Returns the pod that the StatefulSet controller creates for an ordinal, with all that quotas and
+/// policies evaluate.
 fn next_pod(set: &StatefulSet, ordinal: Ordinal) -> Option<Pod> {
     let name = format!("{}-{ordinal}", set.name_any());
     let set_spec = set.spec.as_ref()?;
@@ -143,7 +145,8 @@ fn next_pod(set: &StatefulSet, ordinal: Ordinal) -> Option<Pod> {
         name: set.name_any(),
         uid: set.uid()?,
         controller: Some(true),
-        // Some API servers allow this only to clients that may change the finalizers of the StatefulSet.
+        // Some API servers allow this only to clients that may change the finalizers of the
+        // StatefulSet.
         block_owner_deletion: None,
     };
     let claims = set_spec.volume_claim_templates.iter().flatten();

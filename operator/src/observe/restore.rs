@@ -1,5 +1,5 @@
-//! Initial data of a new cluster, from a backup or another cluster: progress of the restore or migration, and its
-//! objects. The submodule handles in-place restores.
+//! Initial data of a new cluster, from a backup or another cluster: progress of the restore or
+//! migration, and its objects. The submodule handles in-place restores.
 
 mod in_place;
 
@@ -117,8 +117,9 @@ async fn source_backup_file(
     }))
 }
 
-/// Returns the existing Jobs for the initial data and for the active task. The caller reads them after their progress, so that
-/// the plan never uses the result of a Job that it does not know to linger.
+/// Returns the existing Jobs for the initial data and for the active task. The caller reads them
+/// after their progress, so that the plan never uses the result of a Job that it does not know to
+/// linger.
 pub(crate) async fn restore_jobs(
     reader: &Reader,
     cluster: &ClusterObject,
@@ -140,7 +141,8 @@ pub(crate) async fn restore_jobs(
     Ok(existing)
 }
 
-/// Returns the location of the backup that is being restored, if one of the `jobs` has found it by the name of its cluster.
+/// Returns the location of the backup that is being restored, if one of the `jobs` has found it by
+/// the name of its cluster.
 pub(crate) fn selected_backup(
     cluster: &ClusterObject,
     jobs: &[BackupJob],
@@ -157,7 +159,8 @@ pub(crate) fn selected_backup(
     })
 }
 
-/// Returns the file that a Job has found for a source; `None` if it did not search for one, or has not found it yet.
+/// Returns the file that a Job has found for a source; `None` if it did not search for one, or has
+/// not found it yet.
 async fn selected_file(
     reader: &Reader,
     namespace: &str,
@@ -172,7 +175,8 @@ async fn selected_file(
     Ok(found.map(|(file, _)| file_in(&source_location(source), file)))
 }
 
-/// Returns the file of a backup, with all archived changes, if it is complete and was not found corrupt.
+/// Returns the file of a backup, with all archived changes, if it is complete and was not found
+/// corrupt.
 pub(crate) async fn completed_backup_file(
     reader: &Reader,
     namespace: &str,
@@ -192,8 +196,9 @@ fn file_of(backup: MetaStoreBackup) -> BackupFile {
     }
 }
 
-/// Returns the Job that restores a backup or migrates another cluster's data, and the claim for the first member unless
-/// it exists. Empty if neither is possible now. `operator` is the user as which members authenticate the operator.
+/// Returns the Job that restores a backup or migrates another cluster's data, and the claim for the
+/// first member unless it exists. Empty if neither is possible now. `operator` is the user as which
+/// members authenticate the operator.
 pub(crate) fn initial_data_objects(observed: &ObservedCluster, operator: &str) -> Vec<Value> {
     let cluster = &observed.cluster;
     let bootstrap = cluster.spec.bootstrap.clone().unwrap_or_default();

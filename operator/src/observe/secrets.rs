@@ -1,5 +1,6 @@
-//! Secrets that the operator has read. It keeps only those that clusters use, and reads each by its name, which is all
-//! that it needs to be allowed. If it may also list Secrets, their versions show when to read one again.
+//! Secrets that the operator has read. It keeps only those that clusters use, and reads each by its
+//! name, which is all that it needs to be allowed. If it may also list Secrets, their versions show
+//! when to read one again.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -38,7 +39,8 @@ impl SecretCache {
         }
     }
 
-    /// Returns a Secret that has not changed since it was read, as far as is known; an outer `None` if it must be read.
+    /// Returns a Secret that has not changed since it was read, as far as is known; an outer `None`
+    /// if it must be read.
     pub(super) fn find(&self, namespace: &str, name: &str) -> Option<Option<Secret>> {
         let current = self.versions.as_ref();
         let current = current.and_then(|versions| versions.version(namespace, name));
@@ -65,7 +67,8 @@ impl SecretCache {
         }
     }
 
-    /// Stores a Secret that was just read. Before the map grows, Secrets that no cluster uses any more are removed.
+    /// Stores a Secret that was just read. Before the map grows, Secrets that no cluster uses any
+    /// more are removed.
     pub(super) fn store(&self, namespace: &str, name: &str, secret: Option<&Secret>) {
         let now = Instant::now();
         let secret = secret.cloned().map(|mut secret| {

@@ -9,8 +9,8 @@ use metastore_plan::{ClusterObject, ConditionUpdate, RecordedState, Task, TaskKi
 use super::cluster::created;
 use super::reader::Reader;
 
-/// Returns the final condition of a task that is never carried out: it is for another cluster, or has already run. `cluster` has the
-/// creation time and the history of the cluster that it names.
+/// Returns the final condition of a task that is never carried out: it is for another cluster, or
+/// has already run. `cluster` has the creation time and the history of the cluster that it names.
 pub(crate) fn rejection(
     task: &MetaStoreTask,
     cluster: Option<(i64, &[TaskRecord])>,

@@ -1,5 +1,5 @@
-//! Determines the progress of enabling TLS in a running cluster (`metastore_plan::certificates::tls_rollout`) from its pods and
-//! members.
+//! Determines the progress of enabling TLS in a running cluster
+//! (`metastore_plan::certificates::tls_rollout`) from its pods and members.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,8 @@ use super::cluster::cluster;
 use super::reader::Reader;
 use super::tls_support;
 
-/// Returns a cluster for controllers that connect to its members without observing it. `None` while it has no
-/// StatefulSet, because only that records whether members are reached with TLS.
+/// Returns a cluster for controllers that connect to its members without observing it. `None` while
+/// it has no StatefulSet, because only that records whether members are reached with TLS.
 pub(crate) async fn reachable_cluster(
     reader: &Reader,
     object: &MetaStoreCluster,
@@ -38,8 +38,8 @@ fn from_stateful_set(
     Some(cluster)
 }
 
-/// Returns the progress according to the StatefulSet's pod template, or to the existing pods if there is no
-/// StatefulSet. It determines how to connect to the members.
+/// Returns the progress according to the StatefulSet's pod template, or to the existing pods if
+/// there is no StatefulSet. It determines how to connect to the members.
 pub(crate) fn tls_state_from_pods(
     object: &MetaStoreCluster,
     set: Option<&StatefulSet>,
@@ -54,8 +54,8 @@ pub(crate) fn tls_state_from_pods(
         .unwrap_or_default()
         .iter()
         .flat_map(|container| container.args.iter().flatten());
-    // A cluster that was reached with TLS before is still reached with TLS, even if a change is reverted: the members
-    // authenticate the operator by its certificate.
+    // A cluster that was reached with TLS before is still reached with TLS, even if a change is
+    // reverted: the members authenticate the operator by its certificate.
     let endpoints = object
         .status
         .as_ref()
@@ -65,8 +65,8 @@ pub(crate) fn tls_state_from_pods(
     TlsRollout::of(&object.spec, accepted, was_secure)
 }
 
-/// Updates the progress in `cluster`, and records for each member with a plaintext peer URL whether it accepts TLS.
-/// `members` is `None` without a quorum.
+/// Updates the progress in `cluster`, and records for each member with a plaintext peer URL whether
+/// it accepts TLS. `members` is `None` without a quorum.
 pub(crate) async fn advance_tls(
     cluster: &mut ClusterObject,
     members: Option<&mut [Member]>,

@@ -1,6 +1,7 @@
-//! Checks whether members that are still reached with plaintext accept TLS. The check uses the members' certificate on
-//! the peer port and the operator's on the client port. So invalid certificates cause no outage: the members continue
-//! with plaintext until the certificates are corrected.
+//! Checks whether members that are still reached with plaintext accept TLS. The check uses the
+//! members' certificate on the peer port and the operator's on the client port. So invalid
+//! certificates cause no outage: the members continue with plaintext until the certificates are
+//! corrected.
 
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Secret;
@@ -40,7 +41,8 @@ pub(crate) async fn probe_tls(cluster: &ClusterObject, members: &mut [Member], t
     join_all(probes).await;
 }
 
-/// Returns a client with the certificate and the trusted CAs of a Secret; `None` if these are invalid.
+/// Returns a client with the certificate and the trusted CAs of a Secret; `None` if these are
+/// invalid.
 fn prober_from_secret(secret: &Secret) -> Option<TlsProber> {
     let pair = PemKeyPair {
         certificate: text_value(secret, "tls.crt")?,

@@ -1,5 +1,5 @@
-//! The key with which members sign JWTs (`auth.jwt`). The operator creates one unless the user provides it. Members read
-//! it from the Secret, and reload it when it changes.
+//! The key with which members sign JWTs (`auth.jwt`). The operator creates one unless the user
+//! provides it. Members read it from the Secret, and reload it when it changes.
 
 use k8s_openapi::api::core::v1::Secret;
 use metastore_plan::build::{is_owned_by, token_secret};
@@ -28,7 +28,8 @@ pub(super) async fn token_key_state(
         return Ok(TokenKeyState::Present);
     };
     let secret = reader.get::<Secret>(&cluster.namespace, &name).await?;
-    // An existing Secret of another owner remains unchanged, and is a conflict when the operator creates its own.
+    // An existing Secret of another owner remains unchanged, and is a conflict when the operator
+    // creates its own.
     let secret = secret.filter(|secret| is_trusted_secret(cluster, secret));
     if secret.is_none() && !is_user_provided(cluster) {
         return Ok(TokenKeyState::Missing);
@@ -48,7 +49,8 @@ fn is_user_provided(cluster: &ClusterObject) -> bool {
     jwt.is_some_and(|jwt| jwt.secret_name.is_some())
 }
 
-/// Returns whether a Secret with this name can be trusted: its creator could forge tokens for any user.
+/// Returns whether a Secret with this name can be trusted: its creator could forge tokens for any
+/// user.
 fn is_trusted_secret(cluster: &ClusterObject, secret: &Secret) -> bool {
     is_user_provided(cluster) || is_owned_by(cluster, &secret.metadata)
 }

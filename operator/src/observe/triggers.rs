@@ -1,4 +1,5 @@
-//! What triggers the controllers for clusters. They share one cache of the clusters, which are large objects.
+//! What triggers the controllers for clusters. They share one cache of the clusters, which are
+//! large objects.
 
 use std::future::ready;
 
@@ -16,11 +17,11 @@ use crate::runtime::configure_controller;
 pub(crate) enum Urgency {
     /// Immediately.
     Now,
-    /// Immediately, unless the controller finds nothing new that matters to it. The object is the cluster itself, and most of its
-    /// changes are writes of its status by the operator.
+    /// Immediately, unless the controller finds nothing new that matters to it. The object is the
+    /// cluster itself, and most of its changes are writes of its status by the operator.
     IfRelevant,
-    /// With its next regular pass, so that the operator and another client that keep changing the same object do not
-    /// compete without a pause.
+    /// With its next regular pass, so that the operator and another client that keep changing the
+    /// same object do not compete without a pause.
     NextPass,
 }
 
@@ -38,8 +39,8 @@ impl ClusterEvents {
         self.clusters.clone()
     }
 
-    /// Returns a controller for the clusters. `record` receives each change, and returns the cluster if the controller must
-    /// check immediately whether a pass is due.
+    /// Returns a controller for the clusters. `record` receives each change, and returns the
+    /// cluster if the controller must check immediately whether a pass is due.
     pub(crate) fn into_controller(
         self,
         arguments: &Arguments,

@@ -53,8 +53,9 @@ impl ObjectId {
 }
 
 impl ObjectVersions {
-    /// Returns the versions of those objects of a cluster that the operator does not watch but restores soon after a change.
-    /// A cluster has none if the operator may watch Secrets, unless it uses `monitoring` or cert-manager.
+    /// Returns the versions of those objects of a cluster that the operator does not watch but
+    /// restores soon after a change. A cluster has none if the operator may watch Secrets, unless
+    /// it uses `monitoring` or cert-manager.
     pub(crate) async fn of_unwatched(
         reader: &Reader,
         observed: &ObservedCluster,

@@ -89,8 +89,8 @@ fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
             .get(SIZE_ANNOTATION)
             .and_then(|size| volumes::parse_quantity(size)),
         has_source: claim.spec.as_ref().is_some_and(|spec| {
-            // Kubernetes sets the name of the volume when it binds any claim. One without a known capacity, such as
-            // a lost one, must not count as unbound.
+            // Kubernetes sets the name of the volume when it binds any claim. One without a known
+            // capacity, such as a lost one, must not count as unbound.
             let is_bound = capacity > 0 && annotations.contains_key(BOUND_BY_CONTROLLER);
             let names_volume = spec.volume_name.is_some() && !is_bound;
             let has_data = spec.data_source.is_some() || spec.data_source_ref.is_some();

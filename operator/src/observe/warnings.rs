@@ -1,4 +1,5 @@
-//! Problems of pods that Kubernetes reports only as events: a claim that gets no volume, and a volume that cannot be mounted.
+//! Problems of pods that Kubernetes reports only as events: a claim that gets no volume, and a
+//! volume that cannot be mounted.
 
 use std::collections::BTreeMap;
 
@@ -24,10 +25,12 @@ const POD_REASONS: [&str; 3] = [
     "FailedCreatePodSandBox",
 ];
 
-/// Seconds for which an event about a missing path is evidence. The kubelet repeats it at least every seven minutes.
+/// Seconds for which an event about a missing path is evidence. The kubelet repeats it at least
+/// every seven minutes.
 const MAX_EVIDENCE_AGE_SECONDS: i64 = 600;
 
-/// Adds the problems of pods that are stuck before their containers. Sends no request if there is no such pod.
+/// Adds the problems of pods that are stuck before their containers. Sends no request if there is
+/// no such pod.
 pub(super) async fn observe_warnings(
     reader: &Reader,
     observed: &mut ObservedCluster,
@@ -56,7 +59,8 @@ pub(super) async fn observe_warnings(
             if let Some(claim) = claim {
                 claim.has_missing_path = missing_path.is_some();
             }
-            // The containers ended with their node, so that is not what keeps them from running now.
+            // The containers ended with their node, so that is not what keeps them from running
+            // now.
             let error = missing_path.or_else(|| message(&events, &POD_REASONS));
             state.problem = error.map(PodProblem::NotStarted).or(state.problem.take());
         }
@@ -90,7 +94,8 @@ fn last_seen(event: &Event) -> Option<Timestamp> {
     times.into_iter().flatten().max()
 }
 
-/// Returns the kubelet's error if it has recently found that the path of this `local` or `hostPath` volume does not exist.
+/// Returns the kubelet's error if it has recently found that the path of this `local` or `hostPath`
+/// volume does not exist.
 fn missing_path_error(events: &[Event], volume: &str, now: Timestamp) -> Option<String> {
     let about_volume = format!("for volume \"{volume}\" : ");
     let errors = events.iter().filter_map(|event| {
@@ -135,7 +140,8 @@ mod tests {
     use super::*;
     use crate::testing::from_json;
 
-    /// Returns the error about the volume `pv-1` at 01:00, after containers that started at this minute.
+    /// Returns the error about the volume `pv-1` at 01:00, after containers that started at this
+    /// minute.
     fn missing_path(started_at: u8, events: &[(u8, &str, &str)]) -> Option<String> {
         let time = |minute: u8| format!("2026-01-01T00:{minute:02}:00Z");
         let event = |(minute, volume, error): &(u8, &str, &str)| {

@@ -27,7 +27,8 @@ pub(super) struct Workload {
 }
 
 impl Workload {
-    /// Reads the workload. Before the bootstrap, pods of a deleted cluster with the same name count as terminating.
+    /// Reads the workload. Before the bootstrap, pods of a deleted cluster with the same name count
+    /// as terminating.
     pub(super) async fn read(
         reader: &Reader,
         cluster: &ClusterObject,
@@ -63,8 +64,9 @@ impl Workload {
     }
 }
 
-/// Returns `minAvailable` of the cluster's disruption budget; 0 if there is none or the operator may not read it. It is
-/// also 0 if the budget was created for an earlier spec, because the user may have allowed a lower one since.
+/// Returns `minAvailable` of the cluster's disruption budget; 0 if there is none or the operator
+/// may not read it. It is also 0 if the budget was created for an earlier spec, because the user
+/// may have allowed a lower one since.
 pub(super) async fn min_available(
     reader: &Reader,
     object: &MetaStoreCluster,
@@ -87,8 +89,8 @@ fn is_terminating(pod: &Pod) -> bool {
     pod.metadata.deletion_timestamp.is_some()
 }
 
-/// Returns whether a pod belongs to the StatefulSet of a deleted cluster with the same name. Kubernetes will delete it
-/// soon, but until then its member responds.
+/// Returns whether a pod belongs to the StatefulSet of a deleted cluster with the same name.
+/// Kubernetes will delete it soon, but until then its member responds.
 fn belongs_to_deleted_cluster(pod: &Pod, set: Option<&str>) -> bool {
     let mut owners = pod.owner_references().iter();
     owners.any(|owner| owner.kind == "StatefulSet" && Some(owner.uid.as_str()) != set)

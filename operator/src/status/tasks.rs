@@ -11,8 +11,8 @@ use crate::apply::write_status;
 use crate::conditions::task_conditions;
 use crate::observe::{Observation, active_task, history_of, task_state};
 
-/// Records in the cluster's status which tasks have run, and the one that is about to. Returns the cluster with the
-/// stored status.
+/// Records in the cluster's status which tasks have run, and the one that is about to. Returns the
+/// cluster with the stored status.
 pub(crate) async fn record_tasks(
     client: Client,
     object: MetaStoreCluster,
@@ -29,7 +29,8 @@ pub(crate) async fn record_tasks(
     write_status(client, &object).await
 }
 
-/// Updates the status of the active task. `object` is the cluster with the history that [`record_tasks`] has stored.
+/// Updates the status of the active task. `object` is the cluster with the history that
+/// [`record_tasks`] has stored.
 pub(crate) async fn update_task_status(
     client: Client,
     object: &MetaStoreCluster,
@@ -52,8 +53,8 @@ pub(crate) async fn update_task_status(
     write_status(client, &task).await.map(drop)
 }
 
-/// Returns the status of a task that cannot start: the API server drops fields that the CRD of MetaStoreCluster does
-/// not have.
+/// Returns the status of a task that cannot start: the API server drops fields that the CRD of
+/// MetaStoreCluster does not have.
 pub(crate) fn unrecorded(task: &MetaStoreTask, now: &Time) -> TaskStatus {
     let mut status = task.status.clone().unwrap_or_default();
     let condition = ConditionUpdate {

@@ -1,5 +1,6 @@
-//! A CA as stored in its Secret, which no pod mounts. During a rotation the Secret contains both CAs. Each phase begins
-//! with a single write, so that the next operator can continue after a crash.
+//! A CA as stored in its Secret, which no pod mounts. During a rotation the Secret contains both
+//! CAs. Each phase begins with a single write, so that the next operator can continue after a
+//! crash.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -37,8 +38,8 @@ pub(crate) struct Ca {
     pub(crate) signer: PemKeyPair,
     /// The next CA, or the former one.
     pub(crate) other: Option<PemKeyPair>,
-    /// Cross-signed certificates: the former CA signs the current one, its predecessor signs the former one, and so on.
-    /// Many clients load their trusted CAs only when they start.
+    /// Cross-signed certificates: the former CA signs the current one, its predecessor signs the
+    /// former one, and so on. Many clients load their trusted CAs only when they start.
     cross_signed: String,
     /// The rotation request that led to this CA.
     rotated_for: Option<String>,
@@ -98,8 +99,8 @@ impl Ca {
         })
     }
 
-    /// Returns the trusted CA certificates. The issuing one comes first, so that a change of the issuer changes the
-    /// text.
+    /// Returns the trusted CA certificates. The issuing one comes first, so that a change of the
+    /// issuer changes the text.
     pub(crate) fn trust_bundle(&self) -> String {
         let other = self
             .other
@@ -114,7 +115,8 @@ impl Ca {
         format!("{leaf}{}", self.cross_signed)
     }
 
-    /// Returns the input for the decision about the next phase; `requested` is the current rotation request.
+    /// Returns the input for the decision about the next phase; `requested` is the current rotation
+    /// request.
     pub(crate) fn rotation_state(
         &self,
         requested: Option<&String>,
@@ -201,8 +203,8 @@ impl Ca {
         all.chain(earlier).collect()
     }
 
-    /// Returns the patch that writes this state into the Secret, unless another client has changed the Secret since it
-    /// was read.
+    /// Returns the patch that writes this state into the Secret, unless another client has changed
+    /// the Secret since it was read.
     pub(crate) fn patch(&self) -> Value {
         let part = |text: &String| ByteString(text.clone().into_bytes());
         let other = self.other.as_ref();

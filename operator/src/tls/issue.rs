@@ -8,8 +8,9 @@ use rcgen::{
 };
 use x509_parser::pem::parse_x509_pem;
 
-/// Maximum length of the chain of cross-signed CAs: a client that trusts the first one accepts the last one. Some
-/// clients reject much longer chains. CAs that earlier operators created allow only one.
+/// Maximum length of the chain of cross-signed CAs: a client that trusts the first one accepts the
+/// last one. Some clients reject much longer chains. CAs that earlier operators created allow only
+/// one.
 pub(crate) const MAX_CROSS_SIGNED: u8 = 3;
 const CA_LIFETIME: Duration = Duration::from_secs(3650 * 24 * 3600);
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(3600);
@@ -92,15 +93,16 @@ pub(crate) fn not_after(certificate: &str) -> Option<SystemTime> {
     Some(SystemTime::UNIX_EPOCH + Duration::from_secs(u64::try_from(end).ok()?))
 }
 
-/// Returns the time when the first certificate in a text was issued, to the second; `None` if there is none.
+/// Returns the time when the first certificate in a text was issued, to the second; `None` if there
+/// is none.
 pub(crate) fn issued_at(certificate: &str) -> Option<SystemTime> {
     let (_, pem) = parse_x509_pem(certificate.as_bytes()).ok()?;
     let begin = pem.parse_x509().ok()?.validity().not_before.timestamp();
     Some(SystemTime::UNIX_EPOCH + Duration::from_secs(u64::try_from(begin).ok()?) + MAX_CLOCK_SKEW)
 }
 
-/// Returns the common name of the first certificate in a text, as members read it; `None` if there is none. Of several
-/// names the last one counts: `server/transport/src/tls/names.rs`.
+/// Returns the common name of the first certificate in a text, as members read it; `None` if there
+/// is none. Of several names the last one counts: `server/transport/src/tls/names.rs`.
 pub(crate) fn common_name(certificate: &str) -> Option<String> {
     let (_, pem) = parse_x509_pem(certificate.as_bytes()).ok()?;
     let parsed = pem.parse_x509().ok()?;

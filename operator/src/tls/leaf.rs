@@ -41,9 +41,9 @@ pub(crate) fn new_certificate(
     Ok(secret)
 }
 
-/// Returns whether a certificate is valid for long enough and correct: its names, its key and its issuer. Otherwise a
-/// member could not restart after a user changed the Secret. If `is_paused` is set, only the remaining lifetime
-/// counts.
+/// Returns whether a certificate is valid for long enough and correct: its names, its key and its
+/// issuer. Otherwise a member could not restart after a user changed the Secret. If `is_paused` is
+/// set, only the remaining lifetime counts.
 pub(crate) fn is_still_valid(
     secret: &Secret,
     desired: &Certificate,

@@ -1,6 +1,6 @@
-//! Checks which certificate a member presents, and whether it accepts another one, with a TLS handshake and an HTTP
-//! request. In TLS 1.3 the client completes the handshake before the server has checked the client's certificate, so
-//! only a response confirms it.
+//! Checks which certificate a member presents, and whether it accepts another one, with a TLS
+//! handshake and an HTTP request. In TLS 1.3 the client completes the handshake before the server
+//! has checked the client's certificate, so only a response confirms it.
 
 use std::io;
 use std::sync::Arc;
@@ -38,8 +38,8 @@ pub(crate) fn host_and_port(url: &str) -> &str {
     url.rsplit("://").next().unwrap_or(url)
 }
 
-/// Returns whether `pair` is usable at this time: its key matches its first certificate, which `ca` itself has
-/// issued.
+/// Returns whether `pair` is usable at this time: its key matches its first certificate, which `ca`
+/// itself has issued.
 pub(crate) fn is_valid_pair(pair: &PemKeyPair, ca: &str, now: SystemTime) -> bool {
     TlsProber::new(ca, pair).is_ok() && check_issuer(&pair.certificate, ca, now).is_ok()
 }
@@ -58,7 +58,8 @@ fn check_issuer(certificate: &str, ca: &str, now: SystemTime) -> Result<(), Erro
 }
 
 impl TlsProber {
-    /// Trusts only the CAs in `ca_bundle`. Fails if the key of `pair` does not match its certificate.
+    /// Trusts only the CAs in `ca_bundle`. Fails if the key of `pair` does not match its
+    /// certificate.
     pub(crate) fn new(ca_bundle: &str, pair: &PemKeyPair) -> Result<Self, Error> {
         let config = client_config(ca_bundle, &pair.certificate, &pair.key)?;
         Ok(Self(TlsConnector::from(Arc::new(config))))
@@ -86,8 +87,8 @@ impl TlsProber {
     }
 }
 
-/// Returns the configuration of a client that trusts only the CAs in `ca_bundle`. Fails if the key does not match the
-/// certificate.
+/// Returns the configuration of a client that trusts only the CAs in `ca_bundle`. Fails if the key
+/// does not match the certificate.
 pub(crate) fn client_config(
     ca_bundle: &str,
     certificate: &str,

@@ -1,9 +1,9 @@
-//! Detects volumes that were made for another pod: copies, restored snapshots, and volumes of a renamed cluster. A member on such
-//! a volume would connect to the peers of the original, which cannot tell the two apart
-//! (docs/decisions/0059-copied-volumes.md).
+//! Detects volumes that were made for another pod: copies, restored snapshots, and volumes of a
+//! renamed cluster. A member on such a volume would connect to the peers of the original, which
+//! cannot tell the two apart (docs/decisions/0059-copied-volumes.md).
 //!
-//! The file `HOST` on the volume has the DNS name of its pod. A pod without a DNS name, such as that of a Job, checks and records
-//! nothing.
+//! The file `HOST` on the volume has the DNS name of its pod. A pod without a DNS name, such as
+//! that of a Job, checks and records nothing.
 
 use std::fs;
 use std::io;
@@ -19,7 +19,8 @@ const HOSTS_ENV: &str = "METASTORE_HOSTS_FILE";
 /// Separates the namespace from the domain of the Kubernetes cluster in the DNS name of a pod.
 const SERVICE_DOMAIN: &str = ".svc.";
 
-/// Returns the DNS name for which a volume with a member's data was made, if that is not the name of this pod.
+/// Returns the DNS name for which a volume with a member's data was made, if that is not the name
+/// of this pod.
 pub(crate) fn original_host(volume: &Path) -> Option<String> {
     let own = own_host()?;
     match recorded_host(volume) {
@@ -29,8 +30,9 @@ pub(crate) fn original_host(volume: &Path) -> Option<String> {
     }
 }
 
-/// Records that a volume belongs to this pod. If it was recorded for another pod, it loses its ID: a copy of that pod may have
-/// the annotations with which an empty volume joins the original cluster.
+/// Records that a volume belongs to this pod. If it was recorded for another pod, it loses its ID:
+/// a copy of that pod may have the annotations with which an empty volume joins the original
+/// cluster.
 pub(crate) fn record_host(volume: &Path) -> io::Result<()> {
     let Some(own) = own_host() else {
         return Ok(());
@@ -56,7 +58,8 @@ fn remove_if_exists(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Returns the DNS name of this pod, which the kubelet writes to `/etc/hosts` before the pod's `hostAliases`.
+/// Returns the DNS name of this pod, which the kubelet writes to `/etc/hosts` before the pod's
+/// `hostAliases`.
 fn own_host() -> Option<String> {
     let path = std::env::var(HOSTS_ENV).unwrap_or_else(|_| "/etc/hosts".into());
     let hosts = fs::read_to_string(path).ok()?;
@@ -73,8 +76,9 @@ fn recorded_host(volume: &Path) -> Option<String> {
     host.contains(SERVICE_DOMAIN).then(|| host.to_owned())
 }
 
-/// Returns the host of the peer URL with which the member started, for volumes without a record. A member that started alone is
-/// excluded: it may have been moved here by hand, and have run here ever since.
+/// Returns the host of the peer URL with which the member started, for volumes without a record. A
+/// member that started alone is excluded: it may have been moved here by hand, and have run here
+/// ever since.
 fn peer_host(volume: &Path) -> Option<String> {
     let identity = fs::read_to_string(volume.join(IDENTITY)).ok()?;
     let identity: Value = serde_json::from_str(&identity).ok()?;

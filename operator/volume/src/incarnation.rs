@@ -1,5 +1,5 @@
-//! Replaces a member's data during an in-place restore. The first pod that uses the new data switches its volume before it does
-//! anything else, so that no member starts with the former data.
+//! Replaces a member's data during an in-place restore. The first pod that uses the new data
+//! switches its volume before it does anything else, so that no member starts with the former data.
 //!
 //! ```text
 //! INCARNATION              incarnation of the data on the volume; 0 without the file
@@ -8,7 +8,8 @@
 //! data.before-<number>     the data that were replaced by those with that number
 //! ```
 //!
-//! The switch can be interrupted and repeated at any point. No data is deleted until a user requests it.
+//! The switch can be interrupted and repeated at any point. No data is deleted until a user
+//! requests it.
 
 use std::fs::{self, File};
 use std::io;
@@ -21,13 +22,13 @@ const INCARNATION_FILE: &str = "INCARNATION";
 const DATA: &str = "data";
 const FORMER_DATA_PREFIX: &str = "data.before-";
 
-/// Switches a volume to the data with this number, unless it already has these or later ones. A volume without restored
-/// data is empty afterwards.
+/// Switches a volume to the data with this number, unless it already has these or later ones. A
+/// volume without restored data is empty afterwards.
 pub(crate) fn switch_data(volume: &Path, incarnation: i64) -> io::Result<()> {
     let data = volume.join(DATA);
     if current_incarnation(volume)? < incarnation {
-        // The current data is the former one: the restored data is moved here only after the number has been
-        // written.
+        // The current data is the former one: the restored data is moved here only after the number
+        // has been written.
         if data.try_exists()? {
             rename(
                 &data,

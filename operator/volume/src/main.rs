@@ -6,22 +6,25 @@
 //! metastore-volume forget VOLUME        deletes the data that in-place restores have replaced; for users
 //! ```
 //!
-//! If the environment variables `POD_NAME` and `HALTED` are equal, `wait` does not exit: a user wants to inspect the
-//! volume while no member runs.
+//! If the environment variables `POD_NAME` and `HALTED` are equal, `wait` does not exit: a user
+//! wants to inspect the volume while no member runs.
 //!
-//! If the environment variable `INCARNATION` has a number, `look` first switches the volume to the data with that number.
+//! If the environment variable `INCARNATION` has a number, `look` first switches the volume to the
+//! data with that number.
 //!
-//! An empty volume gets a random ID, which is stored on it as `VOLUME`. The operator assigns a member's identity to this ID, so no
-//! other volume can use the identity, nor can this one after its content was deleted. A volume with a member's data needs no
-//! assignment: pods restart even if no operator runs.
+//! An empty volume gets a random ID, which is stored on it as `VOLUME`. The operator assigns a
+//! member's identity to this ID, so no other volume can use the identity, nor can this one after
+//! its content was deleted. A volume with a member's data needs no assignment: pods restart even if
+//! no operator runs.
 //!
-//! If the data on the volume were made for a pod with another DNS name, `look` reports that name, and `wait` does not exit.
+//! If the data on the volume were made for a pod with another DNS name, `look` reports that name,
+//! and `wait` does not exit.
 //!
-//! If the file with the member's identity is corrupt, both commands exit with the same code as a member with corrupt data, and the
-//! operator replaces the volume.
+//! If the file with the member's identity is corrupt, both commands exit with the same code as a
+//! member with corrupt data, and the operator replaces the volume.
 //!
-//! The binary only reads and writes files: the kubelet copies REPORT into the pod's status, and an annotation of the pod into
-//! ASSIGNED.
+//! The binary only reads and writes files: the kubelet copies REPORT into the pod's status, and an
+//! annotation of the pod into ASSIGNED.
 
 mod address;
 mod incarnation;
@@ -104,7 +107,8 @@ fn inspect_data(volume: &Path, member: &str) -> String {
 }
 
 fn wait_for_assignment(volume: &Path, assigned: &Path) -> io::Result<()> {
-    // The kernel ignores SIGTERM for the first process of a container unless a handler is registered.
+    // The kernel ignores SIGTERM for the first process of a container unless a handler is
+    // registered.
     let is_enabled = Arc::new(AtomicBool::new(true));
     register_conditional_shutdown(SIGTERM, EXIT_SIGTERM, is_enabled)?;
     if is_halted() {

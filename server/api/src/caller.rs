@@ -1,8 +1,9 @@
 //! Identifies the user of a request, and checks its permissions.
 //!
-//! Guarantees: a handler only passes on the [`Credentials`], and does not depend on the authentication method. Tokens
-//! never appear in logs, metrics or errors. Follows `AuthInfoFromCtx` and `doSerialize` in etcd's
-//! `server/etcdserver/v3_server.go`, and `AuthAdmin` in `api/v3rpc/auth.go`.
+//! Guarantees: a handler only passes on the [`Credentials`], and does not depend on the
+//! authentication method. Tokens never appear in logs, metrics or errors. Follows `AuthInfoFromCtx`
+//! and `doSerialize` in etcd's `server/etcdserver/v3_server.go`, and `AuthAdmin` in
+//! `api/v3rpc/auth.go`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -26,7 +27,8 @@ pub(crate) struct Credentials {
     pub(crate) token: Option<HeaderValue>,
     /// The common name of the connection's verified client certificate.
     pub(crate) common_name: Option<Arc<str>>,
-    /// Whether only authentication protects the port of the client, so that the call is refused without it.
+    /// Whether only authentication protects the port of the client, so that the call is refused
+    /// without it.
     pub(crate) requires_auth: bool,
     pub(crate) connection: Arc<ConnectionState>,
 }
@@ -57,7 +59,8 @@ impl Authorizer {
     /// Rejects a call that requires authentication while that is disabled.
     pub(crate) fn check_auth_enabled(&self, credentials: &Credentials) -> Result<(), RpcError> {
         if credentials.requires_auth && !self.node.view().is_auth_enabled() {
-            // Not etcd's `authentication is not enabled`, after which clients continue without a token.
+            // Not etcd's `authentication is not enabled`, after which clients continue without a
+            // token.
             let text = "metastore: this port refuses clients while authentication is disabled";
             return Err(RpcError::new(Code::FailedPrecondition, text));
         }
@@ -80,7 +83,8 @@ impl Authorizer {
         }
     }
 
-    /// Returns the user for a command, or None if authentication is disabled or there are no credentials.
+    /// Returns the user for a command, or None if authentication is disabled or there are no
+    /// credentials.
     pub(crate) async fn caller(
         &self,
         credentials: &Credentials,
@@ -131,7 +135,8 @@ impl Authorizer {
         }
     }
 
-    /// Executes a read that `check` allows. Repeats the check if permissions have changed meanwhile.
+    /// Executes a read that `check` allows. Repeats the check if permissions have changed
+    /// meanwhile.
     pub(crate) async fn read_authorized<T>(
         &self,
         credentials: &Credentials,
@@ -171,7 +176,8 @@ impl Authorizer {
         }
     }
 
-    /// Returns the user of a token for the log. Does not wait for a token that another member has just issued.
+    /// Returns the user of a token for the log. Does not wait for a token that another member has
+    /// just issued.
     pub(crate) fn known_user(&self, token: &HeaderValue) -> Option<Arc<str>> {
         let token = token::text(token)?;
         match &self.tokens {
@@ -191,8 +197,8 @@ impl Authorizer {
         let tokens = self.node.simple_tokens();
         let mut user = tokens.user_for_token(&hash, index);
         if user.is_none() {
-            // Another member may have issued the token, and this one may not have applied its log entry yet. This is rare,
-            // and each request has memory for this future.
+            // Another member may have issued the token, and this one may not have applied its log
+            // entry yet. This is rare, and each request has memory for this future.
             let applied = self.node.wait_applied(index);
             let applied = Box::pin(tokio::time::timeout(self.request_timeout, applied));
             applied.await.ok()?;

@@ -1,6 +1,7 @@
 //! Validates requests before they are executed, with etcd's errors.
 //!
-//! Follows `server/etcdserver/api/v3rpc/key.go` and the first checks in `server/etcdserver/v3_server.go`.
+//! Follows `server/etcdserver/api/v3rpc/key.go` and the first checks in
+//! `server/etcdserver/v3_server.go`.
 
 mod duplicate_keys;
 mod kv;

@@ -32,13 +32,15 @@ pub struct Options {
     pub extensive_metrics: bool,
     /// Time without a leader after which followers start an election (`--election-timeout`).
     pub election_timeout: Duration,
-    /// Unary requests that take longer are logged (`--warning-unary-request-duration`); zero disables it.
+    /// Unary requests that take longer are logged (`--warning-unary-request-duration`); zero
+    /// disables it.
     pub slow_request: Duration,
     /// Reads that take longer are logged (`--warning-apply-duration`).
     pub slow_read: Duration,
     /// The feature gates for the metrics.
     pub features: Vec<Feature>,
-    /// Interval of progress notifications for idle watches that request them (`--watch-progress-notify-interval`).
+    /// Interval of progress notifications for idle watches that request them
+    /// (`--watch-progress-notify-interval`).
     pub watch_progress_interval: Duration,
     /// Memory for requests that are received, wait or are executed.
     pub request_memory_bytes: usize,
@@ -46,7 +48,8 @@ pub struct Options {
     pub response_memory_bytes: u64,
     /// Maximum memory for one response that is built as a whole.
     pub max_response_memory_bytes: u64,
-    /// Time in which a client must read one MiB of a large response or a snapshot, if others wait for it.
+    /// Time in which a client must read one MiB of a large response or a snapshot, if others wait
+    /// for it.
     pub response_stall_timeout: Duration,
     /// Parses the peer URLs of a new member.
     pub read_peer_urls: ReadPeerUrls,
@@ -64,7 +67,8 @@ pub struct Options {
     pub tokens: TokenProvider,
     /// The cost of hashing a password (`--bcrypt-cost`).
     pub bcrypt_cost: u32,
-    /// Whether the common name of a client certificate is used as the user name (`--client-cert-auth`).
+    /// Whether the common name of a client certificate is used as the user name
+    /// (`--client-cert-auth`).
     pub users_by_certificate: bool,
 }
 
@@ -156,15 +160,16 @@ impl ClientApi {
         self.exporter.requests.resize(bytes);
     }
 
-    /// Changes [`Options::response_memory_bytes`] and [`Options::max_response_memory_bytes`]. Responses in progress keep their
-    /// memory.
+    /// Changes [`Options::response_memory_bytes`] and [`Options::max_response_memory_bytes`].
+    /// Responses in progress keep their memory.
     pub fn resize_response_budget(&self, bytes: u64, max_response_bytes: u64) {
         self.exporter.responses.resize(bytes, max_response_bytes);
     }
 }
 
 fn response_budget(node: Node, options: &Options) -> ResponseBudget {
-    // Half of the threads remain for other work. With two readers, one long sort does not stop all lists.
+    // Half of the threads remain for other work. With two readers, one long sort does not stop all
+    // lists.
     let readers = (tokio::runtime::Handle::current().metrics().num_workers() / 2).max(2);
     let needs_space = move || node.needs_retained_space();
     let budget = ResponseBudget::new(readers, options.response_stall_timeout, needs_space);

@@ -10,7 +10,8 @@ use metastore_metrics::Counter;
 use metastore_proto::metastorepb::ClientUsage;
 use parking_lot::Mutex;
 
-/// Maximum number of clients. A new one replaces the least busy one without a connection, or is counted with the others.
+/// Maximum number of clients. A new one replaces the least busy one without a connection, or is
+/// counted with the others.
 const MAX_CLIENTS: usize = 4096;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,5 +1,5 @@
-//! What a connection needs around hyper, whatever its requests mean: the socket, its buffers and timeouts, and the
-//! executor of its requests.
+//! What a connection needs around hyper, whatever its requests mean: the socket, its buffers and
+//! timeouts, and the executor of its requests.
 
 mod header_timeout;
 mod keepalive_timer;
@@ -44,8 +44,8 @@ pub(crate) struct ConnectionInfo<'a> {
     pub(crate) upgrades: &'a UpgradedConnections,
 }
 
-/// Runs connections that were upgraded to another protocol. They outlive the task of the HTTP connection, but not the
-/// port.
+/// Runs connections that were upgraded to another protocol. They outlive the task of the HTTP
+/// connection, but not the port.
 #[derive(Clone)]
 pub(crate) struct UpgradedConnections {
     pub(crate) tasks: TaskTracker,

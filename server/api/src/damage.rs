@@ -1,5 +1,5 @@
-//! Rejects the calls that a member cannot serve because of its files. Such a member reports no leader. The caller may not be
-//! authenticated yet, so the errors name no path.
+//! Rejects the calls that a member cannot serve because of its files. Such a member reports no
+//! leader. The caller may not be authenticated yet, so the errors name no path.
 
 use metastore_grpc::Code;
 use metastore_node::{Node, Severity};
@@ -13,7 +13,8 @@ pub(crate) fn check_damage(node: &Node, method: Method) -> Result<(), RpcError> 
     match (severity(node), method) {
         (_, Method::Status | Method::MemberList) | (Severity::Gone, Method::Snapshot) => Ok(()),
         (_, Method::Authenticate) if node.is_last_copy() => Ok(()),
-        // After `Unavailable`, etcdctl asks the same member again without end. A bad block gives this code, too.
+        // After `Unavailable`, etcdctl asks the same member again without end. A bad block gives
+        // this code, too.
         (severity, Method::Snapshot) => reject(severity, Code::Unknown),
         (severity, _) => reject(severity, Code::Unavailable),
     }

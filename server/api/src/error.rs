@@ -1,15 +1,17 @@
-//! The table of all errors that a request can return: etcd's messages and gRPC codes, and the mapping from the errors
-//! of the lower crates.
+//! The table of all errors that a request can return: etcd's messages and gRPC codes, and the
+//! mapping from the errors of the lower crates.
 //!
-//! The messages and codes are those of `api/v3rpc/rpctypes/error.go`, which clients compare literally. The mapping
-//! follows `server/etcdserver/api/v3rpc/util.go`. No other module of this crate contains messages of etcd.
+//! The messages and codes are those of `api/v3rpc/rpctypes/error.go`, which clients compare
+//! literally. The mapping follows `server/etcdserver/api/v3rpc/util.go`. No other module of this
+//! crate contains messages of etcd.
 
 use metastore_grpc::{Code, Status};
 use metastore_mvcc as mvcc;
 use metastore_node as node;
 use metastore_state_machine as state_machine;
 
-/// An error of a request. It is not a plain [`Status`], so that `?` can convert the errors of the lower crates.
+/// An error of a request. It is not a plain [`Status`], so that `?` can convert the errors of the
+/// lower crates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RpcError(Status);
 
@@ -51,7 +53,8 @@ impl From<RpcError> for Status {
 }
 
 impl std::fmt::Display for RpcError {
-    /// Formats the error like Go. etcd uses this format in `/health` and in the cancel reason of a watch.
+    /// Formats the error like Go. etcd uses this format in `/health` and in the cancel reason of a
+    /// watch.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
@@ -147,7 +150,8 @@ table! {
 
     UNKNOWN_METHOD = Unknown, "etcdserver: unknown method";
 
-    // This error has no specific code: etcd returns its client-side error here, which gRPC does not recognise.
+    // This error has no specific code: etcd returns its client-side error here, which gRPC does not
+    // recognise.
     TOO_MANY_REQUESTS = Unknown, "etcdserver: too many requests";
     NOT_ENOUGH_STARTED_MEMBERS = Unknown, "etcdserver: re-configuration failed due to not enough started members";
     LEADER_TRANSFER_TIMEOUT = Unknown, "etcdserver: request timed out, leader transfer took too long";
@@ -310,8 +314,8 @@ mod tests {
         );
     }
 
-    /// `toGRPCErrorMap` contains the client's `rpctypes.ErrTooManyRequests`, whose code gRPC does not recognise. Go
-    /// clients identify it by its message.
+    /// `toGRPCErrorMap` contains the client's `rpctypes.ErrTooManyRequests`, whose code gRPC does
+    /// not recognise. Go clients identify it by its message.
     #[test]
     fn too_many_requests_has_the_code_of_etcd() {
         let text = "etcdserver: too many requests";

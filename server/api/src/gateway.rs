@@ -4,8 +4,9 @@
 //! HTTP request ─► route ─► messages (JSON to protobuf) ─► Interceptor ─► reply (protobuf to JSON)
 //! ```
 //!
-//! Guarantees: the same paths, bodies, status codes and headers as in etcd (`server/embed/serve.go`, grpc-gateway
-//! 2.29). Requests are executed by the same handlers as over gRPC, in the same process.
+//! Guarantees: the same paths, bodies, status codes and headers as in etcd
+//! (`server/embed/serve.go`, grpc-gateway 2.29). Requests are executed by the same handlers as over
+//! gRPC, in the same process.
 
 mod json;
 mod messages;
@@ -86,7 +87,8 @@ pub(crate) fn convert_all(
     Ok(bytes + last.transpose()?.map_or(0, |wire| wire.len()))
 }
 
-/// Reads the headers of a request, which can open a WebSocket, for tests. Returns whether they are valid.
+/// Reads the headers of a request, which can open a WebSocket, for tests. Returns whether they are
+/// valid.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn read_headers<B>(request: &Request<B>) -> bool {
     let headers = request.headers();

@@ -1,5 +1,5 @@
-//! The HTTP endpoints on the client port (`server/etcdserver/api/etcdhttp`): health, version, metrics and variables, with
-//! the same content as in etcd.
+//! The HTTP endpoints on the client port (`server/etcdserver/api/etcdhttp`): health, version,
+//! metrics and variables, with the same content as in etcd.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -132,7 +132,8 @@ impl Endpoints {
         }
     }
 
-    /// Returns whether a client may expect to be authenticated by its certificate: the gateway accepts only tokens.
+    /// Returns whether a client may expect to be authenticated by its certificate: the gateway
+    /// accepts only tokens.
     fn sends_ignored_certificate(&self, client: Option<&Arc<str>>) -> bool {
         self.users_by_certificate
             && client.is_some_and(|name| !name.is_empty())

@@ -1,5 +1,6 @@
-//! The steps around the handler of every call, over gRPC or JSON: decides whether to accept it (learners, `hasleader`),
-//! and applies timeouts, metrics, spans and the log of slow requests. Follows etcd's `v3rpc/interceptor.go`.
+//! The steps around the handler of every call, over gRPC or JSON: decides whether to accept it
+//! (learners, `hasleader`), and applies timeouts, metrics, spans and the log of slow requests.
+//! Follows etcd's `v3rpc/interceptor.go`.
 
 mod leader_monitor;
 mod metadata;
@@ -68,12 +69,14 @@ struct CallMetadata {
 }
 
 impl Interceptor {
-    /// Cancels endless streams with etcd's error `server stopped`. Other requests in progress are finished.
+    /// Cancels endless streams with etcd's error `server stopped`. Other requests in progress are
+    /// finished.
     pub(crate) fn stop_streams(&self) {
         self.stopping.cancel();
     }
 
-    /// Accepts or rejects a gRPC request. `client` is the common name of the verified client certificate.
+    /// Accepts or rejects a gRPC request. `client` is the common name of the verified client
+    /// certificate.
     pub(crate) fn accept(
         &self,
         request: Request<MeteredBody>,
@@ -97,8 +100,9 @@ impl Interceptor {
 
     /// Executes an accepted gRPC request of a unary method.
     ///
-    /// The future contains all those that it awaits, and each request moves it to the heap. So the large futures of rare
-    /// requests are boxed, and the others borrow their arguments and are pinned where they are created.
+    /// The future contains all those that it awaits, and each request moves it to the heap. So the
+    /// large futures of rare requests are boxed, and the others borrow their arguments and are
+    /// pinned where they are created.
     pub(crate) async fn respond_unary(
         &self,
         call: &mut AcceptedCall,

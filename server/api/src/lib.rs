@@ -1,7 +1,8 @@
 //! The client API: etcd's gRPC services and HTTP endpoints on the client port.
 //!
-//! Guarantees: the same messages, codes, headers, endpoints and metric names as in etcd 3.7. This crate validates requests,
-//! calls the member (`metastore-node`) and encodes the responses; it makes no decisions about data.
+//! Guarantees: the same messages, codes, headers, endpoints and metric names as in etcd 3.7. This
+//! crate validates requests, calls the member (`metastore-node`) and encodes the responses; it
+//! makes no decisions about data.
 //!
 //! ```text
 //! serve ─► gRPC ────────────► interceptor ─► services ─► the member

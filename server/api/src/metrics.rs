@@ -53,7 +53,8 @@ impl Metrics {
         ranges.observe_duration(since.elapsed());
     }
 
-    /// Counts an invalid message on a stream of `api`. A disconnected client is not a failure (etcd: `isClientCtxErr`).
+    /// Counts an invalid message on a stream of `api`. A disconnected client is not a failure
+    /// (etcd: `isClientCtxErr`).
     pub(crate) fn stream_failed(&self, api: &str, status: &Status) {
         if !matches!(status.code(), Code::Canceled | Code::DeadlineExceeded) {
             self.stream_failures.with([api, "receive"]).inc();

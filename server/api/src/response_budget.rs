@@ -1,9 +1,12 @@
-//! Shares the memory for unsent responses, and the threads that read them, fairly between connections.
+//! Shares the memory for unsent responses, and the threads that read them, fairly between
+//! connections.
 //!
-//! Half of the budget is for responses that need little memory at a time: pages, and lists that are sent as they are read.
-//! The other half is for those that are built as a whole, so that a huge one never blocks the first kind.
+//! Half of the budget is for responses that need little memory at a time: pages, and lists that are
+//! sent as they are read. The other half is for those that are built as a whole, so that a huge one
+//! never blocks the first kind.
 //!
-//! Guarantees: a response is cut off only if its client is slow, and another request or the member needs what it has reserved.
+//! Guarantees: a response is cut off only if its client is slow, and another request or the member
+//! needs what it has reserved.
 
 mod pool;
 mod progress;
@@ -34,7 +37,8 @@ const WHOLE_FREE_FACTOR: u64 = 1;
 const MAX_SNAPSHOTS: u64 = 8;
 /// Size of the unread values of single keys from which their connection must wait.
 const VALUES_BYTES: u32 = 16 << 20;
-/// Maximum size of the writes of one connection that wait for memory for their responses. More are rejected.
+/// Maximum size of the writes of one connection that wait for memory for their responses. More are
+/// rejected.
 const WAITING_WRITES_KIB: u32 = 64 << 10;
 
 metrics! {
@@ -59,8 +63,8 @@ pub(crate) struct ResponseBudget {
 }
 
 impl ResponseBudget {
-    /// Creates an empty budget. Large reads use at most `readers` threads. Slow clients are cut off while
-    /// `needs_retained_space` returns true.
+    /// Creates an empty budget. Large reads use at most `readers` threads. Slow clients are cut off
+    /// while `needs_retained_space` returns true.
     pub(crate) fn new(
         readers: usize,
         stall_timeout: Duration,
@@ -199,8 +203,8 @@ impl ResponseShare {
         }
     }
 
-    /// Waits until a response may use this memory. The caller must not have another reservation, and must be polled while
-    /// it waits.
+    /// Waits until a response may use this memory. The caller must not have another reservation,
+    /// and must be polled while it waits.
     pub(crate) async fn reserve(&self, bytes: u64) -> Reservation {
         let share = if bytes <= MAX_PAGE_MEMORY {
             &self.pages
@@ -223,7 +227,8 @@ impl ResponseShare {
         }
     }
 
-    /// Like [`Self::reserve`], for a response of any size. Rejects one that would exhaust the member's memory even alone.
+    /// Like [`Self::reserve`], for a response of any size. Rejects one that would exhaust the
+    /// member's memory even alone.
     pub(crate) async fn reserve_whole(&self, bytes: u64) -> Result<Reservation, RpcError> {
         let limit = self.budget.max_response_memory.load(Relaxed);
         if bytes > limit {
@@ -235,7 +240,8 @@ impl ResponseShare {
         Ok(self.reserve(bytes).await)
     }
 
-    /// Counts a write of `size` bytes until the result is dropped. Rejects it if too many of this connection wait.
+    /// Counts a write of `size` bytes until the result is dropped. Rejects it if too many of this
+    /// connection wait.
     pub(crate) fn count_waiting_write(
         &self,
         size: usize,
@@ -245,7 +251,8 @@ impl ResponseShare {
         permit.map_err(|_| TOO_MANY_REQUESTS)
     }
 
-    /// Awaits the `admission` of a write of `size` bytes. If that must wait, others can use the reserved memory meanwhile.
+    /// Awaits the `admission` of a write of `size` bytes. If that must wait, others can use the
+    /// reserved memory meanwhile.
     pub(crate) async fn release_during<T>(
         &self,
         reservation: &mut Reservation,
@@ -267,7 +274,8 @@ impl ResponseShare {
         Ok(admitted)
     }
 
-    /// Returns a reservation for the value of a single key, unless the client has not read many earlier ones.
+    /// Returns a reservation for the value of a single key, unless the client has not read many
+    /// earlier ones.
     pub(crate) fn try_reserve_value(&self, bytes: u64) -> Option<Reservation> {
         let permit = self
             .values
@@ -297,8 +305,9 @@ impl ResponseShare {
         }
     }
 
-    /// Starts `read` on a thread for blocking work, in the turn of this connection. It needs a separate task: a stream is
-    /// not polled while its client does not read, and would block a turn.
+    /// Starts `read` on a thread for blocking work, in the turn of this connection. It needs a
+    /// separate task: a stream is not polled while its client does not read, and would block a
+    /// turn.
     pub(crate) fn read<T, F>(
         &self,
         read: F,

@@ -1,5 +1,6 @@
-//! The RPCs on the client port. The methods and their dispatch are generated from the rows of one table, so a method
-//! cannot exist without a handler, a permission, a rule for learners and a list of JSON paths.
+//! The RPCs on the client port. The methods and their dispatch are generated from the rows of one
+//! table, so a method cannot exist without a handler, a permission, a rule for learners and a list
+//! of JSON paths.
 
 mod table;
 
@@ -8,15 +9,17 @@ use metastore_grpc::Code;
 use crate::error::RpcError;
 pub(crate) use table::with_rpcs;
 
-/// The clients that may call a method while authentication is enabled (etcd: `AuthAdmin` in `api/v3rpc/auth.go`).
+/// The clients that may call a method while authentication is enabled (etcd: `AuthAdmin` in
+/// `api/v3rpc/auth.go`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Permission {
     /// Users with the role root. Is checked before the handler runs.
     Root,
     /// Every authenticated user. Is checked before the handler runs.
     AnyUser,
-    /// Nothing is checked before the handler runs, because the permission depends on the request, or because etcd reports
-    /// other errors first. The handler must check it, or propose a command, which the state machine checks.
+    /// Nothing is checked before the handler runs, because the permission depends on the request,
+    /// or because etcd reports other errors first. The handler must check it, or propose a command,
+    /// which the state machine checks.
     ByHandler,
     /// Clients without credentials, too.
     Public,
@@ -91,7 +94,8 @@ macro_rules! methods {
                 match self { $($(Self::$variant => &[$($path),*],)*)* }
             }
 
-            /// Returns the method of a path such as `/etcdserverpb.KV/Put`. An unknown one gets grpc-go's error.
+            /// Returns the method of a path such as `/etcdserverpb.KV/Put`. An unknown one gets
+            /// grpc-go's error.
             pub(crate) fn find(path: &str) -> Result<Self, RpcError> {
                 match path {
                     $($(concat!("/", $service, "/", $name) => Ok(Self::$variant),)*)*

@@ -1,8 +1,9 @@
-//! Serves connections on the client port: gRPC and HTTP/1.1 and HTTP/2, with or without TLS, on one listener.
+//! Serves connections on the client port: gRPC and HTTP/1.1 and HTTP/2, with or without TLS, on one
+//! listener.
 //!
-//! Guarantees: a connection that sends invalid data, stalls or breaks does not affect others. Idle connections cost
-//! only memory. On shutdown no new connections are accepted, requests in progress are finished within a time limit, and
-//! then the port is closed.
+//! Guarantees: a connection that sends invalid data, stalls or breaks does not affect others. Idle
+//! connections cost only memory. On shutdown no new connections are accepted, requests in progress
+//! are finished within a time limit, and then the port is closed.
 
 mod connection;
 
@@ -22,8 +23,8 @@ use crate::client_api::ClientApi;
 use crate::connection::{Socket, UpgradedConnections};
 use connection::ConnectionContext;
 
-/// Provides the current TLS configuration. It is called for each connection, so certificates can be replaced at any
-/// time.
+/// Provides the current TLS configuration. It is called for each connection, so certificates can be
+/// replaced at any time.
 ///
 /// The configuration must offer `h2` and `http/1.1` in ALPN.
 pub trait TlsSource: Send + Sync + 'static {
@@ -69,9 +70,11 @@ pub struct ClientListener {
 
 #[derive(Debug, Clone)]
 pub struct ConnectionOptions {
-    /// Maximum number of concurrent requests and streams on one connection (`--max-concurrent-streams`).
+    /// Maximum number of concurrent requests and streams on one connection
+    /// (`--max-concurrent-streams`).
     pub max_concurrent_streams: u32,
-    /// Interval of keep-alive pings to an idle client (`--grpc-keepalive-interval`); `None` disables them.
+    /// Interval of keep-alive pings to an idle client (`--grpc-keepalive-interval`); `None`
+    /// disables them.
     pub keepalive_interval: Option<Duration>,
     /// Timeout of a keep-alive ping (`--grpc-keepalive-timeout`).
     pub keepalive_timeout: Duration,
@@ -95,8 +98,8 @@ impl Default for ConnectionOptions {
 }
 
 impl ClientListener {
-    /// Serves the API until `stop` is cancelled. Then it cancels endless streams, finishes the requests in progress and
-    /// returns. The listener is closed before.
+    /// Serves the API until `stop` is cancelled. Then it cancels endless streams, finishes the
+    /// requests in progress and returns. The listener is closed before.
     pub async fn serve(
         self,
         api: Arc<ClientApi>,
@@ -146,7 +149,8 @@ impl ClientListener {
     }
 }
 
-/// Serves one connection that the caller has accepted, without TLS, until it is closed. All protocols are supported.
+/// Serves one connection that the caller has accepted, without TLS, until it is closed. All
+/// protocols are supported.
 pub async fn serve_stream<S>(api: Arc<ClientApi>, options: ConnectionOptions, stream: S)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,

@@ -1,4 +1,5 @@
-//! etcd's services, one module each, and the dispatch of a call to the handler in its row of [`crate::rpc`].
+//! etcd's services, one module each, and the dispatch of a call to the handler in its row of
+//! [`crate::rpc`].
 //!
 //! All handlers of a kind have the same parameters after `&self` and `&Credentials`:
 //!
@@ -151,8 +152,8 @@ impl Services {
         }
     }
 
-    /// Checks the permission of a unary method, then runs its handler. Is not inlined, so that frequent calls need no
-    /// stack for the futures of rare ones.
+    /// Checks the permission of a unary method, then runs its handler. Is not inlined, so that
+    /// frequent calls need no stack for the futures of rare ones.
     #[inline(never)]
     fn boxed<'a, R: Into<UnaryResponse>, F: Future<Output = Result<R, RpcError>> + Send>(
         &'a self,
@@ -165,8 +166,8 @@ impl Services {
             self.authorizer
                 .authorize(method.permission(), credentials)
                 .await?;
-            // A decoded request can be a copy, which only its message keeps in the budget for requests. The exceptions can wait
-            // for long, and drop both before that.
+            // A decoded request can be a copy, which only its message keeps in the budget for
+            // requests. The exceptions can wait for long, and drop both before that.
             let _counted = match method {
                 Method::Authenticate | Method::Lock | Method::Campaign => None,
                 _ => Some(message.clone()),
@@ -176,7 +177,8 @@ impl Services {
     }
 }
 
-/// The arm of a row in [`Services::call`]. An `inline` method with another permission matches no rule.
+/// The arm of a row in [`Services::call`]. An `inline` method with another permission matches no
+/// rule.
 macro_rules! unary_arm {
     (Unary inline ByHandler, $boxed:expr, $handler:expr) => {
         return $handler.await.map(Into::into)
@@ -189,8 +191,8 @@ macro_rules! unary_arm {
     };
 }
 
-/// The arm of a row in [`Services::stream`]. A stream can stay open for long, and must not need the memory of the largest
-/// method.
+/// The arm of a row in [`Services::stream`]. A stream can stay open for long, and must not need the
+/// memory of the largest method.
 macro_rules! stream_arm {
     (Unary, $($unused:tt)*) => {
         Err(WRONG_KIND)

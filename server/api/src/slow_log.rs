@@ -1,8 +1,8 @@
 //! Logs slow requests with the messages and fields of etcd (`server/etcdserver/txn/util.go`,
 //! `server/etcdserver/api/v3rpc/interceptor.go`), and with their client and user.
 //!
-//! Guarantees: values, passwords and tokens are never logged. A request that is not slow costs a reference to its encoded
-//! message; it is decoded again only for the log.
+//! Guarantees: values, passwords and tokens are never logged. A request that is not slow costs a
+//! reference to its encoded message; it is decoded again only for the log.
 
 use std::fmt::{self, Display, from_fn};
 use std::net::SocketAddr;
@@ -38,7 +38,8 @@ pub(crate) struct SlowLog {
     pub(crate) slow_read: Duration,
 }
 
-/// Logs a unary request that takes longer than `--warning-unary-request-duration`, also if the client cancels it.
+/// Logs a unary request that takes longer than `--warning-unary-request-duration`, also if the
+/// client cancels it.
 pub(crate) struct SlowRequestGuard<'a> {
     log: &'a SlowLog,
     credentials: &'a Credentials,
@@ -119,8 +120,8 @@ impl Drop for SlowRequestGuard<'_> {
 }
 
 impl SlowLog {
-    /// Logs a range or a read-only transaction that took longer than `--warning-apply-duration`, including the time for
-    /// waiting for the leader.
+    /// Logs a range or a read-only transaction that took longer than `--warning-apply-duration`,
+    /// including the time for waiting for the leader.
     #[cold]
     pub(crate) fn warn_slow_read(
         &self,
@@ -191,8 +192,8 @@ impl Stats {
 }
 
 impl KvRequest {
-    /// Returns the numbers for a request of `size` encoded bytes. Of a transaction with a response, only the executed
-    /// branch counts.
+    /// Returns the numbers for a request of `size` encoded bytes. Of a transaction with a response,
+    /// only the executed branch counts.
     fn stats(&self, size: usize, response: Option<&UnaryResponse>) -> Stats {
         let number = |tag| {
             let mut fields = response.into_iter().flat_map(response_fields);
@@ -285,7 +286,8 @@ struct Field {
     content: Bytes,
 }
 
-/// Returns the fields of a response without copying it: it can be very large. Its chunks consist of whole fields.
+/// Returns the fields of a response without copying it: it can be very large. Its chunks consist of
+/// whole fields.
 fn response_fields(response: &UnaryResponse) -> impl Iterator<Item = Field> {
     response.message.clone().into_content().flat_map(fields)
 }

@@ -1,8 +1,9 @@
-//! The kinds of authentication tokens, and the format of simple ones (etcd: `server/auth/simple_token.go`, `jwt.go`).
+//! The kinds of authentication tokens, and the format of simple ones (etcd:
+//! `server/auth/simple_token.go`, `jwt.go`).
 //!
-//! A simple token consists of 32 random bytes in Base64, a dot, and the index of the log entry that published it.
-//! Members store only its hash. The index tells another member how much of the log it must have applied before it can
-//! reject the token as unknown.
+//! A simple token consists of 32 random bytes in Base64, a dot, and the index of the log entry that
+//! published it. Members store only its hash. The index tells another member how much of the log it
+//! must have applied before it can reject the token as unknown.
 
 use std::sync::Arc;
 
@@ -29,7 +30,8 @@ pub enum TokenProvider {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenClaims {
     pub user: String,
-    /// The auth revision at which it was issued. The token is invalid after the revision has changed.
+    /// The auth revision at which it was issued. The token is invalid after the revision has
+    /// changed.
     pub auth_revision: u64,
 }
 

@@ -1,8 +1,10 @@
-//! OpenTelemetry spans of requests with etcd's names (`--enable-distributed-tracing`): one for the gRPC call (like
-//! `otelgrpc`), in it one for the operation, and in that one for each step that it waited for.
+//! OpenTelemetry spans of requests with etcd's names (`--enable-distributed-tracing`): one for the
+//! gRPC call (like `otelgrpc`), in it one for the operation, and in that one for each step that it
+//! waited for.
 //!
-//! Guarantees: if tracing is disabled, it costs one check of an `Option`. Spans are children of the client's span in
-//! `traceparent`. They contain keys, truncated to [`operation::KEY_BYTES`], but never values, passwords or tokens.
+//! Guarantees: if tracing is disabled, it costs one check of an `Option`. Spans are children of the
+//! client's span in `traceparent`. They contain keys, truncated to [`operation::KEY_BYTES`], but
+//! never values, passwords or tokens.
 
 mod operation;
 
@@ -32,7 +34,8 @@ pub struct RequestTracer {
 pub(crate) type Span = Context;
 
 impl RequestTracer {
-    /// Creates spans with `tracer`. `propagator` reads their parents from the metadata of a request.
+    /// Creates spans with `tracer`. `propagator` reads their parents from the metadata of a
+    /// request.
     pub fn new(
         tracer: BoxedTracer,
         propagator: impl TextMapPropagator + Send + Sync + 'static,

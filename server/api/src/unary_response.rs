@@ -1,7 +1,7 @@
 //! The response of a unary method, and how a large one is sent.
 //!
-//! Guarantees: a large response keeps its reservation until the connection has written its last byte, or until it is cut
-//! off because others wait for its slow client.
+//! Guarantees: a large response keeps its reservation until the connection has written its last
+//! byte, or until it is cut off because others wait for its slow client.
 
 use std::sync::Arc;
 
@@ -16,7 +16,8 @@ use crate::response_budget::{MAX_UNCOUNTED_BYTES, Progress, Reservation};
 
 /// A client makes progress whenever it has read this number of bytes.
 const SLICE_BYTES: usize = 64 << 10;
-/// The slices of a larger buffer are copied, because the connection can keep a slice after the response was cut off.
+/// The slices of a larger buffer are copied, because the connection can keep a slice after the
+/// response was cut off.
 const MAX_SHARED_BYTES: usize = 2 << 20;
 /// A list that is compressed needs this multiple of its size: its parts, and a buffer that grows.
 const COMPRESSION_FACTOR: u64 = 3;
@@ -127,7 +128,8 @@ impl UnaryResponse {
         ))
     }
 
-    /// Creates the gRPC response. Must be called by the request, which is cancelled if others wait for its slow client.
+    /// Creates the gRPC response. Must be called by the request, which is cancelled if others wait
+    /// for its slow client.
     pub(crate) async fn into_large_grpc(
         self,
         encoding: Encoding,
@@ -159,8 +161,8 @@ impl<G> AsRef<[u8]> for Slice<G> {
     }
 }
 
-/// Returns the slices of a body. It ends only after the connection has written them, so that the request can be cancelled
-/// until then. Must be called by that request.
+/// Returns the slices of a body. It ends only after the connection has written them, so that the
+/// request can be cancelled until then. Must be called by that request.
 pub(crate) fn send_reserved(
     parts: impl Stream<Item = Result<Bytes, RpcError>> + Send + 'static,
     reservation: Reservation,

@@ -1,14 +1,14 @@
 //! Reads and writes files of bbolt, the database in which etcd stores its data.
 //!
-//! Guarantees: bbolt 1.3 and later and etcd's tools can read the files that are written here. A file is written in one
-//! pass over sorted entries; that takes the memory of one page, and of one key for each page of a bucket. A corrupt or
-//! unknown file causes an error, never a panic or an endless loop. Follows `internal/common` and `tx.go` of
-//! go.etcd.io/bbolt v1.4.
+//! Guarantees: bbolt 1.3 and later and etcd's tools can read the files that are written here. A
+//! file is written in one pass over sorted entries; that takes the memory of one page, and of one
+//! key for each page of a bucket. A corrupt or unknown file causes an error, never a panic or an
+//! endless loop. Follows `internal/common` and `tx.go` of go.etcd.io/bbolt v1.4.
 //!
-//! A file consists of pages. The first two are meta pages, which contain the page number of the root bucket's tree; the
-//! valid one with the greater transaction id is used. A bucket is a B+tree of pages, and the values of the root bucket
-//! refer to the other buckets. Content that is larger than a page continues in the following pages. Numbers are
-//! little-endian.
+//! A file consists of pages. The first two are meta pages, which contain the page number of the
+//! root bucket's tree; the valid one with the greater transaction id is used. A bucket is a B+tree
+//! of pages, and the values of the root bucket refer to the other buckets. Content that is larger
+//! than a page continues in the following pages. Numbers are little-endian.
 
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]

@@ -1,8 +1,10 @@
 //! The layout of pages (bbolt's `internal/common/page.go`, `meta.go`, `bucket.go`).
 
-/// Size of the pages that are written: the one that bbolt uses on a host with memory pages of 4 KiB.
+/// Size of the pages that are written: the one that bbolt uses on a host with memory pages of 4
+/// KiB.
 pub(crate) const PAGE_BYTES: usize = 4096;
-/// Bytes of a page's header: number (8), kind (2), count of elements (2), count of overflow pages (4).
+/// Bytes of a page's header: number (8), kind (2), count of elements (2), count of overflow pages
+/// (4).
 pub(crate) const HEADER_BYTES: usize = 16;
 /// Bytes of an element of either kind, without its key and value.
 pub(crate) const ELEMENT_BYTES: usize = 16;

@@ -10,7 +10,8 @@ use crate::page::{
     u64_at,
 };
 
-/// Valid page sizes: the memory page sizes of all hosts that bbolt supports, and sizes that a user can configure.
+/// Valid page sizes: the memory page sizes of all hosts that bbolt supports, and sizes that a user
+/// can configure.
 const PAGE_BYTES: std::ops::RangeInclusive<usize> = 512..=1 << 20;
 /// No valid tree is deeper, because each page of bbolt has at least two keys.
 const MAX_TREE_DEPTH: usize = 64;
@@ -69,7 +70,8 @@ impl Database {
     /// Opens a file and ignores the bytes after its last complete page.
     ///
     /// # Errors
-    /// Returns [`Error::NotBbolt`] if there is no valid meta page, and [`Error::Truncated`] if pages are missing.
+    /// Returns [`Error::NotBbolt`] if there is no valid meta page, and [`Error::Truncated`] if
+    /// pages are missing.
     pub fn open(file: File) -> Result<Self, Error> {
         let length = file.metadata()?.len();
         let meta = newest_meta(&file, length)?;
@@ -111,8 +113,8 @@ impl Database {
         Ok(Some(self.bucket_from_value(&value)?))
     }
 
-    /// Visits all buckets and their entries in ascending order until `visit` breaks. Reads each page once, so the duration
-    /// depends only on the size of the file.
+    /// Visits all buckets and their entries in ascending order until `visit` breaks. Reads each
+    /// page once, so the duration depends only on the size of the file.
     ///
     /// # Errors
     /// Fails like [`Bucket::for_each`], also if several buckets share a page.
@@ -190,10 +192,12 @@ impl Database {
 }
 
 impl Bucket<'_> {
-    /// Visits the entries in ascending order of their keys until `visit` breaks. Skips nested buckets.
+    /// Visits the entries in ascending order of their keys until `visit` breaks. Skips nested
+    /// buckets.
     ///
     /// # Errors
-    /// Fails if a page cannot be read or is corrupt, if keys are out of order, or if pages form a cycle.
+    /// Fails if a page cannot be read or is corrupt, if keys are out of order, or if pages form a
+    /// cycle.
     pub fn for_each(&self, visit: &mut EntryVisitor<'_>) -> Result<(), Error> {
         let mut remaining_pages = self.database.pages;
         self.visit_entries(&mut remaining_pages, visit)
@@ -337,9 +341,9 @@ fn corrupt(page: u64, what: &'static str) -> Error {
     Error::Corrupt { page, what }
 }
 
-/// Returns the valid meta page with the greater transaction id. The position of the second one depends on the page
-/// size, which the first one contains. If the first one is corrupt, all page sizes are tried (bbolt's
-/// `db.getPageSize`).
+/// Returns the valid meta page with the greater transaction id. The position of the second one
+/// depends on the page size, which the first one contains. If the first one is corrupt, all page
+/// sizes are tried (bbolt's `db.getPageSize`).
 fn newest_meta(file: &File, length: u64) -> Result<Meta, Error> {
     let meta_at = |offset: u64| -> Result<Option<Meta>, Error> {
         let mut bytes = [0; HEADER_BYTES + META_BYTES];

@@ -11,8 +11,8 @@ const FREELIST: u64 = 2;
 /// The minimum number of keys in a branch that bbolt accepts.
 const MIN_BRANCH_KEYS: usize = 2;
 
-/// Writes the pages of a file except the first two. Their content is known only when all others are written: see
-/// [`FileHeader`].
+/// Writes the pages of a file except the first two. Their content is known only when all others are
+/// written: see [`FileHeader`].
 pub struct Writer<W> {
     pages: PageWriter<W>,
     /// Names and root pages of the buckets that are complete.

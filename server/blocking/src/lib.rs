@@ -1,11 +1,13 @@
 //! Threads, and calls that block one.
 //!
-//! The crates of a member use these instead of the same items of std, parking_lot and tokio. Without the feature
-//! `simulation`, they are the same. With it, a simulation can run all threads of its members as coroutines on one
-//! thread, in an order that its seed determines, and with tokio's paused clock.
+//! The crates of a member use these instead of the same items of std, parking_lot and tokio.
+//! Without the feature `simulation`, they are the same. With it, a simulation can run all threads
+//! of its members as coroutines on one thread, in an order that its seed determines, and with
+//! tokio's paused clock.
 //!
-//! Guarantees: threads that belong to no simulation are those of the operating system, even with the feature. With
-//! `start_runtime` and [`reserve_threads`], a member continues while the operating system refuses new threads.
+//! Guarantees: threads that belong to no simulation are those of the operating system, even with
+//! the feature. With `start_runtime` and [`reserve_threads`], a member continues while the
+//! operating system refuses new threads.
 
 #[cfg(feature = "tokio")]
 mod runtime;

@@ -1,8 +1,8 @@
 //! Runtimes that always have threads for blocking work.
 //!
-//! tokio starts these threads on demand, and ends all that are idle. If the operating system refuses a thread, the work
-//! waits for an existing one, and tokio panics if there is none. It has no setting for a minimum, so a task uses some
-//! threads regularly.
+//! tokio starts these threads on demand, and ends all that are idle. If the operating system
+//! refuses a thread, the work waits for an existing one, and tokio panics if there is none. It has
+//! no setting for a minimum, so a task uses some threads regularly.
 
 use std::io;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ const MIN_BLOCKING_THREADS: usize = 3;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(40);
 
-/// Builds a runtime with I/O and timers, whose blocking work continues while the process cannot start threads.
+/// Builds a runtime with I/O and timers, whose blocking work continues while the process cannot
+/// start threads.
 pub fn start_runtime(builder: &mut Builder) -> io::Result<Runtime> {
     let runtime = builder
         .enable_all()

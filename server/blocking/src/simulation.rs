@@ -1,7 +1,8 @@
 //! Threads that a simulation runs as coroutines.
 //!
-//! Each thread has its own stack and is polled by a task of the tokio runtime that was current when it was started. When
-//! the thread has to wait, the task waits instead, so other tasks continue, and tokio's paused clock can advance.
+//! Each thread has its own stack and is polled by a task of the tokio runtime that was current when
+//! it was started. When the thread has to wait, the task waits instead, so other tasks continue,
+//! and tokio's paused clock can advance.
 
 mod condvar;
 mod coroutine;
@@ -18,7 +19,8 @@ thread_local! {
     static IS_SIMULATED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Makes the calling thread run a simulation until it ends: all threads that it starts from now on are coroutines.
+/// Makes the calling thread run a simulation until it ends: all threads that it starts from now on
+/// are coroutines.
 pub fn enter() {
     IS_SIMULATED.set(true);
 }

@@ -20,8 +20,8 @@ impl TaskThread {
         self.0.handle()
     }
 
-    /// Stops the tasks without waiting for them. Otherwise, dropping this would block until they have stopped, which is
-    /// not allowed in a task of another runtime.
+    /// Stops the tasks without waiting for them. Otherwise, dropping this would block until they
+    /// have stopped, which is not allowed in a task of another runtime.
     pub fn shutdown_background(self) {
         self.0.shutdown_background();
     }

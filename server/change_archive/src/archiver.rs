@@ -1,9 +1,10 @@
 //! Archives the changes of a cluster.
 //!
-//! A restarted archiver resumes after the last file if the cluster still has the same history. After a recovery or a
-//! restore it may have another one with the same revisions.
+//! A restarted archiver resumes after the last file if the cluster still has the same history.
+//! After a recovery or a restore it may have another one with the same revisions.
 //!
-//! Guarantees that complete transactions that were received are written, even if the cluster never responds again.
+//! Guarantees that complete transactions that were received are written, even if the cluster never
+//! responds again.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -33,7 +34,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_PENDING_BYTES: usize = 1 << 20;
 /// Interval between two probes, which show whether changes arrive when they are made.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time for which the watch and the next file wait for a probe, so that a file has the TTLs of its leases.
+/// Time for which the watch and the next file wait for a probe, so that a file has the TTLs of its
+/// leases.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which the next file waits for the TTLs of leases that no probe has requested.
 const LEASE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -49,7 +51,8 @@ const HASH_INTERVAL: Duration = Duration::from_secs(3600);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ArchiveProgress {
-    /// The files contain everything up to this revision, and the cluster had no newer revision at the last request.
+    /// The files contain everything up to this revision, and the cluster had no newer revision at
+    /// the last request.
     UpToDate(i64),
     /// The files contain everything up to this revision, and the cluster may have newer ones.
     CatchingUp(i64),
@@ -94,8 +97,8 @@ impl LossKind {
     }
 }
 
-/// Archives all changes after the revision `after`, or after the existing files, until `observe` returns false. A
-/// change is written after at most `every`.
+/// Archives all changes after the revision `after`, or after the existing files, until `observe`
+/// returns false. A change is written after at most `every`.
 ///
 /// # Errors
 /// [`HistoryLost`], the existing files cannot be read, or the last one cannot be written.
@@ -150,7 +153,8 @@ impl ChangeArchiver<'_> {
         observe: &mut ProgressCallback<'_>,
     ) -> anyhow::Result<()> {
         self.flush(observe)?;
-        // The archive is up to date if it has `expected`, the cluster's revision at the previous write.
+        // The archive is up to date if it has `expected`, the cluster's revision at the previous
+        // write.
         let (mut watch, mut expected) = self.resume_watch(source).await?;
         let mut reported = expected;
         let mut hash = Box::pin(self.next_hash(source));
@@ -160,7 +164,8 @@ impl ChangeArchiver<'_> {
         let mut last_probed = Instant::now();
         let mut last_written = None::<Instant>;
         let mut stopping = None::<Instant>;
-        // The last file must have the revision of the first probe that begins after the request to stop.
+        // The last file must have the revision of the first probe that begins after the request to
+        // stop.
         let mut is_final_probe = false;
         let mut final_revision = None;
         loop {
@@ -282,8 +287,8 @@ impl ChangeArchiver<'_> {
         }
     }
 
-    /// Starts a watch after the archived changes, if they belong to the cluster's history. Also returns the cluster's
-    /// revision.
+    /// Starts a watch after the archived changes, if they belong to the cluster's history. Also
+    /// returns the cluster's revision.
     async fn resume_watch<S: ChangeSource>(
         &mut self,
         source: &S,
@@ -326,8 +331,9 @@ impl ChangeArchiver<'_> {
         Ok((watch, current))
     }
 
-    /// Returns a member's next hash of all keys; none if it returns none. The first one is that of the revision where the
-    /// archiver starts, so that a restore can compare it whatever its target is.
+    /// Returns a member's next hash of all keys; none if it returns none. The first one is that of
+    /// the revision where the archiver starts, so that a restore can compare it whatever its target
+    /// is.
     fn next_hash<'s, S: ChangeSource>(
         &self,
         source: &'s S,
@@ -377,7 +383,8 @@ async fn wait_for<F: Future>(future: &mut Option<Pin<Box<F>>>) -> F::Output {
     }
 }
 
-/// Requests the cluster's revisions, and the TTLs of `leases`. It is known to have compacted up to `compacted`.
+/// Requests the cluster's revisions, and the TTLs of `leases`. It is known to have compacted up to
+/// `compacted`.
 async fn probe(
     source: &impl ChangeSource,
     compacted: i64,
@@ -407,7 +414,8 @@ async fn read_ttls(
     Ok(ttls)
 }
 
-/// Reads the last change of the revision with which a watch starts, and the changes in the same response.
+/// Reads the last change of the revision with which a watch starts, and the changes in the same
+/// response.
 async fn read_up_to(
     archived: i64,
     watch: &mut impl ChangeWatch,

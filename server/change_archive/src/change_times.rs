@@ -1,5 +1,5 @@
-//! The times of the replayed revisions, to the second, so that the memory does not follow the number
-//! of changes.
+//! The times of the replayed revisions, to the second, so that the memory does not follow the
+//! number of changes.
 
 use crate::timeline::ReachedTime;
 

@@ -99,7 +99,8 @@ impl ArchiveDirectory {
         sync_parent(to)
     }
 
-    /// Returns the disk space of the files that this value and its clones have added since the last call.
+    /// Returns the disk space of the files that this value and its clones have added since the last
+    /// call.
     pub fn take_added_bytes(&self) -> u64 {
         self.added_bytes.swap(0, Relaxed)
     }
@@ -275,7 +276,8 @@ pub struct ArchiveReader {
 }
 
 impl ArchiveReader {
-    /// Opens the directory of an archive, or its concatenated files. Each file may be compressed with gzip.
+    /// Opens the directory of an archive, or its concatenated files. Each file may be compressed
+    /// with gzip.
     pub fn open(path: &Path) -> anyhow::Result<Self> {
         let mut files = vec![(None, path.to_owned())];
         let mut ignored = Vec::new();
@@ -384,7 +386,8 @@ impl FileReader {
         file.rewind()?;
         let mut file = BufReader::new(file);
         let mut input: Box<dyn BufRead> = if file.fill_buf()?.starts_with(&GZIP_MAGIC) {
-            // Legacy pieces have only gzip's checksum, at the end of the file, and a replay may stop before it.
+            // Legacy pieces have only gzip's checksum, at the end of the file, and a replay may
+            // stop before it.
             io::copy(&mut MultiGzDecoder::new(&mut file), &mut io::sink())?;
             file.rewind()?;
             Box::new(BufReader::new(MultiGzDecoder::new(file)))

@@ -1,8 +1,9 @@
-//! Checks that archived changes belong to the history in an engine. Equal revisions prove nothing: after a restore or a
-//! recovery a cluster uses them again.
+//! Checks that archived changes belong to the history in an engine. Equal revisions prove nothing:
+//! after a restore or a recovery a cluster uses them again.
 //!
-//! Every archived change whose revision the engine already has is compared with its record: those that are in the
-//! snapshot, those in duplicate files, and the change before each file. A member's hash covers all other records.
+//! Every archived change whose revision the engine already has is compared with its record: those
+//! that are in the snapshot, those in duplicate files, and the change before each file. A member's
+//! hash covers all other records.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -130,7 +131,8 @@ impl<'e> HistoryCheck<'e> {
         )
     }
 
-    /// Compares the last hash that the engine, which ends at `newest`, has the records for. Returns its revision.
+    /// Compares the last hash that the engine, which ends at `newest`, has the records for. Returns
+    /// its revision.
     pub(crate) fn finish(&self, newest: i64) -> anyhow::Result<Option<i64>> {
         // A member that is past the snapshot has applied its compaction.
         let lacks_compaction = self.hashes.iter().any(|hash| {
@@ -150,7 +152,8 @@ impl<'e> HistoryCheck<'e> {
         Ok(Some(hash.hash_revision))
     }
 
-    /// Returns whether a change, or the hash at `hash_revision`, connects the archive with the snapshot.
+    /// Returns whether a change, or the hash at `hash_revision`, connects the archive with the
+    /// snapshot.
     pub(crate) fn is_compared(&self, hash_revision: Option<i64>) -> bool {
         self.is_snapshot_compared || hash_revision >= Some(self.snapshot)
     }

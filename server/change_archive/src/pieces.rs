@@ -1,8 +1,8 @@
 //! The content of a file of changes, in the format of `proto/proto/changes.proto`.
 //!
-//! Guarantees that a corrupt piece and an incomplete file are errors, also among concatenated files. Legacy pieces,
-//! those of earlier versions, have neither a checksum nor a number. A wrong length costs no more
-//! memory than the intact piece.
+//! Guarantees that a corrupt piece and an incomplete file are errors, also among concatenated
+//! files. Legacy pieces, those of earlier versions, have neither a checksum nor a number. A wrong
+//! length costs no more memory than the intact piece.
 
 use std::io::BufRead;
 
@@ -102,7 +102,8 @@ fn decode(bytes: &[u8]) -> Option<Piece> {
             let is_intact = crc32c(body) == u32::from_le_bytes(*checksum);
             is_intact.then(|| Piece::decode(body).ok())?
         }
-        // Earlier versions write no unknown field, so corruption cannot make a piece pass for one of theirs.
+        // Earlier versions write no unknown field, so corruption cannot make a piece pass for one
+        // of theirs.
         (&TIME_TAG, _) => Piece::decode(bytes)
             .ok()
             .filter(|piece| is_legacy(piece) && piece.encoded_len() == bytes.len()),

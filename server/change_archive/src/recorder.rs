@@ -92,7 +92,8 @@ impl Recorder {
         unknown.map(|(id, _)| *id).collect()
     }
 
-    /// Records that a watch has begun after the written files and after `probe`. `newest` is the change before it.
+    /// Records that a watch has begun after the written files and after `probe`. `newest` is the
+    /// change before it.
     pub(crate) fn begin_watch(&mut self, newest: Option<Event>, probe: Probe) {
         self.end.newest = newest;
         self.unwatched = probe.revision;
@@ -185,7 +186,8 @@ impl Recorder {
         self.received = revision(last) - i64::from(response.fragment);
         let keys = response.events.iter().filter_map(|event| event.kv.as_ref());
         for kv in keys.filter(|kv| kv.lease != 0) {
-            // The ID may have been granted again with another TTL, unless the lease is known to be alive.
+            // The ID may have been granted again with another TTL, unless the lease is known to be
+            // alive.
             self.leases
                 .entry(kv.lease)
                 .or_default()

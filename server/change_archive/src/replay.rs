@@ -29,7 +29,8 @@ use metastore_migration::WatchedChanges;
 const BATCH_BYTES: usize = 1 << 20;
 /// Interval between two checks of whether a compaction should be cancelled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// TTL in seconds of a lease that ended before its TTL was known, so that its keys are deleted soon.
+/// TTL in seconds of a lease that ended before its TTL was known, so that its keys are deleted
+/// soon.
 const EXPIRED_LEASE_TTL: i64 = 60;
 
 /// The state that a replay has reached.
@@ -165,8 +166,8 @@ fn leases_in(engine: &Arc<dyn Engine>) -> anyhow::Result<BTreeSet<i64>> {
     Ok(ids)
 }
 
-/// Removes the compacted history, because the history since a snapshot may exceed a member's quota. `observe` can
-/// cancel it.
+/// Removes the compacted history, because the history since a snapshot may exceed a member's quota.
+/// `observe` can cancel it.
 ///
 /// # Errors
 /// The store has failed, also temporarily, or `observe` has cancelled the compaction.
@@ -376,7 +377,8 @@ impl<'e> ChangeReplay<'e> {
         put_lease(&mut self.batch, Lease { id, ttl, remaining });
     }
 
-    /// Removes changes that are already applied or exceed the target. Returns whether any exceeded it.
+    /// Removes changes that are already applied or exceed the target. Returns whether any exceeded
+    /// it.
     fn filter_changes(&mut self, response: &mut WatchResponse) -> anyhow::Result<bool> {
         let complete = self.changes.complete_through();
         let end = self.end;
@@ -413,7 +415,8 @@ impl<'e> ChangeReplay<'e> {
             last == complete,
             "not all changes of revision {last} are kept"
         );
-        // An archive does not record when the alarm was disarmed. A store that is still full raises it again.
+        // An archive does not record when the alarm was disarmed. A store that is still full raises
+        // it again.
         for alarm in ClusterState::read_from(&state_of(self.engine)?)?.alarms {
             if alarm.alarm() == AlarmType::Nospace {
                 delete_alarm(&mut self.batch, &alarm);

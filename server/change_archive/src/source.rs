@@ -1,4 +1,5 @@
-//! What an archiver needs from a cluster, which it reaches through the network or in the process of a member.
+//! What an archiver needs from a cluster, which it reaches through the network or in the process of
+//! a member.
 
 use anyhow::Context;
 use metastore_proto::etcdserverpb::{HashKvResponse, WatchResponse};
@@ -13,7 +14,8 @@ pub trait ChangeSource {
     /// Watches all changes from a revision on, in fragments.
     fn watch(&self, revision: i64) -> impl Future<Output = anyhow::Result<Self::Watch>>;
 
-    /// Returns the compact revision, which was `compacted` or 0 before, and the newest revision by a linearizable read.
+    /// Returns the compact revision, which was `compacted` or 0 before, and the newest revision by
+    /// a linearizable read.
     fn revision_range(&self, compacted: i64) -> impl Future<Output = anyhow::Result<(i64, i64)>>;
 
     /// Returns those of the leases that exist, with their granted TTL.
@@ -23,7 +25,8 @@ pub trait ChangeSource {
     fn hash_kv(&self, revision: i64) -> impl Future<Output = anyhow::Result<HashKvResponse>>;
 
     /// Called before each watch, with the revision at which the archive ends. Fails with
-    /// `HistoryLost` if the source knows better than by the last change that it does not continue it.
+    /// `HistoryLost` if the source knows better than by the last change that it does not continue
+    /// it.
     fn confirm_history(&self, _archived: i64) -> impl Future<Output = anyhow::Result<()>> {
         async { Ok(()) }
     }

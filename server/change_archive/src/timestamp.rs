@@ -1,4 +1,5 @@
-//! Converts between Unix time in milliseconds and times as users read and write them: `2026-11-23T20:40:52Z`.
+//! Converts between Unix time in milliseconds and times as users read and write them:
+//! `2026-11-23T20:40:52Z`.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

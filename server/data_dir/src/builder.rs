@@ -6,8 +6,9 @@
 //! 2. `member` is renamed to `<data-dir>/member`. From now on the data directory counts as created.
 //! 3. `log` is renamed to `<wal-dir>`, or its files are moved there.
 //!
-//! If step 1 or 2 fails, both staging directories are deleted. If the process is killed before step 2, the next run deletes
-//! them. If step 3 was not completed, the member completes it when it starts. See `metastore_raft::initial_log` for the log.
+//! If step 1 or 2 fails, both staging directories are deleted. If the process is killed before step
+//! 2, the next run deletes them. If step 3 was not completed, the member completes it when it
+//! starts. See `metastore_raft::initial_log` for the log.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -37,9 +38,9 @@ use crate::owner::{Owner, missing_directories};
 /// The directory that `mkfs` creates at the top of a file system.
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// Builds the data directory of a member of a new cluster. `fill` writes keys, leases and the like to the empty engine,
-/// and can use the given directory for temporary files. `bytes` is the approximate disk space that must be free; 0 if
-/// `fill` checks it.
+/// Builds the data directory of a member of a new cluster. `fill` writes keys, leases and the like
+/// to the empty engine, and can use the given directory for temporary files. `bytes` is the
+/// approximate disk space that must be free; 0 if `fill` checks it.
 ///
 /// # Errors
 /// The directory is in use, the disk is too small, or `fill` has failed. Then no files remain.
@@ -65,7 +66,8 @@ pub fn build_data_dir<T>(
     })
 }
 
-/// As [`build_data_dir`], but `fill` also writes the cluster to the engine, and `create_log` creates the log.
+/// As [`build_data_dir`], but `fill` also writes the cluster to the engine, and `create_log`
+/// creates the log.
 pub(crate) fn build_with_log<T>(
     location: &Location,
     identity: &Identity,
@@ -300,9 +302,9 @@ impl Drop for StagedDataDir {
     }
 }
 
-/// Rejects a data directory with files that a member would use, or that are unknown. These may stay:
-/// the remains of a killed build or of a deleted import, backups, generated certificates, the files
-/// of repairs, and the directory of the log, which is checked by itself.
+/// Rejects a data directory with files that a member would use, or that are unknown. These may
+/// stay: the remains of a killed build or of a deleted import, backups, generated certificates, the
+/// files of repairs, and the directory of the log, which is checked by itself.
 fn reject_non_empty(location: &Location) -> anyhow::Result<()> {
     const IGNORED: [&str; 5] = [
         STAGING_DIR,

@@ -1,5 +1,5 @@
-//! JSON objects whose last field, `checksum`, is the CRC-32C of the bytes before it. The field is optional, because earlier
-//! versions neither write nor preserve it.
+//! JSON objects whose last field, `checksum`, is the CRC-32C of the bytes before it. The field is
+//! optional, because earlier versions neither write nor preserve it.
 
 use std::io;
 use std::path::Path;

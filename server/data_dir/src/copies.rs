@@ -38,7 +38,8 @@ impl Copies {
         Ok(path)
     }
 
-    /// Copies a directory. Returns the copy, and the files in which zeros replace what the disk cannot read.
+    /// Copies a directory. Returns the copy, and the files in which zeros replace what the disk
+    /// cannot read.
     pub(crate) fn copy(&self, from: &Path, name: &str) -> anyhow::Result<(PathBuf, Vec<PathBuf>)> {
         let to = self.empty(name)?;
         let mut unreadable = Vec::new();

@@ -8,8 +8,8 @@
 //! <data-dir>/fixtures           certificates of --auto-tls and --peer-auto-tls
 //! ```
 //!
-//! Guarantees that a directory of etcd, of another engine or of a later format is rejected before anything in it is
-//! changed.
+//! Guarantees that a directory of etcd, of another engine or of a later format is rejected before
+//! anything in it is changed.
 
 mod backups;
 mod error;
@@ -37,7 +37,8 @@ pub(crate) use log_path::has_segment;
 use marker::{MARKER, Marker, read_marker, read_matching};
 
 const LOCK: &str = "LOCK";
-/// A file that is created and deleted to check that the directory is writable. A power failure may leave it behind.
+/// A file that is created and deleted to check that the directory is writable. A power failure may
+/// leave it behind.
 pub(crate) const WRITE_TEST_FILE: &str = ".touch";
 /// The directory with the files that repairs have replaced.
 pub(crate) const DAMAGED_DIR: &str = "damaged";
@@ -72,7 +73,8 @@ impl DataDirectory {
     /// Opens the configured directory, or creates it. An empty directory is accepted.
     ///
     /// # Errors
-    /// The directory belongs to another program, is in use or not writable, or the log is not at its expected path.
+    /// The directory belongs to another program, is in use or not writable, or the log is not at
+    /// its expected path.
     pub fn open(location: &Location) -> Result<Self, Error> {
         let member = location.directory.join("member");
         reject_etcd_data(location, &member)?;
@@ -158,7 +160,8 @@ impl DataDirectory {
         member.join(MARKER).exists() || marker::has_later_files(&member)
     }
 
-    /// Returns whether a restore or an import has built the directory, and no start has succeeded since.
+    /// Returns whether a restore or an import has built the directory, and no start has succeeded
+    /// since.
     pub(crate) fn is_newly_built(&self) -> bool {
         self.marker.has_had_log() && self.marker.log(&self.member).is_none()
     }
@@ -220,7 +223,8 @@ impl DataDirectory {
         Ok(())
     }
 
-    /// Adds checksums to the files of an earlier version. To be called after the member has started with them.
+    /// Adds checksums to the files of an earlier version. To be called after the member has started
+    /// with them.
     pub fn add_checksums(&self) {
         for file in [MARKER, identity::FILE] {
             if let Err(error) = checked_json::add_checksum(&self.member.join(file)) {
@@ -229,8 +233,8 @@ impl DataDirectory {
         }
     }
 
-    /// Removes the fence of an import that was deleted or replaced, which earlier versions refuse. To
-    /// be called after the member has started: until then etcd must not take its place.
+    /// Removes the fence of an import that was deleted or replaced, which earlier versions refuse.
+    /// To be called after the member has started: until then etcd must not take its place.
     pub fn remove_stale_fence(&self) {
         let layout = Layout::of(parent_directory(&self.member));
         if layout.has_repair_fence() {
@@ -241,7 +245,8 @@ impl DataDirectory {
         }
     }
 
-    /// Records which log belongs to a member that has not run yet, and whose log may still be moved.
+    /// Records which log belongs to a member that has not run yet, and whose log may still be
+    /// moved.
     pub(crate) fn record_log_id(&self) -> Result<(), Error> {
         self.marker.update_log_id(&self.member, &self.log)
     }
@@ -265,7 +270,8 @@ impl DataDirectory {
     }
 }
 
-/// Returns the directory in which the member of a data directory has last had its log. The member may be running.
+/// Returns the directory in which the member of a data directory has last had its log. The member
+/// may be running.
 pub(crate) fn recorded_log(directory: &Path) -> Result<Option<PathBuf>, Error> {
     let member = directory.join("member");
     Ok(read_marker(&member)?.and_then(|marker| marker.log(&member)))
@@ -296,8 +302,9 @@ pub(crate) fn names(directory: &Path) -> Result<Vec<String>, Error> {
     Ok(names)
 }
 
-/// Rejects the data of etcd: it uses `member/snap` and `member/wal`, its v2 proxy `proxy`, and a separate log directory
-/// contains `<sequence>-<index>.wal`. The segments of MetaStore's log have only one number.
+/// Rejects the data of etcd: it uses `member/snap` and `member/wal`, its v2 proxy `proxy`, and a
+/// separate log directory contains `<sequence>-<index>.wal`. The segments of MetaStore's log have
+/// only one number.
 fn reject_etcd_data(location: &Location, member: &Path) -> Result<(), Error> {
     let mut found = Vec::new();
     let mut collect = |directory: &Path, is_of_etcd: fn(&str) -> bool| {
@@ -329,8 +336,9 @@ fn sync_parent(directory: &Path) -> Result<(), Error> {
     metastore_engine::sync_parent(directory).map_err(failure("sync", parent_directory(directory)))
 }
 
-/// Makes the path of an empty directory durable, because the process that created it may have been killed before. Errors are
-/// ignored: the parents of a directory that another user has created need not be readable.
+/// Makes the path of an empty directory durable, because the process that created it may have been
+/// killed before. Errors are ignored: the parents of a directory that another user has created need
+/// not be readable.
 fn sync_parents_if_empty(directory: &Path) {
     if fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none()) {
         for named in directory
@@ -344,8 +352,8 @@ fn sync_parents_if_empty(directory: &Path) {
     }
 }
 
-/// Creates the directory, accessible only to this user. An existing one keeps its permissions, with a warning, and must
-/// be writable (`TouchDirAll` in `client/pkg/fileutil/fileutil.go`).
+/// Creates the directory, accessible only to this user. An existing one keeps its permissions, with
+/// a warning, and must be writable (`TouchDirAll` in `client/pkg/fileutil/fileutil.go`).
 pub(crate) fn create_private_dir(directory: &Path) -> Result<(), Error> {
     if let Ok(metadata) = fs::metadata(directory) {
         let mode = metadata.permissions().mode() & 0o777;

@@ -9,9 +9,9 @@
 //! <wal-dir>/metastore                      the log of MetaStore, with --wal-dir
 //! ```
 //!
-//! Guarantees: etcd's files are not changed. MetaStore's data directory is created completely or not at all. Only one of the
-//! two stores is in use, and `state` decides which: once the import has taken part in raft, etcd does not start until it is
-//! reverted.
+//! Guarantees: etcd's files are not changed. MetaStore's data directory is created completely or
+//! not at all. Only one of the two stores is in use, and `state` decides which: once the import has
+//! taken part in raft, etcd does not start until it is reverted.
 
 mod cleanup;
 mod fingerprint;
@@ -65,8 +65,8 @@ struct EtcdFiles {
 }
 
 impl EtcdDirectory {
-    /// Opens a data directory that contains, or contained, data of etcd; returns none for any other one. `location` is
-    /// what the flags name.
+    /// Opens a data directory that contains, or contained, data of etcd; returns none for any other
+    /// one. `location` is what the flags name.
     ///
     /// # Errors
     /// etcd is running, or neither store is known to be the current one.
@@ -137,8 +137,8 @@ impl EtcdDirectory {
         self.lock.as_ref().map(|_| self.files.database())
     }
 
-    /// Returns the directory of the generated certificates of a port: that of etcd, unless an earlier version has generated
-    /// others.
+    /// Returns the directory of the generated certificates of a port: that of etcd, unless an
+    /// earlier version has generated others.
     pub fn fixtures(&self, port: &str) -> PathBuf {
         let of = |directory: &Path| directory.join("fixtures").join(port);
         let own = Some(of(&self.location.directory)).filter(|own| own.exists());
@@ -155,8 +155,9 @@ impl EtcdDirectory {
         self.is_imported
     }
 
-    /// Creates MetaStore's data directory. `min_lease_ttl` is the minimum TTL of leases in seconds, and must be the same
-    /// on all members. `observe` is called regularly and can cancel the import.
+    /// Creates MetaStore's data directory. `min_lease_ttl` is the minimum TTL of leases in seconds,
+    /// and must be the same on all members. `observe` is called regularly and can cancel the
+    /// import.
     ///
     /// # Errors
     /// The files are corrupt or not supported, or the import was cancelled. Then no files remain.
@@ -204,8 +205,8 @@ impl EtcdDirectory {
         Ok(())
     }
 
-    /// Makes the import the current store, durably: the wait ends, and etcd refuses the directory. To be called before each
-    /// start of raft.
+    /// Makes the import the current store, durably: the wait ends, and etcd refuses the directory.
+    /// To be called before each start of raft.
     ///
     /// # Errors
     /// The files cannot be changed. The member must not take part in raft.

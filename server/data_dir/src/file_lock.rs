@@ -20,7 +20,8 @@ impl FileLock {
 
 impl Drop for FileLock {
     fn drop(&mut self) {
-        // A child process that another thread is starting has a copy of the file, and would keep the lock.
+        // A child process that another thread is starting has a copy of the file, and would keep
+        // the lock.
         let _ = self.0.unlock();
     }
 }

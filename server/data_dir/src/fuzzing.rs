@@ -11,8 +11,9 @@ use crate::etcd::fuzzing::{
 };
 use crate::{DataDirectory, Identity, Location};
 
-/// Opens the data directory of a member and reads its identity and the state of etcd's files at their import. The parts of
-/// the input are the marker file, the identity, and the files `ETCD` and `WAITING`.
+/// Opens the data directory of a member and reads its identity and the state of etcd's files at
+/// their import. The parts of the input are the marker file, the identity, and the files `ETCD` and
+/// `WAITING`.
 pub const MEMBER: Decoder = Decoder {
     name: "data-directory",
     generate: || vec![write_files()],

@@ -1,9 +1,10 @@
-//! The identity of a member, which is stored with its data, so that a restart does not depend on the flags of a new
-//! cluster.
+//! The identity of a member, which is stored with its data, so that a restart does not depend on
+//! the flags of a new cluster.
 //!
-//! `<data-dir>/member/IDENTITY`: `{"cluster_id":"<hex>","member_id":"<hex>","joins":false,"founders":[...]}`. The
-//! initial members are stored too. A process that exits before it has bootstrapped or joined its cluster does so at its
-//! next start.
+//! `<data-dir>/member/IDENTITY`:
+//! `{"cluster_id":"<hex>","member_id":"<hex>","joins":false,"founders":[...]}`. The initial members
+//! are stored too. A process that exits before it has bootstrapped or joined its cluster does so at
+//! its next start.
 
 use std::fs;
 use std::io;

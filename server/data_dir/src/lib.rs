@@ -1,8 +1,8 @@
 //! The data directory of a member: its layout, how one is built from an existing state, and the
 //! data directory of a stopped etcd.
 //!
-//! Guarantees that a data directory is created completely or not at all, and that data of other programs is not
-//! changed. Does not depend on flags, nor on how progress is shown.
+//! Guarantees that a data directory is created completely or not at all, and that data of other
+//! programs is not changed. Does not depend on flags, nor on how progress is shown.
 
 mod builder;
 mod checked_json;

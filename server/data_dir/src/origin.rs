@@ -1,4 +1,5 @@
-//! Computes the origin of a restored state, by which members recognize whether they were restored together.
+//! Computes the origin of a restored state, by which members recognize whether they were restored
+//! together.
 //!
 //! The origin consists of two checksums. [`origin_of`] covers only the newest revisions. Released
 //! versions compute and compare it, so it must not change. [`content_of`] covers all data.
@@ -18,7 +19,8 @@ use metastore_state_machine::exported_state::{AuthState, ClusterState, for_each_
 /// Number of the newest revisions whose records are included.
 const REVISIONS: i64 = 1_000;
 
-/// Returns the origin, which is not 0. `position` is where the log begins: members cannot share a log otherwise.
+/// Returns the origin, which is not 0. `position` is where the log begins: members cannot share a
+/// log otherwise.
 pub(crate) fn origin_of(state: &Snapshot, position: LogPosition) -> anyhow::Result<u64> {
     // A compaction may be in progress, so the records up to its revision can differ.
     let compacted = state.compactions()?.scheduled.max(0);
@@ -49,8 +51,8 @@ pub(crate) fn origin_of(state: &Snapshot, position: LogPosition) -> anyhow::Resu
     Ok(1 << 32 | u64::from(checksum))
 }
 
-/// Returns the checksum of everything that a client can read in a state, or that decides the outcome
-/// of a request: keys with their history, leases, alarms, users and roles.
+/// Returns the checksum of everything that a client can read in a state, or that decides the
+/// outcome of a request: keys with their history, leases, alarms, users and roles.
 pub(crate) fn content_of(state: &Snapshot) -> anyhow::Result<u64> {
     let mut sum = sum_of_records(state)?;
 

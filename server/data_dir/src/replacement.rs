@@ -6,8 +6,8 @@
 //! <wal-dir>/damaged/<number>-<Unix time>   the old log, with --wal-dir
 //! ```
 //!
-//! Guarantees: after a crash the directory has the old member, or the next start completes the new one. Meanwhile it looks like
-//! an interrupted restore, so no version takes it for empty.
+//! Guarantees: after a crash the directory has the old member, or the next start completes the new
+//! one. Meanwhile it looks like an interrupted restore, so no version takes it for empty.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -171,7 +171,8 @@ pub fn record_auth(location: &Location, is_enabled: bool) -> anyhow::Result<()> 
     Ok(sync_parent(&file)?)
 }
 
-/// Returns an error if the old member cannot be moved, or a state of this size does not fit beside it.
+/// Returns an error if the old member cannot be moved, or a state of this size does not fit beside
+/// it.
 pub fn check(location: &Location, state_bytes: u64) -> anyhow::Result<()> {
     let directory = &location.directory;
     let log = location.log_directory.iter().map(|log| (log, 0));
@@ -223,8 +224,8 @@ pub fn stage(location: &Location, identity: &Identity, unix_time: u64) -> anyhow
     rename(&building, &location.directory.join(STAGING_DIR))
 }
 
-/// Puts a staged member in the place of the old one, before the directory is opened. Returns where the old files are; none if
-/// no member is staged.
+/// Puts a staged member in the place of the old one, before the directory is opened. Returns where
+/// the old files are; none if no member is staged.
 pub fn finish(location: &Location) -> anyhow::Result<Option<PathBuf>> {
     let staged = location.directory.join(STAGING_DIR).join(STAGED);
     if !Identity::exists(&staged) {
@@ -260,7 +261,8 @@ pub fn finish(location: &Location) -> anyhow::Result<Option<PathBuf>> {
     Ok(Some(aside))
 }
 
-/// Withdraws a staged member, so that it never replaces files that have been used or restored since.
+/// Withdraws a staged member, so that it never replaces files that have been used or restored
+/// since.
 pub fn discard(location: &Location) -> anyhow::Result<()> {
     let staging = location.directory.join(STAGING_DIR);
     if staging.join(STAGED).exists() && member_inode(location).is_some() {

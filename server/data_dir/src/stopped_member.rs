@@ -1,11 +1,11 @@
 //! Writes the data of a member that does not run to a snapshot file.
 //!
-//! Guarantees that the member's files are only read: opening an engine changes it, so copies are opened. The snapshot
-//! includes every write that the member has in its log. If corruption may have cost one, there is no snapshot, unless the
-//! caller asks for a salvage; then the loss is named.
+//! Guarantees that the member's files are only read: opening an engine changes it, so copies are
+//! opened. The snapshot includes every write that the member has in its log. If corruption may have
+//! cost one, there is no snapshot, unless the caller asks for a salvage; then the loss is named.
 //!
-//! The log is applied to the first of these that works: an intact state, an empty one if the log was never purged, and the
-//! readable rows of the corrupt state.
+//! The log is applied to the first of these that works: an intact state, an empty one if the log
+//! was never purged, and the readable rows of the corrupt state.
 
 mod loss;
 
@@ -46,7 +46,8 @@ pub struct SavedMember {
 /// Writes the snapshot to `path`, atomically. The copies are in a directory beside it meanwhile.
 ///
 /// # Errors
-/// Data is lost and there is no `salvage`, nothing is readable, or the disk is too small. Then no files remain.
+/// Data is lost and there is no `salvage`, nothing is readable, or the disk is too small. Then no
+/// files remain.
 pub fn save_member(
     member: &DataDirectory,
     kind: Kind,
@@ -203,7 +204,8 @@ impl Saver<'_> {
         applied.is_ok_and(|applied| applied.map(|last| last.index) < purged)
     }
 
-    /// Copies the rows of the current files of a state, and fills their gaps from all of its tables.
+    /// Copies the rows of the current files of a state, and fills their gaps from all of its
+    /// tables.
     fn copy_readable(&mut self, state: &Path, target: &dyn Engine) -> anyhow::Result<Completeness> {
         let (copy, _) = self.copies.copy(state, STATE)?;
         let mut known = Completeness::default();
@@ -244,7 +246,8 @@ impl Saver<'_> {
         })
     }
 
-    /// Applies the log to an engine, which may be `incomplete`. Writes the file if its losses are accepted.
+    /// Applies the log to an engine, which may be `incomplete`. Writes the file if its losses are
+    /// accepted.
     fn save(
         &mut self,
         engine: &Arc<dyn Engine>,

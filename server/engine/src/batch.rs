@@ -1,7 +1,7 @@
 //! A batch of changes in one contiguous buffer.
 //!
-//! Guarantees: operations take effect in the order in which they were added. Adding an operation allocates memory only
-//! when the buffer grows, and a cleared batch keeps its buffer.
+//! Guarantees: operations take effect in the order in which they were added. Adding an operation
+//! allocates memory only when the buffer grows, and a cleared batch keeps its buffer.
 
 use crate::Keyspace;
 
@@ -9,10 +9,12 @@ const PUT: u8 = 0;
 const DELETE: u8 = 1;
 const DELETE_RANGE: u8 = 2;
 
-/// Bytes of an operation without its key and value: kind, keyspace, and the lengths of both byte strings.
+/// Bytes of an operation without its key and value: kind, keyspace, and the lengths of both byte
+/// strings.
 const OPERATION_HEADER_BYTES: usize = 2 + 4 + 4;
 
-/// Changes that an engine applies atomically over all keyspaces, in the order in which they were added.
+/// Changes that an engine applies atomically over all keyspaces, in the order in which they were
+/// added.
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
     /// For each operation: kind, keyspace, two lengths (u32 LE), and two byte strings.
@@ -77,7 +79,8 @@ impl Batch {
         self.operations
     }
 
-    /// Returns the bytes of the buffer in use: the keys, the values and ten bytes for each operation.
+    /// Returns the bytes of the buffer in use: the keys, the values and ten bytes for each
+    /// operation.
     pub fn byte_len(&self) -> usize {
         self.buffer.len()
     }

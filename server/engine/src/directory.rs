@@ -1,7 +1,7 @@
 //! The engine's directory: its format, and the lock that only one process can hold.
 //!
-//! Guarantees: opening a directory of another engine kind, of a newer format or with unexpected files fails before
-//! anything in it is changed. Two engines never have the same directory open.
+//! Guarantees: opening a directory of another engine kind, of a newer format or with unexpected
+//! files fails before anything in it is changed. Two engines never have the same directory open.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
@@ -21,8 +21,8 @@ const MAGIC: &str = "metastore-engine";
 /// The format version that this build writes, for both engine kinds.
 const VERSION: u32 = 1;
 
-/// The format version of a directory whose files may contain a part of a transaction. A binary that supports only
-/// version 1 would treat that part as a complete transaction.
+/// The format version of a directory whose files may contain a part of a transaction. A binary that
+/// supports only version 1 would treat that part as a complete transaction.
 #[cfg(feature = "rocksdb")]
 const PARTIAL_VERSION: u32 = 2;
 
@@ -62,7 +62,8 @@ impl Directory {
         &self.path
     }
 
-    /// Returns whether the path no longer leads to this directory. An error of the disk proves nothing.
+    /// Returns whether the path no longer leads to this directory. An error of the disk proves
+    /// nothing.
     pub(crate) fn is_gone(&self) -> bool {
         let inode = |file: fs::Metadata| (file.dev(), file.ino());
         match fs::metadata(&self.path).map(inode) {
@@ -92,7 +93,8 @@ impl Directory {
 
 impl Drop for Directory {
     fn drop(&mut self) {
-        // Closing the file is not enough: a forked process that still has it open would keep the lock.
+        // Closing the file is not enough: a forked process that still has it open would keep the
+        // lock.
         let _ = self.lock.unlock();
     }
 }
@@ -131,8 +133,8 @@ pub(crate) fn sync(directory: &Path) -> Result<(), Error> {
         .map_err(Error::io("sync", directory))
 }
 
-/// Returns the total size of the files in `directory`, without subdirectories. Files that are deleted meanwhile count
-/// as 0.
+/// Returns the total size of the files in `directory`, without subdirectories. Files that are
+/// deleted meanwhile count as 0.
 pub(crate) fn file_bytes(directory: &Path) -> u64 {
     let Ok(entries) = fs::read_dir(directory) else {
         return 0;

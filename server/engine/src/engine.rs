@@ -1,7 +1,7 @@
 //! The interface of an engine: reads, writes, snapshots.
 //!
-//! The trait has only what `mvcc` needs, and does not follow RocksDB's interface. Batches are atomic and become durable
-//! at `flush`, not before: the raft log is the redo log.
+//! The trait has only what `mvcc` needs, and does not follow RocksDB's interface. Batches are
+//! atomic and become durable at `flush`, not before: the raft log is the redo log.
 
 use std::ops::ControlFlow;
 use std::str::FromStr;
@@ -43,7 +43,8 @@ impl FromStr for Kind {
 /// Resource limits of an engine.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// RocksDB: maximum memory of write buffers and block cache together. The memory engine ignores it.
+    /// RocksDB: maximum memory of write buffers and block cache together. The memory engine ignores
+    /// it.
     pub memory_budget_bytes: usize,
     /// Maximum disk bandwidth of flushes and compactions together.
     pub background_bytes_per_second: u64,
@@ -68,12 +69,13 @@ pub type RowVisitor<'a> = &'a mut (dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 
 pub trait ReadRows {
     fn get(&self, space: Keyspace, key: &[u8]) -> Result<Option<Vec<u8>>, Error>;
 
-    /// Returns the values of `keys`, in their order, all from the same point in time. `keys` must be in ascending
-    /// order.
+    /// Returns the values of `keys`, in their order, all from the same point in time. `keys` must
+    /// be in ascending order.
     fn get_many(&self, space: Keyspace, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>, Error>;
 
-    /// Visits the rows with `from <= key < to` in ascending order until `visit` breaks, all from the same point in
-    /// time. If `to` is None, there is no upper bound. No lock is held while `visit` runs.
+    /// Visits the rows with `from <= key < to` in ascending order until `visit` breaks, all from
+    /// the same point in time. If `to` is None, there is no upper bound. No lock is held while
+    /// `visit` runs.
     fn scan(
         &self,
         space: Keyspace,
@@ -83,8 +85,8 @@ pub trait ReadRows {
     ) -> Result<(), Error>;
 }
 
-/// An immutable view of the engine at one point in time. The engine retains all data that was replaced since then, so
-/// drop it soon.
+/// An immutable view of the engine at one point in time. The engine retains all data that was
+/// replaced since then, so drop it soon.
 pub trait EngineSnapshot: ReadRows + Send + Sync {}
 
 /// What is left of an engine that may be corrupt.
@@ -115,30 +117,33 @@ pub struct StoredRecords {
     pub file_bytes: u64,
 }
 
-/// An ordered key-value engine. Every call may block on disk I/O, so asynchronous tasks must not call it directly.
+/// An ordered key-value engine. Every call may block on disk I/O, so asynchronous tasks must not
+/// call it directly.
 pub trait Engine: ReadRows + Send + Sync + 'static {
-    /// Applies `batch` atomically. Readers see the changes when it returns; they are durable after the next
-    /// [`Engine::flush`]. After a crash the engine contains a prefix of the written batches, which includes at least
-    /// those that were written before the last successful flush.
+    /// Applies `batch` atomically. Readers see the changes when it returns; they are durable after
+    /// the next [`Engine::flush`]. After a crash the engine contains a prefix of the written
+    /// batches, which includes at least those that were written before the last successful flush.
     fn write(&self, batch: &Batch) -> Result<(), Error>;
 
-    /// Writes one part of a transaction that is too large for one batch. Readers, and snapshots from
-    /// [`Engine::snapshot`], see the rows of a part when this returns. [`Engine::committed_snapshot`], and the engine after
-    /// a crash, contain all parts or none: the last part commits the transaction.
+    /// Writes one part of a transaction that is too large for one batch. Readers, and snapshots
+    /// from [`Engine::snapshot`], see the rows of a part when this returns.
+    /// [`Engine::committed_snapshot`], and the engine after a crash, contain all parts or none: the
+    /// last part commits the transaction.
     ///
-    /// A part may only put rows into `Record` and `Meta`, with keys greater than all existing ones; the last part may
-    /// also change `System`. Only one thread may write parts. Other threads may call `write` at the same time with
-    /// changes that do not depend on the transaction; the memory engine makes those durable together with the
-    /// transaction. After an error, write the same part again.
+    /// A part may only put rows into `Record` and `Meta`, with keys greater than all existing ones;
+    /// the last part may also change `System`. Only one thread may write parts. Other threads may
+    /// call `write` at the same time with changes that do not depend on the transaction; the memory
+    /// engine makes those durable together with the transaction. After an error, write the same
+    /// part again.
     fn write_part(&self, batch: &Batch, is_last: bool) -> Result<(), Error>;
 
-    /// Makes all batches durable that were written before this call, and all transactions whose last part was written.
-    /// Does not block readers and writers. After an error, for example a full disk, no data is lost and the call can be
-    /// repeated.
+    /// Makes all batches durable that were written before this call, and all transactions whose
+    /// last part was written. Does not block readers and writers. After an error, for example a
+    /// full disk, no data is lost and the call can be repeated.
     fn flush(&self) -> Result<(), Error>;
 
-    /// Returns approximately how many bytes a [`Engine::flush`] would write now. The caller decides with it how often
-    /// to flush, because the memory engine writes its whole state each time.
+    /// Returns approximately how many bytes a [`Engine::flush`] would write now. The caller decides
+    /// with it how often to flush, because the memory engine writes its whole state each time.
     fn estimated_flush_bytes(&self) -> u64;
 
     fn snapshot(&self) -> Result<Box<dyn EngineSnapshot>, Error>;
@@ -146,40 +151,46 @@ pub trait Engine: ReadRows + Send + Sync + 'static {
     /// Returns a snapshot of the current state without transactions whose last part is missing.
     fn committed_snapshot(&self) -> Result<Box<dyn EngineSnapshot>, Error>;
 
-    /// Releases the disk space of deleted rows, one key range at a time, while reads and writes continue. Calls
-    /// `progress` after each range, which can stop the work; finished ranges stay reclaimed.
+    /// Releases the disk space of deleted rows, one key range at a time, while reads and writes
+    /// continue. Calls `progress` after each range, which can stop the work; finished ranges stay
+    /// reclaimed.
     fn reclaim_space(
         &self,
         progress: &dyn Fn(ReclaimProgress) -> ControlFlow<()>,
     ) -> Result<(), Error>;
 
-    /// Verifies the checksums of about `max_bytes` of the files, without filling a cache. Returns whether it has reached their
-    /// end. `position` is empty at first and advances; any value is valid, also for another engine.
+    /// Verifies the checksums of about `max_bytes` of the files, without filling a cache. Returns
+    /// whether it has reached their end. `position` is empty at first and advances; any value is
+    /// valid, also for another engine.
     ///
     /// # Errors
-    /// After [`Error::Corrupt`], the same call fails as long as the damaged file is in use. The memory engine replaces that file
-    /// at its next flush.
+    /// After [`Error::Corrupt`], the same call fails as long as the damaged file is in use. The
+    /// memory engine replaces that file at its next flush.
     fn scrub(&self, position: &mut Vec<u8>, max_bytes: u64) -> Result<bool, Error>;
 
-    /// If a read has found corruption since the last call, returns a position from which one [`Engine::scrub`] without a limit
-    /// finds it, too.
+    /// If a read has found corruption since the last call, returns a position from which one
+    /// [`Engine::scrub`] without a limit finds it, too.
     fn take_corrupt_read(&self) -> Option<Vec<u8>> {
         None
     }
 
-    /// Opens the files that no read has needed yet, up to [`Options::open_files`], so that they stay readable if they are deleted.
+    /// Opens the files that no read has needed yet, up to [`Options::open_files`], so that they
+    /// stay readable if they are deleted.
     fn open_files(&self) {}
 
-    /// Returns whether the directory was deleted, moved or replaced. A flush could then overwrite the files of another engine.
+    /// Returns whether the directory was deleted, moved or replaced. A flush could then overwrite
+    /// the files of another engine.
     fn is_gone(&self) -> bool;
 
-    /// Stops the engine's own work on a directory that is gone. Reads continue; the engine may stay open until the process ends.
+    /// Stops the engine's own work on a directory that is gone. Reads continue; the engine may stay
+    /// open until the process ends.
     fn abandon_directory(&self) {}
 
     /// Returns the total size of the engine's files.
     fn disk_bytes(&self) -> u64;
 
-    /// Returns approximately what the files contain; `None` if that is unknown, or if each flush drops all deleted rows.
+    /// Returns approximately what the files contain; `None` if that is unknown, or if each flush
+    /// drops all deleted rows.
     fn stored_records(&self) -> Option<StoredRecords> {
         None
     }
@@ -190,7 +201,8 @@ pub trait Engine: ReadRows + Send + Sync + 'static {
     /// Replaces [`Options::memory_budget_bytes`], if the engine has such a limit.
     fn set_memory_budget(&self, _bytes: usize) {}
 
-    /// Returns how many writes were delayed or blocked since `open` because flushes or compactions were too slow.
+    /// Returns how many writes were delayed or blocked since `open` because flushes or compactions
+    /// were too slow.
     fn stalls(&self) -> u64;
 
     /// Returns the total duration of all [`Engine::stalls`].

@@ -3,17 +3,19 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// An engine's error. After a failed `write` the data is unchanged. After a failed `flush` the same data is durable as
-/// before.
+/// An engine's error. After a failed `write` the data is unchanged. After a failed `flush` the same
+/// data is durable as before.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The directory belongs to another engine kind, to a newer format version or to another program.
+    /// The directory belongs to another engine kind, to a newer format version or to another
+    /// program.
     #[error("{} holds {found}, expected {expected}", path.display())]
     NotAnEngineDirectory {
         path: PathBuf,
         found: String,
         expected: String,
-        /// Whether the directory belongs to an engine: of another kind, or of a newer format version.
+        /// Whether the directory belongs to an engine: of another kind, or of a newer format
+        /// version.
         is_engine: bool,
     },
     /// Another process, or another engine of this process, has the directory open.
@@ -43,8 +45,8 @@ pub enum Error {
     },
 }
 
-/// Returns whether the operating system reports a full disk (ENOSPC) or an exceeded quota (EDQUOT). Other errors, such
-/// as a lack of file descriptors, do not depend on the disk.
+/// Returns whether the operating system reports a full disk (ENOSPC) or an exceeded quota (EDQUOT).
+/// Other errors, such as a lack of file descriptors, do not depend on the disk.
 fn is_disk_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -53,8 +55,9 @@ fn is_disk_full(error: &io::Error) -> bool {
 }
 
 impl Error {
-    /// Returns whether the files are corrupt, so that another attempt to open them fails too. Files of another engine
-    /// kind or of a newer version are not corrupt, and neither are files that the operating system refuses to read.
+    /// Returns whether the files are corrupt, so that another attempt to open them fails too. Files
+    /// of another engine kind or of a newer version are not corrupt, and neither are files that the
+    /// operating system refuses to read.
     pub fn is_corruption(&self) -> bool {
         match self {
             Error::Corrupt { .. } => true,
@@ -63,7 +66,8 @@ impl Error {
         }
     }
 
-    /// Returns whether a read has met a bad block: its content is corrupt, or the disk cannot read it (EIO).
+    /// Returns whether a read has met a bad block: its content is corrupt, or the disk cannot read
+    /// it (EIO).
     pub fn is_bad_block(&self) -> bool {
         const EIO: i32 = 5;
         match self {
@@ -76,13 +80,13 @@ impl Error {
         }
     }
 
-    /// Returns whether the disk is full. No data is lost, and the same call succeeds when disk space is available
-    /// again.
+    /// Returns whether the disk is full. No data is lost, and the same call succeeds when disk
+    /// space is available again.
     pub fn is_out_of_space(&self) -> bool {
         match self {
             Error::Io { source, .. } => is_disk_full(source),
-            // RocksDB returns its errors as text. It resumes automatically only after this one: an exceeded quota
-            // (EDQUOT) is fatal to it, and the process has to open the engine again.
+            // RocksDB returns its errors as text. It resumes automatically only after this one: an
+            // exceeded quota (EDQUOT) is fatal to it, and the process has to open the engine again.
             Error::Storage { source, .. } => source.to_string().contains("No space left on device"),
             _ => false,
         }

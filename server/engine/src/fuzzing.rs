@@ -9,7 +9,8 @@ use metastore_fuzzing::{Decoder, directory, join_parts, split_parts};
 
 use crate::{Batch, Engine, Error, Keyspace, Kind, Options};
 
-/// Loads the rows, changes some of them, and loads them again. The parts of the input are FORMAT and the dump.
+/// Loads the rows, changes some of them, and loads them again. The parts of the input are FORMAT
+/// and the dump.
 pub const MEMORY: Decoder = Decoder {
     name: "memory-engine",
     generate: || vec![write_files()],
@@ -75,7 +76,8 @@ fn count_rows(engine: &dyn Engine) -> Result<usize, Error> {
     Ok(rows)
 }
 
-/// Corrects the checksums of all blocks and the numbers in the last one, so that changes of rows are decoded.
+/// Corrects the checksums of all blocks and the numbers in the last one, so that changes of rows
+/// are decoded.
 fn with_checksums(dump: &[u8]) -> Vec<u8> {
     let mut dump = dump.to_vec();
     // The blocks, and the rows of each keyspace.

@@ -1,7 +1,8 @@
 //! An ordered key-value engine: a small trait with two implementations, in memory and in RocksDB.
 //!
-//! Guarantees: a batch is atomic over all keyspaces and durable after `flush`; after a crash the engine contains a
-//! prefix of the written batches. Does not depend on: revisions, raft, tokio. No other crate uses rocksdb.
+//! Guarantees: a batch is atomic over all keyspaces and durable after `flush`; after a crash the
+//! engine contains a prefix of the written batches. Does not depend on: revisions, raft, tokio. No
+//! other crate uses rocksdb.
 
 mod batch;
 mod directory;
@@ -30,9 +31,10 @@ pub use keyspace::Keyspace;
 /// Opens the engine in `directory` and creates the directory if it does not exist.
 ///
 /// # Errors
-/// Returns [`Error::NotAnEngineDirectory`] if the directory belongs to another engine kind, to a newer format version
-/// or to another program; [`Error::NotCompiledIn`] if this build does not include the engine; [`Error::Locked`] if the
-/// directory is already open; [`Error::Corrupt`] if its files are invalid.
+/// Returns [`Error::NotAnEngineDirectory`] if the directory belongs to another engine kind, to a
+/// newer format version or to another program; [`Error::NotCompiledIn`] if this build does not
+/// include the engine; [`Error::Locked`] if the directory is already open; [`Error::Corrupt`] if
+/// its files are invalid.
 #[cfg_attr(not(feature = "rocksdb"), allow(unused_variables))]
 pub fn open(kind: Kind, directory: &Path, options: Options) -> Result<Arc<dyn Engine>, Error> {
     match kind {

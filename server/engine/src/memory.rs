@@ -1,7 +1,8 @@
 //! The memory engine: all rows are in memory, and each flush writes all of them to one file.
 //!
-//! A batch is applied under a lock, which reads of a single row take as well. Longer reads, snapshots and flushes clone
-//! the roots of the trees. That costs three reference counts, so they never block writers.
+//! A batch is applied under a lock, which reads of a single row take as well. Longer reads,
+//! snapshots and flushes clone the roots of the trees. That costs three reference counts, so they
+//! never block writers.
 
 mod dump;
 mod leaf;
@@ -25,7 +26,8 @@ use tree::Tree;
 pub(crate) struct MemoryEngine {
     directory: Directory,
     spaces: RwLock<Keyspaces>,
-    /// The state before the first part of the open transaction, if there is one. Lock `spaces` first.
+    /// The state before the first part of the open transaction, if there is one. Lock `spaces`
+    /// first.
     committed: Mutex<Option<Keyspaces>>,
     flushed: Mutex<LastDump>,
 }

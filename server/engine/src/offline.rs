@@ -1,4 +1,5 @@
-//! Reads the files of an engine that is not open. The caller ensures that no other process opens it meanwhile.
+//! Reads the files of an engine that is not open. The caller ensures that no other process opens it
+//! meanwhile.
 
 use std::path::Path;
 
@@ -6,8 +7,9 @@ use std::path::Path;
 use crate::rocks::offline as rocks;
 use crate::{EngineSnapshot, Error, Kind, SalvagedRows, directory, memory};
 
-/// Returns whether [`crate::open`] would create the engine, or delete tables or dumps. A crash leaves such files, but they are
-/// also all that is left if the list of the current files is corrupt. Changes nothing.
+/// Returns whether [`crate::open`] would create the engine, or delete tables or dumps. A crash
+/// leaves such files, but they are also all that is left if the list of the current files is
+/// corrupt. Changes nothing.
 pub fn needs_recovery(kind: Kind, path: &Path) -> Result<bool, Error> {
     if !path.exists() || !directory::check(path, kind)? {
         return Ok(true);
@@ -21,7 +23,8 @@ pub fn needs_recovery(kind: Kind, path: &Path) -> Result<bool, Error> {
     }
 }
 
-/// Returns the rows with which [`crate::open`] would start; none, or no rows, for a new engine. Changes nothing.
+/// Returns the rows with which [`crate::open`] would start; none, or no rows, for a new engine.
+/// Changes nothing.
 pub fn read(kind: Kind, path: &Path) -> Result<Option<Box<dyn EngineSnapshot>>, Error> {
     match kind {
         Kind::Memory => memory::read(path).map(Some),
@@ -32,7 +35,8 @@ pub fn read(kind: Kind, path: &Path) -> Result<Option<Box<dyn EngineSnapshot>>, 
     }
 }
 
-/// Returns the readable rows of the engine's current files. Can change the directory, which must be a copy.
+/// Returns the readable rows of the engine's current files. Can change the directory, which must be
+/// a copy.
 pub fn salvage(kind: Kind, path: &Path) -> Result<SalvagedRows, Error> {
     match kind {
         Kind::Memory => memory::salvage(path),
@@ -43,8 +47,8 @@ pub fn salvage(kind: Kind, path: &Path) -> Result<SalvagedRows, Error> {
     }
 }
 
-/// As [`salvage`], with all intact tables in the directory, whether they are current or not. Rows can be missing or outdated.
-/// Returns none for an engine without tables.
+/// As [`salvage`], with all intact tables in the directory, whether they are current or not. Rows
+/// can be missing or outdated. Returns none for an engine without tables.
 #[cfg_attr(not(feature = "rocksdb"), allow(unused_variables))]
 pub fn salvage_tables(kind: Kind, path: &Path) -> Result<Option<SalvagedRows>, Error> {
     match kind {

@@ -1,11 +1,12 @@
 //! The RocksDB engine: one column family for each keyspace, atomic flushes, no write-ahead log.
 //!
-//! A flush writes the memtables of all column families, and one manifest record adds all new files. Therefore the files
-//! always contain complete batches.
+//! A flush writes the memtables of all column families, and one manifest record adds all new files.
+//! Therefore the files always contain complete batches.
 //!
-//! Disk errors: if the disk is full, `write` and `flush` fail until disk space is available again. RocksDB checks that
-//! every five seconds, and no data is lost. All other errors of a write or sync are final: every later `write` and
-//! `flush` fails, and only reads still work. The process must restart, because changes that were not flushed are lost.
+//! Disk errors: if the disk is full, `write` and `flush` fail until disk space is available again.
+//! RocksDB checks that every five seconds, and no data is lost. All other errors of a write or sync
+//! are final: every later `write` and `flush` fails, and only reads still work. The process must
+//! restart, because changes that were not flushed are lost.
 
 pub(crate) mod offline;
 mod options;
@@ -153,7 +154,8 @@ impl RocksEngine {
             .set_buffer_size(options::flush_bytes(&self.options.lock(), sst_bytes));
     }
 
-    /// Adapts the size of the memtables to that of the database. Flushes before a write if they have nearly used up the memory budget.
+    /// Adapts the size of the memtables to that of the database. Flushes before a write if they
+    /// have nearly used up the memory budget.
     fn wait_for_memory(&self) -> Result<(), Error> {
         let used = self.memtables.get_usage();
         let max_bytes = options::max_memtable_bytes(&self.options.lock());
@@ -172,8 +174,8 @@ impl RocksEngine {
         result
     }
 
-    /// Returns the error because of which RocksDB rejects writes, if there is one. A flush in that state would block
-    /// the thread that waits for free disk space.
+    /// Returns the error because of which RocksDB rejects writes, if there is one. A flush in that
+    /// state would block the thread that waits for free disk space.
     fn check_background_error(&self) -> Result<(), Error> {
         self.db()
             .write_opt(WriteBatch::default(), &self.write_options)
@@ -193,7 +195,8 @@ impl RocksEngine {
     }
 }
 
-/// Returns the column family of a keyspace. Column families are created with the database and never dropped.
+/// Returns the column family of a keyspace. Column families are created with the database and never
+/// dropped.
 fn column_family(db: &DB, space: Keyspace) -> &ColumnFamily {
     db.cf_handle(column_family_name(space))
         .expect("the database was opened with every space's family")
@@ -207,8 +210,8 @@ fn column_family_name(space: Keyspace) -> &'static str {
     }
 }
 
-/// Flushes all column families atomically. The default one must be included, because its row describes rows in the
-/// others.
+/// Flushes all column families atomically. The default one must be included, because its row
+/// describes rows in the others.
 fn flush(db: &DB) -> Result<(), Error> {
     let [record, meta, system] = Keyspace::ALL.map(|space| column_family(db, space));
     let default = db
@@ -269,8 +272,8 @@ impl Engine for RocksEngine {
             .map_err(|error| storage_error("write", self.db().path(), error))?;
         if is_last {
             self.parts.commit();
-            // After this flush, older binaries can read the files again. The part is written even if the flush fails;
-            // the next flush tries again.
+            // After this flush, older binaries can read the files again. The part is written even
+            // if the flush fails; the next flush tries again.
             let _ = self.flush();
         }
         Ok(())
@@ -291,8 +294,8 @@ impl Engine for RocksEngine {
 
     fn snapshot(&self) -> Result<Box<dyn EngineSnapshot>, Error> {
         if self.is_abandoned.load(Ordering::Relaxed) {
-            // The end of a snapshot can start a compaction. The option is set only now, because RocksDB tries to write an
-            // OPTIONS file, which would make a deletion in progress fail.
+            // The end of a snapshot can start a compaction. The option is set only now, because
+            // RocksDB tries to write an OPTIONS file, which would make a deletion in progress fail.
             for family in Keyspace::ALL.map(|space| column_family(self.db(), space)) {
                 let _ = self
                     .db()
@@ -352,7 +355,8 @@ impl Engine for RocksEngine {
     fn stored_records(&self) -> Option<StoredRecords> {
         let file_bytes = self.sum(properties::LIVE_SST_FILES_SIZE);
         let mut last = self.stored_records.lock();
-        // RocksDB reads from each file that is not open, so a large database must be measured rarely.
+        // RocksDB reads from each file that is not open, so a large database must be measured
+        // rarely.
         if file_bytes.abs_diff(last.file_bytes) > file_bytes / 100 {
             *last = reclaim::measure_records(self.db(), file_bytes)?;
         }
@@ -364,7 +368,8 @@ impl Engine for RocksEngine {
         self.cache.get_usage() as u64 + self.sum(properties::ESTIMATE_TABLE_READERS_MEM)
     }
 
-    /// The memtable of a single column family keeps its maximum, because changing it would write a file.
+    /// The memtable of a single column family keeps its maximum, because changing it would write a
+    /// file.
     fn set_memory_budget(&self, bytes: usize) {
         self.options.lock().memory_budget_bytes = bytes;
         self.cache.clone().set_capacity(bytes);
@@ -398,7 +403,8 @@ impl Engine for RocksEngine {
     }
 }
 
-/// Parses the duration in `Cumulative stall: 01:02:3.500 H:M:S, 0.1 percent`: hours, minutes, seconds.
+/// Parses the duration in `Cumulative stall: 01:02:3.500 H:M:S, 0.1 percent`: hours, minutes,
+/// seconds.
 fn time_stalled(stats: &str) -> Duration {
     let line = stats
         .lines()
@@ -412,7 +418,8 @@ fn time_stalled(stats: &str) -> Duration {
     Duration::try_from_secs_f64(seconds.unwrap_or(0.0)).unwrap_or_default()
 }
 
-/// Parses the numbers of delays and stops in `Write Stall (count): …, total-delays: 1, total-stops: 2`.
+/// Parses the numbers of delays and stops in `Write Stall (count): …, total-delays: 1, total-stops:
+/// 2`.
 fn count_stalls(stats: &str) -> u64 {
     stats
         .split([',', '\n'])

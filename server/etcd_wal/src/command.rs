@@ -1,7 +1,7 @@
 //! Converts the entries of etcd's log to commands (etcd: `server/etcdserver/apply`).
 //!
-//! Guarantees: the state machine has the same state after a command as etcd after the entry. The same entry results in
-//! the same command on all members.
+//! Guarantees: the state machine has the same state after a command as etcd after the entry. The
+//! same entry results in the same command on all members.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -20,8 +20,8 @@ use crate::message::{
 };
 use crate::{Error, member_change};
 
-/// Returns the command of an entry, or none if the entry changes nothing. `min_lease_ttl` is the minimum TTL in seconds,
-/// which etcd enforces when it applies a grant.
+/// Returns the command of an entry, or none if the entry changes nothing. `min_lease_ttl` is the
+/// minimum TTL in seconds, which etcd enforces when it applies a grant.
 pub fn to_command(entry: &RaftEntry, min_lease_ttl: i64) -> Result<Option<Command>, Error> {
     let command = match entry.kind {
         entry_kind::NORMAL => request_command(&entry.data, min_lease_ttl),
@@ -138,7 +138,8 @@ fn user_add(request: AuthUserAddRequest) -> Option<Option<UserAdd>> {
     }))
 }
 
-/// Does the same as [`user_add`] for a new password. A user that was created without a password keeps none.
+/// Does the same as [`user_add`] for a new password. A user that was created without a password
+/// keeps none.
 fn user_password(request: AuthUserChangePasswordRequest) -> Option<Option<UserPassword>> {
     let hash = password_hash(&request.password, &request.hashed_password)?;
     Some(hash.map(|password_hash| UserPassword {
@@ -147,9 +148,9 @@ fn user_password(request: AuthUserChangePasswordRequest) -> Option<Option<UserPa
     }))
 }
 
-/// Decodes the bcrypt hash of a password (etcd: `selectPassword` in `server/auth/store.go`). Returns none for an entry
-/// from before etcd 3.5, which contains the password itself, so that each member has another hash. The inner option is
-/// none if the hash is invalid.
+/// Decodes the bcrypt hash of a password (etcd: `selectPassword` in `server/auth/store.go`).
+/// Returns none for an entry from before etcd 3.5, which contains the password itself, so that each
+/// member has another hash. The inner option is none if the hash is invalid.
 fn password_hash(password: &str, hash: &str) -> Option<Option<Bytes>> {
     let is_old = !password.is_empty() && hash.is_empty();
     (!is_old).then(|| BASE64.decode(hash).ok().map(Bytes::from))

@@ -1,4 +1,5 @@
-//! The members of raft as its log determines them (`ConfState` and `ConfChange` of go.etcd.io/raft).
+//! The members of raft as its log determines them (`ConfState` and `ConfChange` of
+//! go.etcd.io/raft).
 
 use std::collections::BTreeSet;
 
@@ -8,8 +9,8 @@ use crate::message::{ConfChange, RaftEntry, SnapshotRecord, change, entry_kind};
 
 /// The members that take part in raft.
 ///
-/// It can contain members that etcd has rejected when it applied their addition, for example because of a peer URL that
-/// another member has. The database never contains them.
+/// It can contain members that etcd has rejected when it applied their addition, for example
+/// because of a peer URL that another member has. The database never contains them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Configuration {
     pub voters: BTreeSet<u64>,
@@ -70,8 +71,8 @@ impl ConfigurationLog {
         Ok(())
     }
 
-    /// Returns the configuration after the entry at `index`. `snapshots` are those in the log. Returns none if the log
-    /// does not contain it.
+    /// Returns the configuration after the entry at `index`. `snapshots` are those in the log.
+    /// Returns none if the log does not contain it.
     pub(crate) fn at(&self, index: u64, snapshots: &[SnapshotRecord]) -> Option<Configuration> {
         let snapshot = snapshots.iter().rfind(|snapshot| snapshot.index <= index)?;
         let is_complete = self.first.saturating_sub(1) <= snapshot.index;

@@ -48,7 +48,8 @@ pub enum Error {
         found: u64,
         expected: u64,
     },
-    /// The database lacks several changes of the members, so the quorums of two members may not overlap.
+    /// The database lacks several changes of the members, so the quorums of two members may not
+    /// overlap.
     #[error(
         "etcd was stopped directly after several changes of its members (log entry {0}): start etcd again on all members, \
          wait until the cluster is healthy, and stop it with SIGTERM"

@@ -51,7 +51,8 @@ fn read_log(segments: &[impl AsRef<[u8]>]) -> Result<(), Error> {
         .try_for_each(|entry| to_command(entry, MIN_LEASE_TTL).map(drop))
 }
 
-/// Writes the readable records again with correct checksums, so that changes of their content are decoded.
+/// Writes the readable records again with correct checksums, so that changes of their content are
+/// decoded.
 fn with_checksums(segments: &[&[u8]]) -> Vec<Vec<u8>> {
     let mut crc = 0;
     let correct = |segment: &&[u8]| {

@@ -31,7 +31,8 @@ pub struct RaftLog {
     pub member_id: u64,
     pub hard_state: HardState,
     pub end: LogEnd,
-    /// Whether an incomplete record follows. etcd was killed while it was writing it, or the file is damaged.
+    /// Whether an incomplete record follows. etcd was killed while it was writing it, or the file
+    /// is damaged.
     pub is_torn: bool,
     directory: PathBuf,
     snapshots: Vec<SnapshotRecord>,
@@ -49,8 +50,8 @@ fn missing_ids(directory: &Path) -> Error {
 }
 
 impl RaftLog {
-    /// Reads the entries from `index` on, and all changes of the members. A database that includes the log up to this
-    /// index exists.
+    /// Reads the entries from `index` on, and all changes of the members. A database that includes
+    /// the log up to this index exists.
     ///
     /// # Errors
     /// The log is missing or corrupt, or starts later.
@@ -87,7 +88,8 @@ impl RaftLog {
         })
     }
 
-    /// Reads only the ids of the cluster and the member, with which each segment begins. etcd may be running.
+    /// Reads only the ids of the cluster and the member, with which each segment begins. etcd may
+    /// be running.
     ///
     /// # Errors
     /// The log is missing or corrupt.
@@ -107,7 +109,8 @@ impl RaftLog {
         Err(missing_ids(directory))
     }
 
-    /// Returns the position of the newest snapshot. As in etcd, snapshots after the committed index do not count.
+    /// Returns the position of the newest snapshot. As in etcd, snapshots after the committed index
+    /// do not count.
     #[must_use]
     pub fn snapshot(&self) -> Option<Position> {
         let committed = |one: &&SnapshotRecord| one.index <= self.hard_state.commit;
@@ -118,20 +121,24 @@ impl RaftLog {
         })
     }
 
-    /// Returns the members that took part in raft after the entry at `index`; none if the log does not contain them.
+    /// Returns the members that took part in raft after the entry at `index`; none if the log does
+    /// not contain them.
     #[must_use]
     pub fn configuration_at(&self, index: u64) -> Option<Configuration> {
         self.configurations.at(index, &self.snapshots)
     }
 
-    /// Returns the entries after the last one that the database includes. At most one of them changes the members.
+    /// Returns the entries after the last one that the database includes. At most one of them
+    /// changes the members.
     ///
     /// # Errors
-    /// The log does not belong to the database, lacks entries, or changes the members more than once.
+    /// The log does not belong to the database, lacks entries, or changes the members more than
+    /// once.
     pub fn into_entries_after(mut self, applied: Position) -> Result<Vec<RaftEntry>, Error> {
         let newer = |entry: &RaftEntry| entry.index > applied.index;
         if !self.entries.last().is_some_and(newer) {
-            // The entries that were read start with the one at `applied.index`. A received snapshot replaces it.
+            // The entries that were read start with the one at `applied.index`. A received snapshot
+            // replaces it.
             let is_received = |one: &SnapshotRecord| one.index >= applied.index;
             if self.entries.is_empty() && !self.snapshots.iter().any(is_received) {
                 return Err(Error::Short {
@@ -184,7 +191,8 @@ struct LogContent {
 }
 
 impl LogContent {
-    /// Adds a record. Entries before `first` are skipped. The error describes why the record is invalid.
+    /// Adds a record. Entries before `first` are skipped. The error describes why the record is
+    /// invalid.
     fn add(&mut self, record: &Record, first: u64, crc: &mut u32) -> Result<(), String> {
         match record.kind {
             kind::ENTRY => {
@@ -216,8 +224,8 @@ impl LogContent {
         Ok(())
     }
 
-    /// Adds an entry. It replaces the existing ones from its index on, which were not committed. If entries before it
-    /// are missing, etcd has received a snapshot that includes all earlier ones.
+    /// Adds an entry. It replaces the existing ones from its index on, which were not committed. If
+    /// entries before it are missing, etcd has received a snapshot that includes all earlier ones.
     fn add_entry(&mut self, entry: RaftEntry) {
         let first = self
             .entries

@@ -1,4 +1,5 @@
-//! Converts changes of the members to requests (etcd: `applyConfChange` in `server/etcdserver/server.go`).
+//! Converts changes of the members to requests (etcd: `applyConfChange` in
+//! `server/etcdserver/server.go`).
 //!
 //! In etcd such a change takes effect when it is applied, and so does the request.
 

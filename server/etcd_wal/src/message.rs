@@ -205,8 +205,8 @@ pub(crate) struct V2Request {
 }
 
 impl V2Request {
-    /// Returns whether the request publishes a member or the cluster version. etcd 3.7 ignores these requests, because
-    /// members publish themselves again, and rejects all others.
+    /// Returns whether the request publishes a member or the cluster version. etcd 3.7 ignores
+    /// these requests, because members publish themselves again, and rejects all others.
     pub(crate) fn is_metadata(&self) -> bool {
         let is_member_path = self.path.contains("/members/");
         self.method == "PUT"

@@ -1,8 +1,8 @@
 //! Reads the records of one segment (etcd: `server/storage/wal/decoder.go`).
 //!
-//! A record is an encoded `walpb.Record` after its length: the lower 56 bits are the length itself, and if the highest
-//! bit is set, the three lowest bits of the last byte are the number of padding bytes. Each record has the CRC-32C of all
-//! data up to its own, across the segments.
+//! A record is an encoded `walpb.Record` after its length: the lower 56 bits are the length itself,
+//! and if the highest bit is set, the three lowest bits of the last byte are the number of padding
+//! bytes. Each record has the CRC-32C of all data up to its own, across the segments.
 
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -133,7 +133,8 @@ impl SegmentReader {
         }
     }
 
-    /// Returns whether a part of the record was never written: in the last segment, some sector contains only zeros.
+    /// Returns whether a part of the record was never written: in the last segment, some sector
+    /// contains only zeros.
     fn has_unwritten_sector(&self, data: &[u8]) -> bool {
         let start = self.offset + LENGTH_BYTES;
         let first = (SECTOR_BYTES - start % SECTOR_BYTES) as usize;

@@ -1,4 +1,5 @@
-//! The segment files of a log: `<number>-<index of the first entry>.wal`, both as 16 hexadecimal digits.
+//! The segment files of a log: `<number>-<index of the first entry>.wal`, both as 16 hexadecimal
+//! digits.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -52,8 +53,8 @@ pub(crate) fn list_segments(directory: &Path) -> Result<Vec<Segment>, Error> {
     Ok(segments)
 }
 
-/// Returns the segments that contain the entries from `index` on (etcd: `selectWALFiles`), and all that precede them
-/// without a gap.
+/// Returns the segments that contain the entries from `index` on (etcd: `selectWALFiles`), and all
+/// that precede them without a gap.
 pub(crate) fn select_segments(directory: &Path, index: u64) -> Result<Vec<Segment>, Error> {
     let mut segments = list_segments(directory)?;
     if segments.is_empty() {

@@ -19,7 +19,8 @@ macro_rules! codes {
                 match self { $(Self::$variant => stringify!($number),)* }
             }
 
-            /// Returns Go's name of the code: the label `grpc_code` of the metrics, and the name that etcd's clients print.
+            /// Returns Go's name of the code: the label `grpc_code` of the metrics, and the name
+            /// that etcd's clients print.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name,)* }
             }

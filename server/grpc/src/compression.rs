@@ -1,4 +1,5 @@
-//! Compressed messages. A client that compresses its requests with gzip gets compressed responses, as from grpc-go.
+//! Compressed messages. A client that compresses its requests with gzip gets compressed responses,
+//! as from grpc-go.
 
 use std::io::{self, Write};
 

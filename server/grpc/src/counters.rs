@@ -45,7 +45,8 @@ impl MethodCounters {
         self.started.get() > 0
     }
 
-    /// Reports methods, each with its name, service and type. Durations are omitted unless `extensive` is set.
+    /// Reports methods, each with its name, service and type. Durations are omitted unless
+    /// `extensive` is set.
     pub fn report(scrape: &mut Scrape, methods: &[([&str; 3], &Self)], extensive: bool) {
         type Field = fn(&MethodCounters) -> &Counter;
         let each = |field: Field| {

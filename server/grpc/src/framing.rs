@@ -1,6 +1,7 @@
 //! Splits the chunks of a body into the messages of gRPC.
 //!
-//! Guarantees: a message in a single chunk is not copied, and nothing of a message remains after it was taken.
+//! Guarantees: a message in a single chunk is not copied, and nothing of a message remains after it
+//! was taken.
 
 use bytes::{Buf, Bytes};
 use metastore_proto::PREFIX_BYTES;
@@ -41,7 +42,8 @@ impl ReceivedBytes {
         }
     }
 
-    /// Adds a chunk. If the prefix of a message was complete before, this allocates all of that message.
+    /// Adds a chunk. If the prefix of a message was complete before, this allocates all of that
+    /// message.
     #[inline]
     pub(crate) fn add(&mut self, data: Bytes) {
         if self.bytes().is_empty() {

@@ -125,7 +125,8 @@ impl Iterator for MessageChunks {
     }
 }
 
-/// Creates a buffer for `capacity` message bytes, which starts with the prefix of a message of `length` bytes.
+/// Creates a buffer for `capacity` message bytes, which starts with the prefix of a message of
+/// `length` bytes.
 #[inline]
 pub fn message_buffer(length: usize, capacity: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(PREFIX_BYTES + capacity);

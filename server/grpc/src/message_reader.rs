@@ -1,7 +1,8 @@
 //! Reads the messages in the body of a gRPC request, within the budget for requests.
 //!
-//! Guarantees: a large message counts until it is freed, and so does the content of a compressed one. While it waits for its
-//! admission, its request counts with all that the client can send meanwhile.
+//! Guarantees: a large message counts until it is freed, and so does the content of a compressed
+//! one. While it waits for its admission, its request counts with all that the client can send
+//! meanwhile.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -27,8 +28,9 @@ const MANY_MESSAGES: Status = Status::new(
 );
 const UNEXPECTED_EOF: Status = Status::new(Code::Internal, "unexpected EOF");
 
-/// The only message of a request is read while it waits if it has at most this size. Then it counts with its length. An unread
-/// one counts with the whole window of its stream, because the client can send more data after it.
+/// The only message of a request is read while it waits if it has at most this size. Then it counts
+/// with its length. An unread one counts with the whole window of its stream, because the client
+/// can send more data after it.
 const MAX_READ_AHEAD_BYTES: usize = 256 << 10;
 
 /// Reads messages with at most `limit` bytes.
@@ -114,7 +116,8 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
         Poll::Ready(Ok(false))
     }
 
-    /// Adds the next chunk to the received bytes, or returns false at the end. The caller holds `taken_bytes` of the message.
+    /// Adds the next chunk to the received bytes, or returns false at the end. The caller holds
+    /// `taken_bytes` of the message.
     fn poll_chunk(
         &mut self,
         context: &mut Context<'_>,
@@ -159,7 +162,8 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
         }
         let reads_ahead = self.is_single && prefix.length <= MAX_READ_AHEAD_BYTES;
         let while_waiting = if reads_ahead {
-            // The minimum stands for the other memory of a request whose compressed message is tiny.
+            // The minimum stands for the other memory of a request whose compressed message is
+            // tiny.
             let max_bytes = prefix.length.max(MAX_SMALL_BYTES);
             WhileWaiting::Read { max_bytes }
         } else {
@@ -235,7 +239,8 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
         }
     }
 
-    /// Frees all memory at once, because the error may have to wait for a client that does not read.
+    /// Frees all memory at once, because the error may have to wait for a client that does not
+    /// read.
     #[cold]
     fn abort(&mut self) {
         self.body = None;

@@ -25,8 +25,8 @@ pub async fn unary(message: EncodedMessage, encoding: Encoding) -> Response<Body
     encoded_response(Body::message(message), encoding)
 }
 
-/// Creates a response with one message of `length` bytes, whose parts start with its prefix and are already in `encoding`.
-/// After an error the message stays incomplete.
+/// Creates a response with one message of `length` bytes, whose parts start with its prefix and are
+/// already in `encoding`. After an error the message stays incomplete.
 pub fn unary_in_parts(
     parts: BoxStream<'static, Result<Bytes, Status>>,
     length: usize,
@@ -35,8 +35,9 @@ pub fn unary_in_parts(
     encoded_response(Body::parts(parts, length), encoding)
 }
 
-/// Creates a response with the messages that `write` sends, followed by the status that it returns. Like grpc-go, it
-/// waits for the first message: an error before that is sent in the headers, where clients check for expired tokens.
+/// Creates a response with the messages that `write` sends, followed by the status that it returns.
+/// Like grpc-go, it waits for the first message: an error before that is sent in the headers, where
+/// clients check for expired tokens.
 pub fn streamed<F, W>(
     counters: Arc<MethodCounters>,
     encoding: Encoding,
@@ -62,8 +63,8 @@ pub fn status_response(status: &Status) -> Response<Body> {
     response
 }
 
-/// Creates the response to a request of any protocol that the budget has refused. gRPC clients take HTTP status 429 for
-/// `Unavailable`, unless they read the status beside it.
+/// Creates the response to a request of any protocol that the budget has refused. gRPC clients take
+/// HTTP status 429 for `Unavailable`, unless they read the status beside it.
 pub fn refusal_response(status: &Status) -> Response<Body> {
     let mut response = status_response(status);
     *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;

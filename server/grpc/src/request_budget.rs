@@ -1,8 +1,9 @@
 //! Limits the memory of the requests on all client connections of a process.
 //!
-//! Guarantees: the bytes of a request count from their arrival until they are freed, unless it is small and complete. A
-//! message of any size is admitted in its turn. Connections on which no request was served can use only half of the memory
-//! for messages and buffers. `docs/decisions/0091-request-budget.md` gives the reasons.
+//! Guarantees: the bytes of a request count from their arrival until they are freed, unless it is
+//! small and complete. A message of any size is admitted in its turn. Connections on which no
+//! request was served can use only half of the memory for messages and buffers.
+//! `docs/decisions/0091-request-budget.md` gives the reasons.
 //!
 //! | part | what counts | when it is used up |
 //! |---|---|---|
@@ -54,7 +55,8 @@ pub struct RequestBudget {
 
 impl RequestBudget {
     pub fn new(bytes: usize, windows: Windows) -> Arc<Self> {
-        // The rest of a connection's window is for its admitted messages, which could otherwise never be completed.
+        // The rest of a connection's window is for its admitted messages, which could otherwise
+        // never be completed.
         let max_connection_waiting = windows.connection_bytes / 4 * 3;
         Arc::new(Self {
             ledger: Mutex::new(Ledger::new(bytes, max_connection_waiting, Instant::now())),
@@ -136,14 +138,15 @@ struct Connection {
 }
 
 impl ConnectionBudget {
-    /// Records that the client has read or written keys, which a client without permissions cannot do.
+    /// Records that the client has read or written keys, which a client without permissions cannot
+    /// do.
     #[inline]
     pub fn mark_served(&self) {
         self.0.client.is_served.store(true, Relaxed);
     }
 
-    /// Resolves when the connection must be closed, because it makes no progress and others need its memory. Logs that with
-    /// the address of the client.
+    /// Resolves when the connection must be closed, because it makes no progress and others need
+    /// its memory. Logs that with the address of the client.
     pub async fn wait_evicted(&self, remote: Option<SocketAddr>) {
         let client = &self.0.client;
         let closing = pin!(client.closing.notified());

@@ -63,7 +63,8 @@ impl RequestStream {
         }
     }
 
-    /// Returns the single message of a unary request. Also waits for the end of the client's stream.
+    /// Returns the single message of a unary request. Also waits for the end of the client's
+    /// stream.
     pub async fn single_message(&mut self) -> Result<Bytes, Status> {
         let message = match &mut self.source {
             Source::Body(reader) => reader.single_message().await?,
@@ -110,7 +111,8 @@ pub fn decode<T: Message + Default + Described>(message: Bytes) -> Result<T, Sta
     T::decode(message).map_err(|error| decode_error(&error))
 }
 
-/// Does the same as [`decode`] for a message of a stream, for which grpc-go has a different error without details.
+/// Does the same as [`decode`] for a message of a stream, for which grpc-go has a different error
+/// without details.
 pub fn decode_streamed<T: Message + Default + Described>(message: Bytes) -> Result<T, Status> {
     let decoded = match nesting::check::<T>(&message) {
         Ok(()) => T::decode(message).ok(),

@@ -16,8 +16,8 @@ use crate::message::{EncodedMessage, MessageChunks};
 use crate::status::Status;
 use crate::wake_flag::WakeFlag;
 
-/// Small messages that are available together are sent in one frame of HTTP/2 with this maximum payload. A frame costs
-/// more than a small message, for the client too.
+/// Small messages that are available together are sent in one frame of HTTP/2 with this maximum
+/// payload. A frame costs more than a small message, for the client too.
 const MAX_JOINED_BYTES: usize = 16 << 10;
 
 /// Capacity of the queue of an idle stream.
@@ -25,8 +25,8 @@ const MAX_REUSED_CAPACITY: usize = 4;
 
 /// Receives the responses of a streaming method.
 ///
-/// [`ResponseSink::send`] returns when the connection has taken the message, so a slow client applies backpressure to
-/// the method and nothing accumulates.
+/// [`ResponseSink::send`] returns when the connection has taken the message, so a slow client
+/// applies backpressure to the method and nothing accumulates.
 pub struct ResponseSink {
     queue: Arc<Mutex<MessageQueue>>,
     counters: Arc<MethodCounters>,
@@ -101,8 +101,9 @@ impl ResponseSink {
         self.wait_until(|queue| queue.messages.is_empty()).await;
     }
 
-    /// Sends a message together with others that follow it immediately. Waits only if they do not fit into one frame, and
-    /// creates the message afterwards: a slow client must not need the memory of two large ones.
+    /// Sends a message together with others that follow it immediately. Waits only if they do not
+    /// fit into one frame, and creates the message afterwards: a slow client must not need the
+    /// memory of two large ones.
     pub async fn feed(&mut self, create: impl FnOnce() -> EncodedMessage) {
         self.wait_until(|queue| !queue.is_full()).await;
         self.push(create()).await;
@@ -121,7 +122,8 @@ impl ResponseSink {
     }
 
     async fn wait_until(&self, condition: impl Fn(&MessageQueue) -> bool) {
-        // No waker is needed, because the body polls this future again after it has taken the messages.
+        // No waker is needed, because the body polls this future again after it has taken the
+        // messages.
         std::future::poll_fn(|_| {
             let mut queue = self.queue.lock();
             if condition(&queue) {

@@ -30,8 +30,8 @@ impl Status {
         Self { code, text }
     }
 
-    /// Creates a status with details. A long text is cut, because it can repeat a part of a request, and waits for a client
-    /// that may never read it.
+    /// Creates a status with details. A long text is cut, because it can repeat a part of a
+    /// request, and waits for a client that may never read it.
     pub fn with_text(code: Code, mut text: String) -> Self {
         if text.len() > MAX_TEXT_BYTES {
             text = format!("{}...", &text[..text.floor_char_boundary(MAX_TEXT_BYTES)]);

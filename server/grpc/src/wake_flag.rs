@@ -41,13 +41,15 @@ impl Default for WakeFlag {
 }
 
 impl WakeFlag {
-    /// Sets the flag without waking the task. The caller must make sure that [`Self::poll_if_set`] follows.
+    /// Sets the flag without waking the task. The caller must make sure that [`Self::poll_if_set`]
+    /// follows.
     #[inline]
     pub fn set(&self) {
         self.shared.is_set.swap(true, AcqRel);
     }
 
-    /// Clears the flag and calls `poll` if it was set. The waker that `poll` gets sets it again, and wakes the task.
+    /// Clears the flag and calls `poll` if it was set. The waker that `poll` gets sets it again,
+    /// and wakes the task.
     #[inline]
     pub fn poll_if_set<T>(
         &self,

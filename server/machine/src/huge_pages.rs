@@ -1,9 +1,10 @@
-//! With `transparent_hugepage=always`, the first byte of each arena and of many stacks costs 2 MiB, and the kernel fills the
-//! gaps that the allocator has returned. So the process opts out.
+//! With `transparent_hugepage=always`, the first byte of each arena and of many stacks costs 2 MiB,
+//! and the kernel fills the gaps that the allocator has returned. So the process opts out.
 
 use std::io;
 
-/// The constructors of shared libraries allocate before `main`, and the loader calls only this section earlier.
+/// The constructors of shared libraries allocate before `main`, and the loader calls only this
+/// section earlier.
 #[allow(unsafe_code, reason = "the function needs no initialized library")]
 #[unsafe(link_section = ".preinit_array")]
 #[used]

@@ -1,7 +1,8 @@
-//! Keeps the memory of a process independent of its machine: of the number of cores, and of the kernel's setting for
-//! transparent huge pages.
+//! Keeps the memory of a process independent of its machine: of the number of cores, and of the
+//! kernel's setting for transparent huge pages.
 //!
-//! Guarantees that a binary that uses this crate gets no huge page until it calls [`allow_huge_pages`].
+//! Guarantees that a binary that uses this crate gets no huge page until it calls
+//! [`allow_huge_pages`].
 
 mod huge_pages;
 mod runtime;

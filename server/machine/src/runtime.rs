@@ -9,8 +9,8 @@ use tokio::runtime::Builder;
 /// The variable that tokio reads if a runtime sets no number.
 const WORKERS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
 
-/// Returns the builder of a runtime with I/O, timers, and a worker for each available core up to `max_workers`.
-/// `TOKIO_WORKER_THREADS` selects any other number.
+/// Returns the builder of a runtime with I/O, timers, and a worker for each available core up to
+/// `max_workers`. `TOKIO_WORKER_THREADS` selects any other number.
 ///
 /// # Errors
 /// That variable is not a positive number.

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 #[derive(Debug)]
 pub struct Histogram {
-    /// Upper bounds of the buckets in ascending order. A value equal to a bound belongs to the bucket of that bound.
+    /// Upper bounds of the buckets in ascending order. A value equal to a bound belongs to the
+    /// bucket of that bound.
     bounds: Box<[f64]>,
     /// One count for each bound, and one for the values above the last bound.
     counts: Box<[AtomicU64]>,
@@ -22,8 +23,8 @@ pub struct HistogramSnapshot {
 }
 
 impl Histogram {
-    /// Creates a histogram with `buckets` buckets. The bound of the first one is `start`, and each following bound is
-    /// `factor` times the previous one (Prometheus' `ExponentialBuckets`).
+    /// Creates a histogram with `buckets` buckets. The bound of the first one is `start`, and each
+    /// following bound is `factor` times the previous one (Prometheus' `ExponentialBuckets`).
     pub fn new(start: f64, factor: f64, buckets: usize) -> Self {
         let bounds = std::iter::successors(Some(start), |bound| Some(bound * factor));
         Self::with_bounds(bounds.take(buckets).collect())

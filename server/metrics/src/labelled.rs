@@ -12,7 +12,8 @@ use crate::scrape::{Instrument, Kind, Scrape};
 pub type CounterVec<const N: usize> = NumberVec<true, N>;
 pub type GaugeVec<const N: usize> = NumberVec<false, N>;
 
-/// Counters or gauges with any label values. Finding a series takes a lock and allocates, so this is for rare events.
+/// Counters or gauges with any label values. Finding a series takes a lock and allocates, so this
+/// is for rare events.
 #[derive(Debug)]
 pub struct NumberVec<const IS_COUNTER: bool, const N: usize> {
     labels: [&'static str; N],
@@ -53,7 +54,8 @@ type Label = (&'static str, &'static [&'static str]);
 /// A histogram, with the indexes of its label values.
 type Series<const N: usize> = ([usize; N], Histogram);
 
-/// Histograms whose label values are known in advance. Finding a series is cheap enough for each request.
+/// Histograms whose label values are known in advance. Finding a series is cheap enough for each
+/// request.
 #[derive(Debug)]
 pub struct HistogramVec<const N: usize> {
     buckets: (f64, f64, usize),

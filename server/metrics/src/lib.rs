@@ -1,8 +1,8 @@
-//! The metrics of a member. Each is one row, in the crate that knows its value: of [`metrics!`] if the value is counted, or
-//! of [`report!`] if it is read when `/metrics` is requested.
+//! The metrics of a member. Each is one row, in the crate that knows its value: of [`metrics!`] if
+//! the value is counted, or of [`report!`] if it is read when `/metrics` is requested.
 //!
-//! Guarantees: counting takes no lock and allocates no memory, except for a series with labels. There is no global state, so
-//! one process can have several members.
+//! Guarantees: counting takes no lock and allocates no memory, except for a series with labels.
+//! There is no global state, so one process can have several members.
 
 mod histogram;
 mod labelled;
@@ -14,8 +14,8 @@ pub use labelled::{BOOLEAN, CounterVec, GaugeVec, HistogramVec, NumberVec};
 pub use number::{Counter, Gauge, GaugeGuard, Number};
 pub use scrape::{Collect, Family, Instrument, Kind, Reading, Scrape, Value};
 
-/// Declares a struct of metrics that implements `Default` and [`Collect`]. A row has the field, its type with the arguments
-/// of that type's `new`, the name for Prometheus, and the help text.
+/// Declares a struct of metrics that implements `Default` and [`Collect`]. A row has the field, its
+/// type with the arguments of that type's `new`, the name for Prometheus, and the help text.
 ///
 /// ```
 /// use metastore_metrics::{Collect, metrics};
@@ -59,8 +59,9 @@ macro_rules! metrics {
     };
 }
 
-/// Adds metrics to a [`Scrape`]. A row has the [`Kind`], the name for Prometheus, a [`Reading`], and the help text. A row with
-/// labels has an iterator instead, over the label values and the reading of each series.
+/// Adds metrics to a [`Scrape`]. A row has the [`Kind`], the name for Prometheus, a [`Reading`],
+/// and the help text. A row with labels has an iterator instead, over the label values and the
+/// reading of each series.
 ///
 /// ```
 /// let (mut scrape, queues) = (metastore_metrics::Scrape::default(), [("puts", 3_u64)]);

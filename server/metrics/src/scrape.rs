@@ -16,7 +16,8 @@ pub trait Collect {
         scrape
     }
 
-    /// Returns the sum of the series of a metric, for tests. Of a histogram, the number of values counts.
+    /// Returns the sum of the series of a metric, for tests. Of a histogram, the number of values
+    /// counts.
     ///
     /// # Panics
     /// Panics if there is no such metric.

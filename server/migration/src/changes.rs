@@ -1,7 +1,7 @@
 //! Converts the events of a watch to records of a store.
 //!
-//! A watch over all keys returns all changes of a transaction in order, so the position of a record within its revision
-//! can be counted.
+//! A watch over all keys returns all changes of a transaction in order, so the position of a record
+//! within its revision can be counted.
 
 use anyhow::{Context, bail};
 use metastore_engine::Batch;
@@ -30,7 +30,8 @@ impl WatchedChanges {
         self.complete_through
     }
 
-    /// Records that a later revision has been received, so that everything up to `revision` is complete.
+    /// Records that a later revision has been received, so that everything up to `revision` is
+    /// complete.
     pub fn mark_complete_through(&mut self, revision: i64) {
         self.complete_through = revision;
     }

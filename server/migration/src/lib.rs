@@ -1,7 +1,8 @@
-//! Copies the data of a running etcd: a snapshot, then every change, until its clients are switched over.
+//! Copies the data of a running etcd: a snapshot, then every change, until its clients are switched
+//! over.
 //!
-//! Guarantees that the result equals the source, revision by revision: at the end both have the same `HashKV`. The
-//! source is only read.
+//! Guarantees that the result equals the source, revision by revision: at the end both have the
+//! same `HashKV`. The source is only read.
 
 mod changes;
 mod source;
@@ -47,7 +48,8 @@ pub enum Stage {
     Replicating(i64),
     /// The source does not respond, with the reason; retrying.
     SourceUnreachable(String),
-    /// The source is still being written to, although its clients should have been stopped: its newest revision.
+    /// The source is still being written to, although its clients should have been stopped: its
+    /// newest revision.
     SourceStillWritten(i64),
 }
 
@@ -84,11 +86,12 @@ pub struct MigrationResult {
     pub users: AuthState,
 }
 
-/// Copies `source` into an empty engine and follows its changes, until `observe` requests the end and everything has
-/// been copied.
+/// Copies `source` into an empty engine and follows its changes, until `observe` requests the end
+/// and everything has been copied.
 ///
 /// # Errors
-/// The source cannot be read, it has compacted changes that were not copied yet, or the hashes differ.
+/// The source cannot be read, it has compacted changes that were not copied yet, or the hashes
+/// differ.
 pub fn migrate(
     runtime: &Runtime,
     source: &mut SourceCluster,
@@ -112,7 +115,8 @@ pub fn migrate(
     let (hash, leases) = loop {
         let target = catch_up(runtime, source, &mut changes, engine, observe)?;
         std::thread::sleep(REQUIRED_IDLE_TIME);
-        // Requested before the revision, which shows whether a lease has ended meanwhile and deleted its keys.
+        // Requested before the revision, which shows whether a lease has ended meanwhile and
+        // deleted its keys.
         let leases = call_any_member(source, observe, |source, _| {
             runtime.block_on(source.leases())
         })?;
@@ -124,7 +128,8 @@ pub fn migrate(
         }
         observe(Stage::SourceStillWritten(newest));
     };
-    // Only a snapshot contains the password hashes, so a new one is needed if they may have changed.
+    // Only a snapshot contains the password hashes, so a new one is needed if they may have
+    // changed.
     let auth_status = call_any_member(source, observe, |source, _| {
         runtime.block_on(source.auth_status())
     })?;
@@ -188,7 +193,8 @@ fn required_bytes(first: &SnapshotResponse, factor: u64) -> u64 {
     bytes.saturating_mul(factor)
 }
 
-/// Applies changes until the caller requests the end, and then up to the source's hash at that time.
+/// Applies changes until the caller requests the end, and then up to the source's hash at that
+/// time.
 fn catch_up(
     runtime: &Runtime,
     source: &mut SourceCluster,
@@ -250,7 +256,8 @@ fn catch_up(
     }
 }
 
-/// Tries each member of the source at most once, because the cause may be a wrong password, or the local disk.
+/// Tries each member of the source at most once, because the cause may be a wrong password, or the
+/// local disk.
 fn try_each_member<T>(
     source: &mut SourceCluster,
     observe: &mut StageCallback<'_>,
@@ -265,7 +272,8 @@ fn try_each_member<T>(
     call(source, observe)
 }
 
-/// Tries one member of the source after another until one responds, the error is permanent, or the caller cancels.
+/// Tries one member of the source after another until one responds, the error is permanent, or the
+/// caller cancels.
 fn call_any_member<T>(
     source: &mut SourceCluster,
     observe: &mut StageCallback<'_>,
@@ -287,7 +295,8 @@ struct Retries {
 }
 
 impl Retries {
-    /// Continues with the next member, or returns the error if each member has had the chance to avoid it.
+    /// Continues with the next member, or returns the error if each member has had the chance to
+    /// avoid it.
     fn next_member(
         &mut self,
         source: &mut SourceCluster,
@@ -302,8 +311,8 @@ impl Retries {
     }
 }
 
-/// Returns whether an error can end by itself: the source is unreachable, overloaded or without a leader. Errors of the
-/// local disk, of permissions and of unsupported requests cannot.
+/// Returns whether an error can end by itself: the source is unreachable, overloaded or without a
+/// leader. Errors of the local disk, of permissions and of unsupported requests cannot.
 fn is_transient(error: &anyhow::Error) -> bool {
     let status = error
         .chain()

@@ -63,8 +63,8 @@ impl SourceCluster {
         self.remote.use_next_endpoint();
     }
 
-    /// Sends requests with the last token, and again with a new one if they fail: a login costs a member the hash of a
-    /// password.
+    /// Sends requests with the last token, and again with a new one if they fail: a login costs a
+    /// member the hash of a password.
     async fn with_token<T, F>(&self, send: impl Fn(Token) -> F) -> anyhow::Result<T>
     where
         F: Future<Output = anyhow::Result<T>>,
@@ -141,8 +141,9 @@ impl SourceCluster {
         Ok(with_revision(hash))
     }
 
-    /// Returns whether authentication is enabled, and the auth revision. That grows with every change of users and
-    /// roles, but not when authentication is enabled. Returns none for etcd 3.4, which does not have this request.
+    /// Returns whether authentication is enabled, and the auth revision. That grows with every
+    /// change of users and roles, but not when authentication is enabled. Returns none for etcd
+    /// 3.4, which does not have this request.
     pub async fn auth_status(&self) -> anyhow::Result<Option<(bool, u64)>> {
         self.with_token(|token| async move {
             let response = AuthClient::new(self.remote.channel())
@@ -168,12 +169,14 @@ impl SourceCluster {
         .await
     }
 
-    /// Opens a stream that lasts as long as the connection. It watches a key that clients do not use.
+    /// Opens a stream that lasts as long as the connection. It watches a key that clients do not
+    /// use.
     pub async fn open_idle_stream(&self) -> anyhow::Result<Streaming<WatchResponse>> {
         self.remote.watch(watch(ALL_KEYS)).await
     }
 
-    /// Sends the requests that end a migration, so that a problem shows before the clients are stopped.
+    /// Sends the requests that end a migration, so that a problem shows before the clients are
+    /// stopped.
     pub(super) async fn try_final_requests(&self) -> anyhow::Result<()> {
         self.leases()
             .await
@@ -212,7 +215,8 @@ impl SourceCluster {
 
     /// Returns all leases with their granted TTL.
     pub(super) async fn leases(&self) -> anyhow::Result<Vec<Lease>> {
-        // A member lists the leases that it has applied. After this request it has applied everything committed before.
+        // A member lists the leases that it has applied. After this request it has applied
+        // everything committed before.
         self.revision().await?;
         let token = self.remote.authenticate().await?;
         let mut client =
@@ -274,8 +278,8 @@ fn with_revision(mut hash: HashKvResponse) -> HashKvResponse {
     hash
 }
 
-/// Returns the lease, unless it has been revoked. An expired one still has its keys until then, and without it they
-/// would never be deleted.
+/// Returns the lease, unless it has been revoked. An expired one still has its keys until then, and
+/// without it they would never be deleted.
 fn to_lease(id: i64, time: &LeaseTimeToLiveResponse) -> Option<Lease> {
     (time.granted_ttl > 0).then_some(Lease {
         id,

@@ -8,8 +8,9 @@ use crate::system_rows::SCHEDULED_REVISION_KEY;
 use crate::{Error, Revision, Store, Writer};
 
 impl Writer {
-    /// Makes `revision` the newest revision and the compaction revision, atomically and durably. The applied value and the
-    /// caller's system rows stay. The store is loaded again, as by [`Store::replace_engine`].
+    /// Makes `revision` the newest revision and the compaction revision, atomically and durably.
+    /// The applied value and the caller's system rows stay. The store is loaded again, as by
+    /// [`Store::replace_engine`].
     ///
     /// # Errors
     /// The engine fails. The store is stopped then.
@@ -23,8 +24,8 @@ impl Writer {
         self.stop_threads();
         let engine = store.engine();
         let mut batch = Batch::new();
-        // A store has at most one empty record, as in etcd. The compaction revision is enough to raise the revision, so an
-        // unreadable value does not prevent the recovery of a last copy.
+        // A store has at most one empty record, as in etcd. The compaction revision is enough to
+        // raise the revision, so an unreadable value does not prevent the recovery of a last copy.
         match find_empty_record(&*engine, store.compact_revision()) {
             Ok(former) => {
                 if let Some(key) = former {

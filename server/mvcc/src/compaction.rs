@@ -1,14 +1,16 @@
 //! Removes superseded revisions in the background.
 //!
-//! The changes since the last compaction give the keys that can have garbage. The index returns their superseded
-//! versions and removes them, then the engine deletes their rows. Each step is small. The total cost depends on the
-//! number of writes since the last compaction, not on the size of the store.
+//! The changes since the last compaction give the keys that can have garbage. The index returns
+//! their superseded versions and removes them, then the engine deletes their rows. Each step is
+//! small. The total cost depends on the number of writes since the last compaction, not on the size
+//! of the store.
 //!
-//! A deletion at the compaction revision stays in the engine until the next compaction, for watchers that start there.
-//! The index does not need it.
+//! A deletion at the compaction revision stays in the engine until the next compaction, for
+//! watchers that start there. The index does not need it.
 //!
-//! Guarantees: if the process crashes at any point, the repeated compaction removes the rest. To ensure this, rows are
-//! deleted in the order of a key's revisions, and only after the engine contains the compaction revision.
+//! Guarantees: if the process crashes at any point, the repeated compaction removes the rest. To
+//! ensure this, rows are deleted in the order of a key's revisions, and only after the engine
+//! contains the compaction revision.
 
 mod change_scan;
 mod detach;
@@ -61,8 +63,8 @@ pub(crate) fn run(shared: &StoreInner) {
     }
 }
 
-/// Completes the hash of the last compaction before the next one removes some of its rows. This reads the whole store;
-/// above `Options::hashed_bytes` the hash is dropped instead.
+/// Completes the hash of the last compaction before the next one removes some of its rows. This
+/// reads the whole store; above `Options::hashed_bytes` the hash is dropped instead.
 fn finish_last_hash(shared: &StoreInner) {
     let Some(last) = shared.compaction.unfinished_hash() else {
         return;
@@ -76,7 +78,8 @@ fn finish_last_hash(shared: &StoreInner) {
     shared.compaction.finish_hash(hash);
 }
 
-/// Compacts the store at `to`. The previous compaction finished at `from`. Returns `None` if the store stops.
+/// Compacts the store at `to`. The previous compaction finished at `from`. Returns `None` if the
+/// store stops.
 fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<Option<CompactionHash>, Error> {
     tracing::info!(revision = to, "compact tree index");
     let removed_before = shared.compaction.removed();
@@ -140,15 +143,16 @@ fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<Option<CompactionH
     }))
 }
 
-/// Deletes the deletions from the engine that the previous compaction kept. Returns false if the store stops.
+/// Deletes the deletions from the engine that the previous compaction kept. Returns false if the
+/// store stops.
 fn remove_kept_deletions(shared: &StoreInner, deletions: &[(Box<[u8]>, Version)]) -> bool {
     for chunk in deletions.chunks(VERSIONS_PER_LOCK) {
         let mut garbage = Vec::with_capacity(chunk.len());
         {
             let mut index = shared.index.write();
             for (key, deletion) in chunk {
-                // If the key was put again before the compaction, the index has all versions, and they are removed
-                // together.
+                // If the key was put again before the compaction, the index has all versions, and
+                // they are removed together.
                 let entry = index.tree.get(key);
                 if !entry.is_some_and(|entry| entry.has_version(deletion.revision())) {
                     index.count_removal(key, deletion);
@@ -164,9 +168,9 @@ fn remove_kept_deletions(shared: &StoreInner, deletions: &[(Box<[u8]>, Version)]
     true
 }
 
-/// Removes the garbage of some keys from the index and then from the engine: the versions that a compaction at the
-/// first bound does not keep and that were written before the second bound. Adds the time for which the index was
-/// locked to `locked`.
+/// Removes the garbage of some keys from the index and then from the engine: the versions that a
+/// compaction at the first bound does not keep and that were written before the second bound. Adds
+/// the time for which the index was locked to `locked`.
 fn remove_garbage(
     shared: &StoreInner,
     keys: &[Box<[u8]>],
@@ -191,7 +195,8 @@ fn remove_garbage(
     true
 }
 
-/// Deletes versions from the engine after they were removed from the index. Returns false if the store stops.
+/// Deletes versions from the engine after they were removed from the index. Returns false if the
+/// store stops.
 fn delete_rows(shared: &StoreInner, versions: &[Version]) -> bool {
     let mut batch = Batch::new();
     for version in versions {

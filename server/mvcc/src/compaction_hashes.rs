@@ -1,8 +1,8 @@
 //! The hashes that finished compactions computed at their own revisions (`hashStorage` in etcd's
 //! `server/storage/mvcc/hash.go`).
 //!
-//! etcd computes this hash during a compaction, over the data before it, and returns it until ten more compactions have
-//! finished or the member restarts.
+//! etcd computes this hash during a compaction, over the data before it, and returns it until ten
+//! more compactions have finished or the member restarts.
 
 use std::collections::VecDeque;
 
@@ -19,8 +19,9 @@ pub(crate) struct CompactionHash {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum HashCompleteness {
     Complete(u32),
-    /// The hash of the revisions after the previous compaction, and the number of hashed bytes. The older revisions are
-    /// hashed before the next compaction removes them, or when the hash is requested.
+    /// The hash of the revisions after the previous compaction, and the number of hashed bytes. The
+    /// older revisions are hashed before the next compaction removes them, or when the hash is
+    /// requested.
     MissingPrefix(u32, usize),
 }
 

@@ -16,7 +16,8 @@ pub enum Error {
         /// The newest committed revision at the time of the request.
         revision: i64,
     },
-    /// The engine failed. The error is shared because several callers can wait for the same operation.
+    /// The engine failed. The error is shared because several callers can wait for the same
+    /// operation.
     #[error("engine: {0}")]
     Engine(Arc<metastore_engine::Error>),
     /// The data in the engine is inconsistent.
@@ -39,7 +40,8 @@ impl Error {
         }
     }
 
-    /// Returns whether the engine's disk is full. The same call succeeds when disk space is available again.
+    /// Returns whether the engine's disk is full. The same call succeeds when disk space is
+    /// available again.
     pub fn is_out_of_space(&self) -> bool {
         matches!(self, Self::Engine(error) if error.is_out_of_space())
     }

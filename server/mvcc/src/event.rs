@@ -28,8 +28,8 @@ pub enum PrevKv {
 pub struct Event {
     pub kind: EventKind,
     pub revision: Revision,
-    /// The encoded `mvccpb.KeyValue`, as watchers receive it. For a deletion it contains only the key and the mod
-    /// revision.
+    /// The encoded `mvccpb.KeyValue`, as watchers receive it. For a deletion it contains only the
+    /// key and the mod revision.
     pub kv: Arc<[u8]>,
     pub(crate) key: Range<u32>,
     /// The key-value before the whole transaction.
@@ -57,20 +57,22 @@ impl Event {
     }
 }
 
-/// Limits the result of one call of [`crate::Store::events`]. A revision is never split, and the first one is always
-/// returned, unless it has more than [`EventLimits::revision_events`].
+/// Limits the result of one call of [`crate::Store::events`]. A revision is never split, and the
+/// first one is always returned, unless it has more than [`EventLimits::revision_events`].
 #[derive(Debug, Clone, Copy)]
 pub struct EventLimits {
     /// Stop after the revision that reaches this total size of `kv`.
     pub bytes: usize,
     /// Stop after the revision that reaches this number of events.
     pub events: usize,
-    /// Maximum number of events of one revision. The result ends before a revision with more, which can be the first
-    /// one. [`crate::Store::revision_events`] returns its events.
+    /// Maximum number of events of one revision. The result ends before a revision with more, which
+    /// can be the first one. [`crate::Store::revision_events`] returns its events.
     pub revision_events: usize,
-    /// Whether to determine the previous key-value of events from the engine. Recent events always include it.
+    /// Whether to determine the previous key-value of events from the engine. Recent events always
+    /// include it.
     pub with_prev: bool,
-    /// Whether to return events that are compacted but not removed yet. [`crate::Store::pin_events`] delays their removal.
+    /// Whether to return events that are compacted but not removed yet.
+    /// [`crate::Store::pin_events`] delays their removal.
     pub compacted: bool,
 }
 
@@ -91,7 +93,8 @@ impl Default for EventLimits {
 pub struct Events {
     /// The events in the order of their revisions.
     pub events: Vec<Event>,
-    /// The `from` of the next call. If it is greater than `revision`, all committed events were returned.
+    /// The `from` of the next call. If it is greater than `revision`, all committed events were
+    /// returned.
     pub next: i64,
     /// The newest committed revision at the time of the call.
     pub revision: i64,

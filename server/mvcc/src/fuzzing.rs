@@ -1,4 +1,5 @@
-//! The decoder of the index rows in an engine, for mutated input. Another member can have sent them in a snapshot.
+//! The decoder of the index rows in an engine, for mutated input. Another member can have sent them
+//! in a snapshot.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -10,8 +11,9 @@ use metastore_fuzzing::{Decoder, directory, join_parts, split_parts};
 use crate::system_rows::FINISHED_REVISION_KEY;
 use crate::{Error, Options, Query, Store};
 
-/// Builds the index from its rows, and then reads, overwrites and deletes all keys. The first part of the input is the
-/// revision of the last compaction; the others are the keys and values of the rows in turn.
+/// Builds the index from its rows, and then reads, overwrites and deletes all keys. The first part
+/// of the input is the revision of the last compaction; the others are the keys and values of the
+/// rows in turn.
 pub const INDEX_ROWS: Decoder = Decoder {
     name: "index-rows",
     generate: || vec![join_parts(&write_rows())],

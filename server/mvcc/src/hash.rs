@@ -1,8 +1,8 @@
 //! Computes hashes of the store.
 //!
-//! Guarantees: `hash_kv` returns the same hash as etcd (`server/storage/mvcc/hash.go`) for the same history. This holds
-//! at every revision that is not compacted, also while a compaction is running, and at the revisions of the last
-//! compactions.
+//! Guarantees: `hash_kv` returns the same hash as etcd (`server/storage/mvcc/hash.go`) for the same
+//! history. This holds at every revision that is not compacted, also while a compaction is running,
+//! and at the revisions of the last compactions.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -45,10 +45,11 @@ struct Hasher<'s> {
     hash: u32,
     compact_revision: i64,
     revision: i64,
-    /// Whether any key exists at the revision, without keys that this revision deleted and put again: etcd treats them
-    /// as deleted. If no key exists, etcd omits only deletions.
+    /// Whether any key exists at the revision, without keys that this revision deleted and put
+    /// again: etcd treats them as deleted. If no key exists, etcd omits only deletions.
     has_live_keys: bool,
-    /// Records at or before the compaction revision. The index decides later whether they are included.
+    /// Records at or before the compaction revision. The index decides later whether they are
+    /// included.
     pending: Vec<(Revision, Vec<u8>)>,
     pending_bytes: usize,
 }
@@ -100,7 +101,8 @@ impl StoreInner {
         })
     }
 
-    /// Returns the hash at a negative revision. etcd uses such a revision literally, so no record is included.
+    /// Returns the hash at a negative revision. etcd uses such a revision literally, so no record
+    /// is included.
     fn hash_of_empty_store(&self, revision: i64) -> HashKv {
         let _index = self.index.read();
         HashKv {
@@ -149,9 +151,9 @@ impl StoreInner {
         }
     }
 
-    /// Returns the hash that must be computed before a compaction at `revision` removes any rows. Returns `None` if
-    /// hashing the revisions after the previous compaction is sufficient. It is not if the compaction keeps no key,
-    /// because etcd then omits nothing.
+    /// Returns the hash that must be computed before a compaction at `revision` removes any rows.
+    /// Returns `None` if hashing the revisions after the previous compaction is sufficient. It is
+    /// not if the compaction keeps no key, because etcd then omits nothing.
     pub(crate) fn hash_before_compaction(
         &self,
         previous: i64,
@@ -190,13 +192,13 @@ impl StoreInner {
         Ok(any)
     }
 
-    /// Returns the changes up to main revision `revision` that may be missing in the engine. A snapshot that is created
-    /// after this call contains all others.
+    /// Returns the changes up to main revision `revision` that may be missing in the engine. A
+    /// snapshot that is created after this call contains all others.
     fn unpersisted_events(&self, revision: i64) -> Vec<Event> {
         loop {
             if self.recent.read().has_unpersisted_run() {
-                // The events of a large deletion would need much memory here. If the engine fails, there is no other
-                // way.
+                // The events of a large deletion would need much memory here. If the engine fails,
+                // there is no other way.
                 let _ = self.persister.wait_until_persisted();
             }
             if let Some(events) = self.copy_unpersisted_events(revision) {
@@ -205,8 +207,8 @@ impl StoreInner {
         }
     }
 
-    /// Returns `None` if the engine has got some of the events meanwhile, and a compaction has removed them from the
-    /// index.
+    /// Returns `None` if the engine has got some of the events meanwhile, and a compaction has
+    /// removed them from the index.
     fn copy_unpersisted_events(&self, revision: i64) -> Option<Vec<Event>> {
         let mut events = Vec::new();
         // Each run, with the number of events before it.
@@ -249,15 +251,15 @@ impl StoreInner {
     }
 }
 
-/// Returns how many keys main revision `revision` first deleted and then put again. `tail` contains the changes that
-/// are missing in the engine.
+/// Returns how many keys main revision `revision` first deleted and then put again. `tail` contains
+/// the changes that are missing in the engine.
 fn count_keys_put_after_delete(
     view: &dyn EngineSnapshot,
     tail: &[Event],
     revision: i64,
 ) -> Result<i64, Error> {
-    // The last put and the last deletion of each key. The size of a request limits the puts of a revision, but not its
-    // deletions.
+    // The last put and the last deletion of each key. The size of a request limits the puts of a
+    // revision, but not its deletions.
     let mut puts: HashMap<Box<[u8]>, (u32, Option<u32>)> = HashMap::new();
     visit_revision(view, tail, revision, &mut |sub, key, is_deletion| {
         if !is_deletion {
@@ -276,7 +278,8 @@ fn count_keys_put_after_delete(
     Ok(puts.values().filter(is_back).count() as i64)
 }
 
-/// Visits the changes of one main revision: the sub revision, the key, and whether it is a deletion.
+/// Visits the changes of one main revision: the sub revision, the key, and whether it is a
+/// deletion.
 fn visit_revision(
     view: &dyn EngineSnapshot,
     tail: &[Event],

@@ -1,11 +1,12 @@
-//! Exports the store's rows from a snapshot, and imports rows into an engine that no store uses yet. Backups and etcd's
-//! database format are built on it.
+//! Exports the store's rows from a snapshot, and imports rows into an engine that no store uses
+//! yet. Backups and etcd's database format are built on it.
 //!
-//! Guarantees: an imported state equals the one that the original writes would have created, including its hashes.
+//! Guarantees: an imported state equals the one that the original writes would have created,
+//! including its hashes.
 //!
-//! etcd raises the revision of a restored store with an empty record (`unsafeBumpBucketsRevision` in
-//! `etcdutl/snapshot/v3_snapshot.go`), which is included in the hash from then on. The store does the same, without a
-//! row in `Meta`, because the record has no key.
+//! etcd raises the revision of a restored store with an empty record (`unsafeBumpBucketsRevision`
+//! in `etcdutl/snapshot/v3_snapshot.go`), which is included in the hash from then on. The store
+//! does the same, without a row in `Meta`, because the record has no key.
 
 use std::ops::ControlFlow;
 
@@ -65,8 +66,9 @@ impl Snapshot {
         })
     }
 
-    /// Visits all records in the order of their revisions. A record is an encoded `mvccpb.KeyValue`. It contains only
-    /// the key for a deletion, and is empty if a restore raised the revision.
+    /// Visits all records in the order of their revisions. A record is an encoded
+    /// `mvccpb.KeyValue`. It contains only the key for a deletion, and is empty if a restore raised
+    /// the revision.
     ///
     /// # Errors
     /// Fails if the engine fails or a key is not a valid revision.

@@ -1,7 +1,7 @@
 //! The key index: all keys and their versions, sorted, in memory.
 //!
-//! Guarantees: get, put and count take O(log n); the metadata of a key has a constant size. Does not depend on: the
-//! engine, locks.
+//! Guarantees: get, put and count take O(log n); the metadata of a key has a constant size. Does
+//! not depend on: the engine, locks.
 
 pub(crate) mod deletion_run;
 mod entry;
@@ -39,8 +39,8 @@ const SYSTEM_NAMESPACE: &[u8] = b"/namespaces/kube-system";
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     pub(crate) tree: Tree,
-    /// The main revision of the newest write in the tree. It is greater than the committed one while a transaction is
-    /// open.
+    /// The main revision of the newest write in the tree. It is greater than the committed one
+    /// while a transaction is open.
     pub(crate) tip: i64,
     /// The changes of the open transaction. For a large transaction, only the newest ones.
     pub(crate) open: Vec<Event>,

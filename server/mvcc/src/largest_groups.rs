@@ -13,7 +13,8 @@ type Rank = (Reverse<u64>, Box<[u8]>);
 #[derive(Debug, Default)]
 pub struct LargestGroups {
     grouping: Grouping,
-    /// The groups that can get more keys. Each prefix extends the previous one: `/a/1` and `/a/3` surround the group `/a/2/`.
+    /// The groups that can get more keys. Each prefix extends the previous one: `/a/1` and `/a/3`
+    /// surround the group `/a/2/`.
     open: Vec<(Box<[u8]>, Usage)>,
     largest: BTreeMap<Rank, Usage>,
     other: Option<Usage>,

@@ -1,8 +1,9 @@
-//! The multi-version store: revisions, key index, range reads, write transactions, recent events, compaction, hashes.
+//! The multi-version store: revisions, key index, range reads, write transactions, recent events,
+//! compaction, hashes.
 //!
-//! Guarantees: a transaction gets one main revision. Reads at a revision always return the same data. Readers hold
-//! locks only for short steps. The engine always contains the state of one call of `set_applied`. Does not depend on:
-//! raft, lease expiry, users, tokio.
+//! Guarantees: a transaction gets one main revision. Reads at a revision always return the same
+//! data. Readers hold locks only for short steps. The engine always contains the state of one call
+//! of `set_applied`. Does not depend on: raft, lease expiry, users, tokio.
 
 mod bump;
 mod compaction;

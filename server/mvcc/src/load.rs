@@ -1,7 +1,7 @@
 //! Builds the index from the rows of the engine.
 //!
-//! Guarantees: reads the index rows and the system rows once, and no values. Besides the index, this needs only a small
-//! fraction of its memory.
+//! Guarantees: reads the index rows and the system rows once, and no values. Besides the index,
+//! this needs only a small fraction of its memory.
 
 use std::ops::ControlFlow;
 
@@ -15,9 +15,11 @@ use crate::system_rows::{
 };
 use crate::{Error, Options};
 
-/// Size of the first batches of rows. The index is built from the first one, which is faster than adding keys to it.
+/// Size of the first batches of rows. The index is built from the first one, which is faster than
+/// adding keys to it.
 const MIN_BATCH_BYTES: usize = 10 << 20;
-/// A later batch has this fraction of the size of all rows before it. Then each leaf gets several keys at a time.
+/// A later batch has this fraction of the size of all rows before it. Then each leaf gets several
+/// keys at a time.
 const BATCH_SHARE: usize = 32;
 const MAX_BATCH_BYTES: usize = 256 << 20;
 
@@ -64,8 +66,8 @@ fn load_in_batches(
     })
 }
 
-/// Loads the rows into an index, in batches. The rows of a batch are sorted by key, because neighbouring keys are in
-/// the same leaf.
+/// Loads the rows into an index, in batches. The rows of a batch are sorted by key, because
+/// neighbouring keys are in the same leaf.
 struct IndexLoader {
     index: Index,
     /// The revision of the last finished compaction.
@@ -198,8 +200,8 @@ struct Row {
 }
 
 impl Row {
-    /// Returns the entry of a key whose first version this is. There is none for a deletion that the last compaction
-    /// has kept, because only the engine needs it.
+    /// Returns the entry of a key whose first version this is. There is none for a deletion that
+    /// the last compaction has kept, because only the engine needs it.
     fn new_entry(&self, compacted: i64) -> Option<KeyVersions> {
         let is_kept_deletion = !self.version.is_live() && self.version.main == compacted;
         (!is_kept_deletion).then_some(KeyVersions {

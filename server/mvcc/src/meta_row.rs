@@ -1,8 +1,8 @@
 //! A row of the keyspace `Meta`: the index data of one revision, without the value.
 //!
-//! The key is the revision (12 bytes). The value consists of the kind (1 byte: 0 for a put, 1 for a deletion), as
-//! varints the record's length and, only for a put, create revision, version and lease, and then the changed key up to
-//! the end of the row. Guarantees: invalid rows are rejected.
+//! The key is the revision (12 bytes). The value consists of the kind (1 byte: 0 for a put, 1 for a
+//! deletion), as varints the record's length and, only for a put, create revision, version and
+//! lease, and then the changed key up to the end of the row. Guarantees: invalid rows are rejected.
 
 use crate::record::{put_varint, take_varint};
 

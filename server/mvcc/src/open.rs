@@ -33,9 +33,10 @@ impl Store {
         Ok((store, writer))
     }
 
-    /// Replaces the content by that of another engine, for all clones of this store at the same time. A member uses it
-    /// after it has received a snapshot. The writer of the old content must not be used any more. Reads in progress
-    /// finish on the old content. Callbacks are kept and receive the new revision.
+    /// Replaces the content by that of another engine, for all clones of this store at the same
+    /// time. A member uses it after it has received a snapshot. The writer of the old content must
+    /// not be used any more. Reads in progress finish on the old content. Callbacks are kept and
+    /// receive the new revision.
     pub fn replace_engine(&self, engine: Arc<dyn Engine>) -> Result<(Self, Writer), Error> {
         let (options, carried) = {
             let old = self.shared();

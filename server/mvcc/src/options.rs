@@ -11,12 +11,14 @@ pub struct Options {
     pub value_cache_bytes: usize,
     /// Maximum size of recent transactions that are kept in memory for watchers.
     pub recent_bytes: usize,
-    /// Maximum size of transactions that are not written to the engine yet. `set_applied` waits if it is exceeded.
+    /// Maximum size of transactions that are not written to the engine yet. `set_applied` waits if
+    /// it is exceeded.
     pub pending_bytes: usize,
-    /// Size at which the changes of an unfinished transaction or log entry are written to the engine.
+    /// Size at which the changes of an unfinished transaction or log entry are written to the
+    /// engine.
     pub part_bytes: usize,
-    /// Number of deletions of a transaction that have events in memory. The events of more deletions are created from
-    /// the index when they are needed.
+    /// Number of deletions of a transaction that have events in memory. The events of more
+    /// deletions are created from the index when they are needed.
     pub deletion_events: usize,
     /// Maximum delay before a transaction is written to the engine.
     pub persist_delay: Duration,
@@ -24,13 +26,15 @@ pub struct Options {
     pub compaction_rows: usize,
     /// Pause between two steps of a compaction.
     pub compaction_pause: Duration,
-    /// Maximum size of a store that is read completely before a compaction, so that the hash at the previous compaction
-    /// stays available. In a larger store only the hash at the last compaction is available.
+    /// Maximum size of a store that is read completely before a compaction, so that the hash at the
+    /// previous compaction stays available. In a larger store only the hash at the last compaction
+    /// is available.
     pub hashed_bytes: u64,
-    /// Maximum time for which a compaction does not remove anything, because readers at older revisions or watches
-    /// still need it. After that their reads fail.
+    /// Maximum time for which a compaction does not remove anything, because readers at older
+    /// revisions or watches still need it. After that their reads fail.
     pub pin_timeout: Duration,
-    /// Number of keys in all cursors that a compaction has passed, unless the store has more. Further cursors delay it.
+    /// Number of keys in all cursors that a compaction has passed, unless the store has more.
+    /// Further cursors delay it.
     pub detached_keys: usize,
     /// Size of the compacted revisions that slow lists and backups may retain in the memory engine.
     pub retained_memory_bytes: u64,

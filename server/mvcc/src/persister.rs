@@ -6,12 +6,13 @@
 //!                              └── waits here if too many changes are pending
 //! ```
 //!
-//! A large transaction is written to the engine in parts (`Engine::write_part`). If its changes need much memory, it is
-//! split into several checkpoints, of which only the last has an applied value. The others are written before the
-//! transaction is complete.
+//! A large transaction is written to the engine in parts (`Engine::write_part`). If its changes
+//! need much memory, it is split into several checkpoints, of which only the last has an applied
+//! value. The others are written before the transaction is complete.
 //!
-//! Guarantees: the committed state of the engine always belongs to one applied value and contains that value.
-//! Transactions are written in the order of their commits. A failed write loses no data.
+//! Guarantees: the committed state of the engine always belongs to one applied value and contains
+//! that value. Transactions are written in the order of their commits. A failed write loses no
+//! data.
 
 mod rows;
 pub(crate) mod unwritten;
@@ -82,8 +83,8 @@ pub(crate) fn run(shared: &StoreInner) {
     shared.persister.set_ended(None);
 }
 
-/// Evicts recent changes until they fit into their budget, and frees the memory outside of the lock. Also frees the
-/// values that the cache has evicted.
+/// Evicts recent changes until they fit into their budget, and frees the memory outside of the
+/// lock. Also frees the values that the cache has evicted.
 fn evict_recent_events(shared: &StoreInner) {
     let evicted = shared.index.write().take_evicted();
     drop(evicted);

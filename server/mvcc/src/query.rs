@@ -14,20 +14,23 @@ pub(crate) enum Direction {
 #[derive(Debug, Clone, Default)]
 pub struct Query {
     pub key: Bytes,
-    /// Empty for only `key`, `"\0"` for all keys from `key` on, otherwise the first key after the range.
+    /// Empty for only `key`, `"\0"` for all keys from `key` on, otherwise the first key after the
+    /// range.
     pub end: Bytes,
     /// Maximum number of returned keys; 0 or less for no limit.
     pub limit: i64,
     /// The revision to read; 0 or less for the newest.
     pub revision: i64,
-    /// Without an order and with a target other than the key, etcd first applies the limit and then sorts in ascending order.
+    /// Without an order and with a target other than the key, etcd first applies the limit and then
+    /// sorts in ascending order.
     pub order: SortOrder,
     pub target: SortTarget,
-    /// Do not return values. Unless the keys are sorted by value, leases are not returned either, as in etcd 3.7.
+    /// Do not return values. Unless the keys are sorted by value, leases are not returned either,
+    /// as in etcd 3.7.
     pub keys_only: bool,
     pub count_only: bool,
-    /// Exclude keys that were last changed before this revision; 0 for no bound. The four bounds do not affect
-    /// `RangeResult::count`.
+    /// Exclude keys that were last changed before this revision; 0 for no bound. The four bounds do
+    /// not affect `RangeResult::count`.
     pub min_mod_revision: i64,
     /// Exclude keys that were last changed after this revision; 0 for no bound.
     pub max_mod_revision: i64,
@@ -58,7 +61,8 @@ impl Query {
         limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX)
     }
 
-    /// Returns whether the limit can end the scan, because the first keys of the range are those of the result.
+    /// Returns whether the limit can end the scan, because the first keys of the range are those of
+    /// the result.
     pub fn stops_at_limit(&self) -> bool {
         self.target == SortTarget::Key && !self.has_revision_filters()
     }
@@ -88,7 +92,8 @@ impl Query {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RangeResult {
-    /// The key-values, encoded as field 2 of `RangeResponse`: the tag 0x12, the length and the `KeyValue` for each.
+    /// The key-values, encoded as field 2 of `RangeResponse`: the tag 0x12, the length and the
+    /// `KeyValue` for each.
     pub kvs: Vec<u8>,
     pub kv_count: usize,
     /// Whether there are more keys than the limit.

@@ -1,11 +1,11 @@
-//! The newest events, in the order of their revisions. Watchers read them, the persister writes them to the engine, and
-//! reads use them for values that the engine does not have yet.
+//! The newest events, in the order of their revisions. Watchers read them, the persister writes
+//! them to the engine, and reads use them for values that the engine does not have yet.
 //!
-//! A large transaction is added in parts before it is committed; its first events may be evicted before that. Large
-//! deletions are added as runs, whose events do not exist yet.
+//! A large transaction is added in parts before it is committed; its first events may be evicted
+//! before that. Large deletions are added as runs, whose events do not exist yet.
 //!
-//! Guarantees: contains all events that the engine does not have, and the newest of the others within a budget. Growth
-//! does not move existing events.
+//! Guarantees: contains all events that the engine does not have, and the newest of the others
+//! within a budget. Growth does not move existing events.
 
 use std::collections::VecDeque;
 
@@ -15,10 +15,11 @@ use crate::revision::Revision;
 
 /// Maximum number of events in a chunk.
 const CHUNK_EVENTS: usize = 256;
-/// A chunk with this size is complete. Only whole chunks are evicted, so those of large events must have few of them.
+/// A chunk with this size is complete. Only whole chunks are evicted, so those of large events must
+/// have few of them.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Maximum number of chunks that are kept for watchers. So small events do not fill the budget; the engine returns them
-/// quickly.
+/// Maximum number of chunks that are kept for watchers. So small events do not fill the budget; the
+/// engine returns them quickly.
 const MAX_CHUNKS: usize = 96;
 
 /// Events in order. The sequence number of an event never changes.
@@ -58,7 +59,8 @@ pub(crate) enum RecentChanges<'r> {
     Run(&'r DeletionRun),
 }
 
-/// Returns the memory of an event. It includes the previous value, because the event can be its only owner.
+/// Returns the memory of an event. It includes the previous value, because the event can be its
+/// only owner.
 pub(crate) fn memory_cost(event: &Event) -> usize {
     let prev = match &event.prev {
         PrevKv::InMemory(kv) => kv.len(),
@@ -188,7 +190,8 @@ impl RecentEvents {
         );
     }
 
-    /// Returns the first revision from which on all events are available here. The engine has the earlier ones.
+    /// Returns the first revision from which on all events are available here. The engine has the
+    /// earlier ones.
     pub(crate) fn first_revision(&self) -> Revision {
         self.first_revision
     }
@@ -243,7 +246,8 @@ impl RecentEvents {
         self.first_unpersisted = sequence;
     }
 
-    /// Removes and returns the oldest chunk if a limit is exceeded and the engine has all of its events.
+    /// Removes and returns the oldest chunk if a limit is exceeded and the engine has all of its
+    /// events.
     pub(crate) fn evict(&mut self, budget: usize) -> Option<Chunk> {
         if self.bytes <= budget && self.chunks.len() <= MAX_CHUNKS {
             return None;
@@ -251,8 +255,8 @@ impl RecentEvents {
         self.evict_oldest()
     }
 
-    /// Removes and returns all runs up to main revision `main`, and everything before them, as far as the engine has
-    /// them.
+    /// Removes and returns all runs up to main revision `main`, and everything before them, as far
+    /// as the engine has them.
     pub(crate) fn evict_runs(&mut self, main: i64) -> Vec<Chunk> {
         let is_run = |chunk: &Chunk| matches!(&chunk.content, ChunkContent::Run(run) if run.start.main <= main);
         let count = self.chunks.iter().rposition(is_run).map_or(0, |at| at + 1);

@@ -1,8 +1,8 @@
-//! The encoded `mvccpb.KeyValue`: the rows of the keyspace `Record`, which are returned to readers and watchers without
-//! conversion.
+//! The encoded `mvccpb.KeyValue`: the rows of the keyspace `Record`, which are returned to readers
+//! and watchers without conversion.
 //!
-//! Guarantees: the encoding equals the one that etcd stores (fields in ascending order, without zero and empty ones),
-//! so that hashes are equal.
+//! Guarantees: the encoding equals the one that etcd stores (fields in ascending order, without
+//! zero and empty ones), so that hashes are equal.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -62,8 +62,8 @@ impl<'a> KeyValue<'a> {
     }
 }
 
-/// Returns the position of the key in an encoding that starts with it. All encodings of this store do; for others it
-/// returns `None`.
+/// Returns the position of the key in an encoding that starts with it. All encodings of this store
+/// do; for others it returns `None`.
 pub(crate) fn key_range(bytes: &[u8]) -> Option<Range<u32>> {
     let mut rest = bytes;
     let (&tag, after) = rest.split_first()?;
@@ -76,7 +76,8 @@ pub(crate) fn key_range(bytes: &[u8]) -> Option<Range<u32>> {
     Some(u32::try_from(end - key.len()).ok()?..u32::try_from(end).ok()?)
 }
 
-/// Returns whether a record is a deletion. A deletion has only a key; a put always has a create revision.
+/// Returns whether a record is a deletion. A deletion has only a key; a put always has a create
+/// revision.
 pub fn is_deletion(record: &[u8]) -> bool {
     key_range(record).is_some_and(|key| key.end as usize == record.len())
 }
@@ -92,7 +93,8 @@ pub(crate) fn deletion_len(key_len: usize) -> u32 {
     (1 + encoded_len_varint(key_len as u64) + key_len) as u32
 }
 
-/// Returns the length of a record with a key and a value of these lengths, and with these revisions, version and lease.
+/// Returns the length of a record with a key and a value of these lengths, and with these
+/// revisions, version and lease.
 pub(crate) fn encoded_len(key_len: usize, value_len: usize, numbers: [i64; 4]) -> usize {
     let field = |number: u64| {
         if number == 0 {

@@ -1,6 +1,7 @@
 //! A revision and its encoding in the keys of `Record` and `Meta`.
 
-/// Identifies a change: `main` is the number of the transaction, `sub` the number of the change in it.
+/// Identifies a change: `main` is the number of the transaction, `sub` the number of the change in
+/// it.
 ///
 /// Revisions are ordered as in etcd (`server/storage/mvcc/revision.go`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -28,7 +29,8 @@ impl Revision {
         }
     }
 
-    /// Encodes `main` (8 bytes) and `sub` (4 bytes) as big-endian numbers, which have the same order as the revisions.
+    /// Encodes `main` (8 bytes) and `sub` (4 bytes) as big-endian numbers, which have the same
+    /// order as the revisions.
     pub fn to_key(self) -> [u8; REVISION_KEY_BYTES] {
         let mut key = [0; REVISION_KEY_BYTES];
         key[..8].copy_from_slice(&self.main.to_be_bytes());
@@ -36,7 +38,8 @@ impl Revision {
         key
     }
 
-    /// Decodes the result of [`Revision::to_key`]. Returns `None` if it is invalid, or if no revision can follow it.
+    /// Decodes the result of [`Revision::to_key`]. Returns `None` if it is invalid, or if no
+    /// revision can follow it.
     pub fn from_key(key: &[u8]) -> Option<Self> {
         let (main, sub) = key.split_at_checked(8)?;
         let main = i64::from_be_bytes(main.try_into().ok()?);

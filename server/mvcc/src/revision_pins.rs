@@ -1,7 +1,7 @@
 //! Protects the data that readers at older revisions need from compaction.
 //!
-//! Guarantees: while a pin of revision R exists, no data that a read at R needs and no event from R on is removed,
-//! unless the compaction has waited for its timeout. After that the pin is invalid.
+//! Guarantees: while a pin of revision R exists, no data that a read at R needs and no event from R
+//! on is removed, unless the compaction has waited for its timeout. After that the pin is invalid.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -68,13 +68,14 @@ impl Pins {
         }
     }
 
-    /// Pins a revision for a read. Call it under the index lock, which prevents changes of the compaction revision.
+    /// Pins a revision for a read. Call it under the index lock, which prevents changes of the
+    /// compaction revision.
     pub(crate) fn pin(self: &Arc<Self>, at: i64) -> Pin {
         self.add((at, PinKind::Read))
     }
 
-    /// Pins the events from a revision on. This needs no lock: if a compaction has already started to remove them, the
-    /// pin is invalid.
+    /// Pins the events from a revision on. This needs no lock: if a compaction has already started
+    /// to remove them, the pin is invalid.
     pub(crate) fn pin_events(self: &Arc<Self>, from: i64) -> Pin {
         self.add((from, PinKind::Events))
     }
@@ -115,9 +116,10 @@ impl Pins {
         waited < timeout && !CompactionWaiter::ALL.into_iter().any(is_overdue)
     }
 
-    /// Waits until there are no pins below `revision`, or until `timeout` has passed, and then invalidates the
-    /// remaining ones. There cannot be new reads, because the compaction revision was raised before. Pins that are
-    /// already invalid are ignored. Returns early if `stopped` returns true.
+    /// Waits until there are no pins below `revision`, or until `timeout` has passed, and then
+    /// invalidates the remaining ones. There cannot be new reads, because the compaction revision
+    /// was raised before. Pins that are already invalid are ignored. Returns early if `stopped`
+    /// returns true.
     pub(crate) fn wait_until_unpinned(
         &self,
         revision: i64,

@@ -1,7 +1,8 @@
 //! Copies the readable rows of a corrupt engine to an empty one.
 //!
-//! A row of `Meta` can be computed from its record. If the record is lost, that row still has everything but the value. A
-//! placeholder then replaces the value, so that later commands get their original revisions. [`remove_lost_values`] ends this.
+//! A row of `Meta` can be computed from its record. If the record is lost, that row still has
+//! everything but the value. A placeholder then replaces the value, so that later commands get
+//! their original revisions. [`remove_lost_values`] ends this.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -81,8 +82,9 @@ pub fn copy_rows(
     Ok(())
 }
 
-/// Removes each placeholder with the earlier versions of its key. The history is then incomplete, so it is marked as compacted
-/// at `revision`. Returns the keys whose current value is lost. No store may use the engine.
+/// Removes each placeholder with the earlier versions of its key. The history is then incomplete,
+/// so it is marked as compacted at `revision`. Returns the keys whose current value is lost. No
+/// store may use the engine.
 pub fn remove_lost_values(engine: &dyn Engine, revision: i64) -> Result<Vec<Vec<u8>>, Error> {
     let mut placeholders = BTreeMap::new();
     scan(engine, Keyspace::Record, &[], &mut |key, record| {
@@ -148,7 +150,8 @@ fn write_placeholder(target: &dyn Engine, key: &[u8], row: &[u8]) -> Result<(), 
     write_record(target, key, &record)
 }
 
-/// Visits the committed rows of `Record` or `Meta`, and continues behind unreadable ones. Returns whether none is missing.
+/// Visits the committed rows of `Record` or `Meta`, and continues behind unreadable ones. Returns
+/// whether none is missing.
 fn scan_revisions(
     source: &SalvagedRows,
     space: Keyspace,
@@ -194,7 +197,8 @@ fn find_readable(mut bad: i64, is_readable: impl Fn(i64) -> bool) -> Option<i64>
     Some(good)
 }
 
-/// Visits the rows from `from` on. The outer error is that of `visit`, the inner one that of `rows`.
+/// Visits the rows from `from` on. The outer error is that of `visit`, the inner one that of
+/// `rows`.
 fn scan(
     rows: &(impl ReadRows + ?Sized),
     space: Keyspace,

@@ -1,7 +1,7 @@
 //! The state that readers, the writer and the threads of a store share.
 //!
-//! Lock order: `index`, `recent`, then the locks inside `cursors`, `pins` and `persister`. Engine calls and callbacks are made
-//! without locks.
+//! Lock order: `index`, `recent`, then the locks inside `cursors`, `pins` and `persister`. Engine
+//! calls and callbacks are made without locks.
 
 pub(crate) mod checkpoints;
 pub(crate) mod compactor;
@@ -43,10 +43,11 @@ pub(crate) struct StoreInner {
     pub(crate) max_pending_bytes: AtomicUsize,
     pub(crate) index: RwLock<Index>,
     pub(crate) recent: RwLock<RecentEvents>,
-    /// The newest committed main revision. It is raised under the write lock of `index`, after its changes were added
-    /// to `recent`.
+    /// The newest committed main revision. It is raised under the write lock of `index`, after its
+    /// changes were added to `recent`.
     pub(crate) revision: AtomicI64,
-    /// Reads below this revision are rejected; -1 if never compacted. It is raised under the write lock of `index`.
+    /// Reads below this revision are rejected; -1 if never compacted. It is raised under the write
+    /// lock of `index`.
     pub(crate) compact_revision: AtomicI64,
     /// A copy of the size in `index`. It is set under its write lock.
     pub(crate) committed_bytes: AtomicU64,

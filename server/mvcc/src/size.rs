@@ -1,12 +1,14 @@
-//! Computes how much a revision counts towards the quota, and how much disk space compacted revisions take.
+//! Computes how much a revision counts towards the quota, and how much disk space compacted
+//! revisions take.
 
 use metastore_engine::StoredRecords;
 
-/// The size of an empty store. It equals that of an empty etcd database file, so that small quotas have the same
-/// effect.
+/// The size of an empty store. It equals that of an empty etcd database file, so that small quotas
+/// have the same effect.
 pub const EMPTY_STORE_BYTES: u64 = 20 << 10;
 
-/// Bytes that a revision counts in addition to its record: etcd's 17-byte key and 16 bytes in a page.
+/// Bytes that a revision counts in addition to its record: etcd's 17-byte key and 16 bytes in a
+/// page.
 const REVISION_OVERHEAD: u64 = 33;
 
 /// Returns how much a revision with a record of `record_len` bytes counts.
@@ -14,8 +16,9 @@ pub fn revision_bytes(record_len: u32) -> u64 {
     u64::from(record_len) + REVISION_OVERHEAD
 }
 
-/// Estimates the disk space of the revisions that the files contain beyond the store's `logical_bytes`. It assumes that all revisions
-/// compress equally well. Revisions that are not flushed yet lower the result.
+/// Estimates the disk space of the revisions that the files contain beyond the store's
+/// `logical_bytes`. It assumes that all revisions compress equally well. Revisions that are not
+/// flushed yet lower the result.
 pub(crate) fn reclaimable_bytes(stored: StoredRecords, logical_bytes: u64) -> u64 {
     let stored_bytes = EMPTY_STORE_BYTES + stored.value_bytes + stored.rows * REVISION_OVERHEAD;
     let share = stored_bytes.saturating_sub(logical_bytes) as f64 / stored_bytes as f64;

@@ -48,7 +48,8 @@ impl Snapshot {
     }
 }
 
-/// A cheap, cloneable handle for reads from any thread. Reads can block on the engine's disk, but on nothing else.
+/// A cheap, cloneable handle for reads from any thread. Reads can block on the engine's disk, but
+/// on nothing else.
 #[derive(Clone)]
 pub struct Store {
     /// The content, shared by all clones. It can be replaced as a whole.
@@ -88,8 +89,9 @@ impl Store {
         RangeCursor::new(shared, query)
     }
 
-    /// Returns whether slow cursors and snapshots should be dropped: they delay a compaction, or keep replaced content or
-    /// more than [`Options::retained_memory_bytes`](crate::Options::retained_memory_bytes).
+    /// Returns whether slow cursors and snapshots should be dropped: they delay a compaction, or
+    /// keep replaced content or more than
+    /// [`Options::retained_memory_bytes`](crate::Options::retained_memory_bytes).
     pub fn is_retaining_too_much(&self) -> bool {
         let shared = self.shared();
         shared.cursors.is_at_limit.load(Ordering::Relaxed)
@@ -99,13 +101,14 @@ impl Store {
                 .retain_too_much(&shared.engine, shared.options.retained_memory_bytes)
     }
 
-    /// Returns an upper bound for the memory that [`Store::range`] needs now, without reading values. Returns `None` if
-    /// the request visits more than about `max_entries` keys.
+    /// Returns an upper bound for the memory that [`Store::range`] needs now, without reading
+    /// values. Returns `None` if the request visits more than about `max_entries` keys.
     pub fn range_memory(&self, query: &Query, max_entries: usize) -> Result<Option<u64>, Error> {
         self.shared().range_memory(query, max_entries)
     }
 
-    /// Returns the number of keys in a range in O(log n). It includes the writes of an open transaction.
+    /// Returns the number of keys in a range in O(log n). It includes the writes of an open
+    /// transaction.
     pub fn count_keys(&self, key: &[u8], end: &[u8]) -> u64 {
         let count = count_from_index(
             &self.shared().index.read(),
@@ -115,9 +118,10 @@ impl Store {
         count.map_or(0, i64::unsigned_abs)
     }
 
-    /// Returns the events of some ranges from revision `from` on, without a scan of the other events. Returns `None` if
-    /// the caller must use [`Store::events`]: the ranges have too many keys, the first revision is too large, or it is
-    /// compacted. The result has at most `limits.events` events.
+    /// Returns the events of some ranges from revision `from` on, without a scan of the other
+    /// events. Returns `None` if the caller must use [`Store::events`]: the ranges have too many
+    /// keys, the first revision is too large, or it is compacted. The result has at most
+    /// `limits.events` events.
     pub fn key_events(
         &self,
         ranges: &[KeyRange<&[u8]>],
@@ -127,13 +131,15 @@ impl Store {
         self.shared().key_events(ranges, from, limits)
     }
 
-    /// Returns the events from revision `from` on: from memory, or from the engine if they are older.
+    /// Returns the events from revision `from` on: from memory, or from the engine if they are
+    /// older.
     pub fn events(&self, from: i64, limits: &EventLimits) -> Result<Events, Error> {
         self.shared().events(from, limits)
     }
 
-    /// Returns the next events of main revision `from.main`, from `from` on, and the revision of the first event after
-    /// them if there may be more. At least one event is returned if there is any; the limits apply to the others.
+    /// Returns the next events of main revision `from.main`, from `from` on, and the revision of
+    /// the first event after them if there may be more. At least one event is returned if there is
+    /// any; the limits apply to the others.
     pub fn revision_events(
         &self,
         from: Revision,
@@ -142,19 +148,21 @@ impl Store {
         self.shared().revision_events(from, limits)
     }
 
-    /// Delays the removal of the events from revision `from` on, so that reads with [`EventLimits::compacted`] find
-    /// them after a compaction. Each compaction waits at most for [`Options::pin_timeout`], and then ignores the pin.
+    /// Delays the removal of the events from revision `from` on, so that reads with
+    /// [`EventLimits::compacted`] find them after a compaction. Each compaction waits at most for
+    /// [`Options::pin_timeout`], and then ignores the pin.
     pub fn pin_events(&self, from: i64) -> Pin {
         self.shared().pins.pin_events(from)
     }
 
-    /// Reports that a request waits for a compaction. The existing pins of events then delay one only briefly.
+    /// Reports that a request waits for a compaction. The existing pins of events then delay one
+    /// only briefly.
     pub fn hurry_compactions(&self, waiter: CompactionWaiter) {
         self.shared().pins.hurry(waiter, self.revision());
     }
 
-    /// Returns the encoded `mvccpb.KeyValue` that was written at a revision. Returns `None` for a deletion or a
-    /// compacted revision.
+    /// Returns the encoded `mvccpb.KeyValue` that was written at a revision. Returns `None` for a
+    /// deletion or a compacted revision.
     pub fn value_at(&self, revision: Revision) -> Result<Option<Arc<[u8]>>, Error> {
         Ok(self.shared().fetch_one(revision)?.map(Arc::from))
     }
@@ -164,13 +172,14 @@ impl Store {
         self.shared().resolve(prev)
     }
 
-    /// Registers a callback for new revisions. It is called after a revision is visible, and must not block.
+    /// Registers a callback for new revisions. It is called after a revision is visible, and must
+    /// not block.
     pub fn on_commit(&self, callback: Arc<dyn Fn(i64) + Send + Sync>) {
         self.shared().listeners.commit.write().push(callback);
     }
 
-    /// Returns etcd's hash of all data up to `revision`. 0 stands for the newest revision; a negative revision includes
-    /// no data.
+    /// Returns etcd's hash of all data up to `revision`. 0 stands for the newest revision; a
+    /// negative revision includes no data.
     pub fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
         let shared = self.slot.load_full();
         let since = Instant::now();
@@ -179,22 +188,26 @@ impl Store {
         Ok(hash)
     }
 
-    /// Returns the revisions of the last compactions for which [`Store::hash_kv`] is available, newest first.
+    /// Returns the revisions of the last compactions for which [`Store::hash_kv`] is available,
+    /// newest first.
     pub fn compactions_with_hash(&self) -> Vec<i64> {
         self.shared().compaction.hashed_revisions()
     }
 
-    /// Returns the size that counts towards the quota: all revisions that are not compacted, and a fixed overhead.
+    /// Returns the size that counts towards the quota: all revisions that are not compacted, and a
+    /// fixed overhead.
     pub fn logical_bytes(&self) -> u64 {
         self.shared().index.read().logical_bytes()
     }
 
-    /// Returns [`Store::logical_bytes`] without taking a lock. The writes of an open transaction may be missing.
+    /// Returns [`Store::logical_bytes`] without taking a lock. The writes of an open transaction
+    /// may be missing.
     pub fn committed_bytes(&self) -> u64 {
         self.shared().committed_bytes.load(Ordering::Acquire)
     }
 
-    /// Registers a callback for each step and the end of a compaction, and for a replaced content. It must not block.
+    /// Registers a callback for each step and the end of a compaction, and for a replaced content.
+    /// It must not block.
     pub fn on_space_freed(&self, callback: Arc<dyn Fn() + Send + Sync>) {
         self.shared().listeners.space_freed.write().push(callback);
     }
@@ -217,7 +230,8 @@ impl Store {
         Ok(self.shared().engine.get(Keyspace::System, name)?)
     }
 
-    /// Visits the rows of the keyspace `System` in the engine whose name starts with `prefix`, in order.
+    /// Visits the rows of the keyspace `System` in the engine whose name starts with `prefix`, in
+    /// order.
     pub fn scan_system(&self, prefix: &[u8], visit: RowVisitor<'_>) -> Result<(), Error> {
         scan_prefix(&*self.shared().engine, prefix, visit)
     }
@@ -277,8 +291,8 @@ impl Store {
         self.persisted_snapshot()
     }
 
-    /// As [`Store::snapshot`], but also after the store has stopped or its engine has failed. The snapshot then has a copy of
-    /// the changes that the engine lacks.
+    /// As [`Store::snapshot`], but also after the store has stopped or its engine has failed. The
+    /// snapshot then has a copy of the changes that the engine lacks.
     pub fn snapshot_for_backup(&self) -> Result<Snapshot, Error> {
         self.snapshot().or_else(|error| {
             let shared = self.slot.load_full();
@@ -293,8 +307,8 @@ impl Store {
         shared.persister.has_backlog(shared.options.part_bytes)
     }
 
-    /// Returns a snapshot of the data that is already in the engine. Used if the disk is too full for the rest, or if
-    /// the caller cannot wait for it.
+    /// Returns a snapshot of the data that is already in the engine. Used if the disk is too full
+    /// for the rest, or if the caller cannot wait for it.
     pub fn persisted_snapshot(&self) -> Result<Snapshot, Error> {
         let shared = self.shared();
         Snapshot::new(&shared, shared.engine.committed_snapshot()?)
@@ -305,14 +319,14 @@ impl Store {
         self.shared().compaction.is_done(revision)
     }
 
-    /// Calls `done` when everything that was superseded at `revision` is removed; immediately if it already is. If the
-    /// store stops first, `done` is dropped without a call.
+    /// Calls `done` when everything that was superseded at `revision` is removed; immediately if it
+    /// already is. If the store stops first, `done` is dropped without a call.
     pub fn on_compacted(&self, revision: i64, done: Box<dyn FnOnce() + Send>) {
         self.shared().compaction.on_done(revision, done);
     }
 
-    /// Returns the last error of the current compaction, if there was one. The compaction retries, but the caller may
-    /// prefer to give up.
+    /// Returns the last error of the current compaction, if there was one. The compaction retries,
+    /// but the caller may prefer to give up.
     pub fn last_compaction_error(&self) -> Option<Error> {
         self.shared().compaction.last_error()
     }
@@ -332,8 +346,8 @@ impl Store {
         self.shared().listeners.health.write().push(callback);
     }
 
-    /// Stops the store's threads after their current step, and wakes a writer that waits for them. Nothing is written
-    /// to the engine after that.
+    /// Stops the store's threads after their current step, and wakes a writer that waits for them.
+    /// Nothing is written to the engine after that.
     pub fn stop(&self) {
         self.shared().stop();
     }
@@ -343,7 +357,8 @@ impl Store {
         self.shared().metrics.transactions.inc();
     }
 
-    /// Returns the bytes of old revisions and deletions, which a compaction at the current revision frees.
+    /// Returns the bytes of old revisions and deletions, which a compaction at the current revision
+    /// frees.
     pub fn history_bytes(&self) -> u64 {
         self.logical_bytes().saturating_sub(self.in_use_bytes())
     }

@@ -9,7 +9,8 @@ use crate::Error;
 pub(crate) const APPLIED_KEY: &[u8] = b"mvcc/applied";
 /// The key of the compaction revision in `System`. The value has 8 bytes, big-endian.
 pub(crate) const SCHEDULED_REVISION_KEY: &[u8] = b"mvcc/compaction/scheduled";
-/// The key of the last finished compaction's revision in `System`. The value has 8 bytes, big-endian.
+/// The key of the last finished compaction's revision in `System`. The value has 8 bytes,
+/// big-endian.
 pub(crate) const FINISHED_REVISION_KEY: &[u8] = b"mvcc/compaction/finished";
 
 /// Reads a compaction revision. Returns -1 if there is none.

@@ -7,11 +7,12 @@ pub(crate) const MAX_PREFIX_BYTES: usize = 384;
 /// The default prefix of kube-apiserver.
 const REGISTRY: &[u8] = b"/registry/";
 
-/// How keys are grouped. A segment of a key ends with a slash, and a leading slash belongs to the first one.
+/// How keys are grouped. A segment of a key ends with a slash, and a leading slash belongs to the
+/// first one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Grouping {
-    /// By Kubernetes resource below `/registry/`, and other keys by this number of segments. If the last of several
-    /// segments is an API group, the resource after it belongs to the prefix, too.
+    /// By Kubernetes resource below `/registry/`, and other keys by this number of segments. If the
+    /// last of several segments is an API group, the resource after it belongs to the prefix, too.
     Resources(usize),
     /// All keys by this number of segments.
     Segments(usize),
@@ -24,7 +25,8 @@ impl Default for Grouping {
 }
 
 impl Grouping {
-    /// Returns the prefix of a key's group. A key with too few segments is in the group of those that it has.
+    /// Returns the prefix of a key's group. A key with too few segments is in the group of those
+    /// that it has.
     pub fn prefix(self, key: &[u8]) -> &[u8] {
         self.split(key).0
     }

@@ -1,8 +1,8 @@
 //! The write transaction.
 //!
-//! Guarantees etcd's semantics (`server/storage/mvcc/kvstore_txn.go`): all writes of a transaction have the same main
-//! revision, and each has its own sub revision. Reads in the transaction see its writes; other readers see all or none
-//! of them.
+//! Guarantees etcd's semantics (`server/storage/mvcc/kvstore_txn.go`): all writes of a transaction
+//! have the same main revision, and each has its own sub revision. Reads in the transaction see its
+//! writes; other readers see all or none of them.
 
 mod delete;
 
@@ -31,8 +31,8 @@ const OPEN_KEPT: usize = 1024;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DeleteResult {
     pub count: i64,
-    /// The deleted key-values, if requested: encoded as field 3 of `DeleteRangeResponse` (tag 0x1a each), in several
-    /// buffers.
+    /// The deleted key-values, if requested: encoded as field 3 of `DeleteRangeResponse` (tag 0x1a
+    /// each), in several buffers.
     pub kvs: Vec<Vec<u8>>,
     /// The deleted keys that had a lease, and that lease.
     pub leased: LeasedKeys,
@@ -62,8 +62,9 @@ impl VisitedKey<'_> {
     }
 }
 
-/// The only writer of a store. The component that applies the raft log owns it. Its calls can block. Dropping it stops
-/// the store's threads; data that was not flushed must be applied from the log again.
+/// The only writer of a store. The component that applies the raft log owns it. Its calls can
+/// block. Dropping it stops the store's threads; data that was not flushed must be applied from the
+/// log again.
 pub struct Writer {
     store: Store,
     shared: Arc<StoreInner>,
@@ -101,7 +102,8 @@ impl Writer {
         }
     }
 
-    /// Allows the persister to write the changes since the last checkpoint as a part of the next one.
+    /// Allows the persister to write the changes since the last checkpoint as a part of the next
+    /// one.
     fn mark_part(&mut self) {
         let bytes = std::mem::take(&mut self.uncheckpointed.bytes.pending);
         let options = &self.shared.options;
@@ -114,15 +116,15 @@ impl Writer {
         );
     }
 
-    /// Sets the one row of `System` that changes with each checkpoint. Unlike with [`Txn::put_system`], the engine receives
-    /// only the last value of each batch.
+    /// Sets the one row of `System` that changes with each checkpoint. Unlike with
+    /// [`Txn::put_system`], the engine receives only the last value of each batch.
     pub fn set_running_row(&mut self, name: &'static [u8], value: &[u8]) {
         self.running_row.set(name, value);
     }
 
-    /// Adds a checkpoint: all transactions so far belong to `applied`, an opaque log position, and are written to the
-    /// engine atomically with it. Transactions are not written before this call. Waits while more than
-    /// `Options::pending_bytes` are pending.
+    /// Adds a checkpoint: all transactions so far belong to `applied`, an opaque log position, and
+    /// are written to the engine atomically with it. Transactions are not written before this call.
+    /// Waits while more than `Options::pending_bytes` are pending.
     pub fn set_applied(&mut self, applied: &[u8]) {
         self.shared.persister.add_checkpoint(
             self.uncheckpointed.end,
@@ -133,8 +135,8 @@ impl Writer {
         );
     }
 
-    /// Compacts the store. Reads below `revision` are rejected immediately. The superseded versions are removed in the
-    /// background, after the next `set_applied` is in the engine.
+    /// Compacts the store. Reads below `revision` are rejected immediately. The superseded versions
+    /// are removed in the background, after the next `set_applied` is in the engine.
     pub fn compact(&mut self, revision: i64) -> Result<(), Error> {
         let shared = &self.shared;
         {
@@ -243,8 +245,8 @@ impl Txn<'_> {
         self.operations.ranges.set(self.operations.ranges.get() + 1);
     }
 
-    /// Counts the operations so far as a separate transaction: etcd evaluates the compares in one transaction and
-    /// executes the operations in another (`server/etcdserver/txn/txn.go`).
+    /// Counts the operations so far as a separate transaction: etcd evaluates the compares in one
+    /// transaction and executes the operations in another (`server/etcdserver/txn/txn.go`).
     pub fn finish_compare_phase(&mut self) {
         let counts = std::mem::take(&mut self.operations);
         self.writer.shared.metrics.count_transaction(&counts);
@@ -274,7 +276,8 @@ impl Txn<'_> {
         shared.fetch_existing(revision).map(Some)
     }
 
-    /// Returns the encoded `mvccpb.KeyValue` that a put of this transaction replaced; `None` if there was none.
+    /// Returns the encoded `mvccpb.KeyValue` that a put of this transaction replaced; `None` if
+    /// there was none.
     pub fn replaced_kv(&self, prev: &ReplacedKv) -> Result<Option<Arc<[u8]>>, Error> {
         let shared = &self.writer.shared;
         let prev = {
@@ -321,8 +324,8 @@ impl Txn<'_> {
         Ok(())
     }
 
-    /// Sets a row of the keyspace `System` in this transaction. This creates no revision. Names that start with `mvcc/`
-    /// are reserved for the store.
+    /// Sets a row of the keyspace `System` in this transaction. This creates no revision. Names
+    /// that start with `mvcc/` are reserved for the store.
     pub fn put_system(&mut self, name: &[u8], value: &[u8]) {
         self.writer.system.put(Keyspace::System, name, value);
     }
@@ -331,8 +334,8 @@ impl Txn<'_> {
         self.writer.system.delete(Keyspace::System, name);
     }
 
-    /// Returns the revision that responses in this transaction report: the current one, or the next one after the first
-    /// write.
+    /// Returns the revision that responses in this transaction report: the current one, or the next
+    /// one after the first write.
     pub fn revision(&self) -> i64 {
         if self.writes == 0 {
             self.main - 1
@@ -341,14 +344,15 @@ impl Txn<'_> {
         }
     }
 
-    /// Commits the transaction and returns the newest revision. It is unchanged if the transaction wrote nothing.
+    /// Commits the transaction and returns the newest revision. It is unchanged if the transaction
+    /// wrote nothing.
     pub fn commit(mut self) -> i64 {
         self.finish();
         self.revision()
     }
 
-    /// Ends a transaction that cannot be completed, so that no reader or watch sees a part of it. The writer must not be used
-    /// afterwards.
+    /// Ends a transaction that cannot be completed, so that no reader or watch sees a part of it.
+    /// The writer must not be used afterwards.
     pub fn abandon(mut self) {
         self.committed = true;
     }

@@ -1,6 +1,7 @@
 //! Measures commands: the space that they need, and the work to apply them.
 //!
-//! Guarantees: every measure of a transaction is that of its compares and of its larger branch, at any depth.
+//! Guarantees: every measure of a transaction is that of its compares and of its larger branch, at
+//! any depth.
 
 use metastore_mvcc::Store;
 use metastore_proto::commandpb::{Command, command::Request};
@@ -138,13 +139,14 @@ pub(crate) fn is_slow_command(command: &Command) -> bool {
     Summary::of(command).is_slow
 }
 
-/// Returns whether a command is rejected if the disk is full. The same commands are rejected if the quota is exceeded.
-/// Compactions and deletions are accepted, because they release space.
+/// Returns whether a command is rejected if the disk is full. The same commands are rejected if the
+/// quota is exceeded. Compactions and deletions are accepted, because they release space.
 pub(crate) fn needs_space(command: &Command) -> bool {
     Summary::of(command).bytes > 0
 }
 
-/// Returns the work to apply a slow command with the current data, in bytes that take as long to write.
+/// Returns the work to apply a slow command with the current data, in bytes that take as long to
+/// write.
 pub(crate) fn work(command: &Command, store: &Store, view: &StateView) -> u64 {
     measure(command, |operation| match operation {
         Operation::Range(range) if !range.count_only => {
@@ -162,8 +164,8 @@ pub(crate) fn work(command: &Command, store: &Store, view: &StateView) -> u64 {
     })
 }
 
-/// Returns the work for up to `limit` keys of a range, if its values have the average size of the group where it starts,
-/// or else of the store.
+/// Returns the work for up to `limit` keys of a range, if its values have the average size of the
+/// group where it starts, or else of the store.
 fn range_work(key: &[u8], end: &[u8], limit: u64, store: &Store) -> u64 {
     let group = store.group_usage(store.grouping().prefix(key));
     let average = group

@@ -1,8 +1,8 @@
-//! Decides from hashes whether the members have consistent data, and which ones are corrupt. Follows
-//! `server/etcdserver/corrupt.go`.
+//! Decides from hashes whether the members have consistent data, and which ones are corrupt.
+//! Follows `server/etcdserver/corrupt.go`.
 //!
-//! A hash belongs to a revision and depends on the last compaction, so only hashes with the same compaction revision
-//! are compared.
+//! A hash belongs to a revision and depends on the last compaction, so only hashes with the same
+//! compaction revision are compared.
 
 use std::collections::BTreeMap;
 
@@ -24,8 +24,8 @@ pub(crate) enum Mismatch<'a> {
     Hash(&'a HashKv),
 }
 
-/// Returns the corrupt member, if there is one. Compares the leader's own hashes from before and after the requests,
-/// and those of the others with them (`PeriodicCheck`).
+/// Returns the corrupt member, if there is one. Compares the leader's own hashes from before and
+/// after the requests, and those of the others with them (`PeriodicCheck`).
 pub(crate) fn find_corrupt_member<'a>(
     leader: u64,
     before: &HashKv,
@@ -59,11 +59,13 @@ pub(crate) enum CompactionHashCheck {
     Match,
     /// All available hashes are equal, but some are missing.
     Incomplete,
-    /// These members differ from the majority. 0 stands for the whole cluster if there is no majority.
+    /// These members differ from the majority. 0 stands for the whole cluster if there is no
+    /// majority.
     Corrupt(Vec<u64>),
 }
 
-/// Compares the leader's hash at a compaction with those of the `count` other members (`checkPeerHashes`).
+/// Compares the leader's hash at a compaction with those of the `count` other members
+/// (`checkPeerHashes`).
 pub(crate) fn check_compaction_hashes(
     leader: u64,
     local_hash: &HashKv,

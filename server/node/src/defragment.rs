@@ -1,12 +1,13 @@
-//! Releases the disk space of deleted rows, and logs it with etcd's messages (`server/storage/backend/backend.go`).
+//! Releases the disk space of deleted rows, and logs it with etcd's messages
+//! (`server/storage/backend/backend.go`).
 
 use std::ops::ControlFlow;
 use std::time::Instant;
 
 use metastore_mvcc::{Store, human_size};
 
-/// Defragments the engine; blocks until it is done. The size of the database is that of `Status`, which only a
-/// compaction reduces, so the size on the disk is logged too.
+/// Defragments the engine; blocks until it is done. The size of the database is that of `Status`,
+/// which only a compaction reduces, so the size on the disk is logged too.
 pub(crate) fn run(store: &Store) -> Result<(), metastore_engine::Error> {
     let engine = store.engine();
     let since = Instant::now();

@@ -1,7 +1,9 @@
-//! Enables the downgrade of a cluster to an older version (`server/etcdserver/version/{version,downgrade}.go`).
+//! Enables the downgrade of a cluster to an older version
+//! (`server/etcdserver/version/{version,downgrade}.go`).
 //!
-//! An administrator names the previous minor version. The leader then lowers the cluster version to it, so that members
-//! with that version can join. When all members run it, the leader ends the downgrade.
+//! An administrator names the previous minor version. The leader then lowers the cluster version to
+//! it, so that members with that version can join. When all members run it, the leader ends the
+//! downgrade.
 
 use metastore_proto::commandpb::{Command, Downgrade, command::Request};
 use metastore_proto::requests::command;
@@ -20,7 +22,8 @@ pub struct ClusterDowngrade {
 }
 
 impl ClusterDowngrade {
-    /// Returns the target version if the cluster can be downgraded to `target`, which is `major.minor` or longer.
+    /// Returns the target version if the cluster can be downgraded to `target`, which is
+    /// `major.minor` or longer.
     pub async fn check(&self, target: &str) -> Result<Version, Error> {
         let target = Version::read(target)
             .or_else(|| Version::read(&format!("{target}.0")))
@@ -62,8 +65,8 @@ impl ClusterDowngrade {
         Ok(())
     }
 
-    /// Ends the downgrade after all members run the older version. Has no effect unless this member is the leader of
-    /// `term`.
+    /// Ends the downgrade after all members run the older version. Has no effect unless this member
+    /// is the leader of `term`.
     pub(crate) async fn finish(&self, term: u64) -> Result<(), Error> {
         self.raft.propose_as_leader(term, downgrade(None)).await??;
         self.changed.notify_one();

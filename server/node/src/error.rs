@@ -17,8 +17,8 @@ pub enum Error {
     /// Like `Timeout`; this member was elected leader during the request.
     #[error("request timed out, possibly due to previous leader failure")]
     TimeoutDueToLeaderFailure,
-    /// Like `Timeout`; the connection to the leader, or from the leader to a quorum, was interrupted during the
-    /// request.
+    /// Like `Timeout`; the connection to the leader, or from the leader to a quorum, was
+    /// interrupted during the request.
     #[error("request timed out, possibly due to connection lost")]
     TimeoutDueToConnectionLost,
     /// Only the leader supports this request, and this member is not the leader.

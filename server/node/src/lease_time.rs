@@ -1,7 +1,8 @@
 //! The clock for leases. It stops while this process is not running.
 //!
-//! A process that is suspended, or gets no CPU time, receives no renewals. Its clients may have sent them, so
-//! this time must not count. The monotonic clock also stops while the whole host is suspended.
+//! A process that is suspended, or gets no CPU time, receives no renewals. Its clients may have
+//! sent them, so this time must not count. The monotonic clock also stops while the whole host is
+//! suspended.
 
 use std::time::{Duration, Instant};
 

@@ -1,9 +1,10 @@
 //! The primary lessor: the leader's deadlines of all leases.
 //!
-//! Only the leader measures time. When a member becomes the leader, every lease starts with its full TTL, or with the
-//! remaining TTL of its last checkpoint (etcd: lessor.Promote, server/lease/lessor.go). A renewal takes O(1): the queue
-//! is corrected when an entry reaches its front. All results belong to the term in which the lessor was promoted, and
-//! are invalid in any other.
+//! Only the leader measures time. When a member becomes the leader, every lease starts with its
+//! full TTL, or with the remaining TTL of its last checkpoint (etcd: lessor.Promote,
+//! server/lease/lessor.go). A renewal takes O(1): the queue is corrected when an entry reaches its
+//! front. All results belong to the term in which the lessor was promoted, and are invalid in any
+//! other.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, HashSet};
@@ -28,10 +29,11 @@ struct Clock {
     term: u64,
     /// None while this member is not the leader.
     leases: Option<HashMap<i64, TimedLease>>,
-    /// Times at which leases may have expired. Each lease has at least one entry that is not later than its deadline.
+    /// Times at which leases may have expired. Each lease has at least one entry that is not later
+    /// than its deadline.
     due: BinaryHeap<Reverse<(Instant, i64)>>,
-    /// The leases whose revocation was proposed in `term`. A leader that loses its quorum and regains it is promoted again
-    /// in the same term, and its proposals can still be committed.
+    /// The leases whose revocation was proposed in `term`. A leader that loses its quorum and
+    /// regains it is promoted again in the same term, and its proposals can still be committed.
     revoking: HashSet<i64>,
     /// The leases whose remaining TTL is being written to the log in `term`.
     checkpointing: HashSet<i64>,
@@ -43,7 +45,8 @@ pub(crate) struct Lessor {
     lessor: Mutex<Clock>,
 }
 
-/// The state of a lease before the promotion: id, TTL, and the remaining seconds if less than the TTL.
+/// The state of a lease before the promotion: id, TTL, and the remaining seconds if less than the
+/// TTL.
 pub(crate) struct LeaseState {
     pub(crate) id: i64,
     pub(crate) ttl: i64,
@@ -70,9 +73,9 @@ fn seconds_rounded_up(remaining: Duration) -> i64 {
 }
 
 impl Lessor {
-    /// Starts the TTL of every lease. This member must be the leader of `term`. Each lease is extended by `extension`,
-    /// because its client may have needed that time to find the new leader. A lease that has expired in this term stays
-    /// expired.
+    /// Starts the TTL of every lease. This member must be the leader of `term`. Each lease is
+    /// extended by `extension`, because its client may have needed that time to find the new
+    /// leader. A lease that has expired in this term stays expired.
     pub(crate) fn promote(
         &self,
         term: u64,
@@ -134,8 +137,8 @@ impl Lessor {
         }
     }
 
-    /// Returns up to `limit` expired leases. After `retry_after` they are returned again, in case their revocation
-    /// fails.
+    /// Returns up to `limit` expired leases. After `retry_after` they are returned again, in case
+    /// their revocation fails.
     pub(crate) fn expired(&self, now: Instant, limit: usize, retry_after: Duration) -> InTerm<i64> {
         let mut lessor = self.lessor.lock();
         let now = lessor.time.at(now);
@@ -175,8 +178,8 @@ impl Lessor {
         }
     }
 
-    /// Returns the deadlines of the given leases. One that is not known yet has its full TTL. Returns None if this
-    /// member is not the primary lessor.
+    /// Returns the deadlines of the given leases. One that is not known yet has its full TTL.
+    /// Returns None if this member is not the primary lessor.
     pub(crate) fn deadlines(
         &self,
         now: Instant,
@@ -202,8 +205,9 @@ impl Lessor {
         ids
     }
 
-    /// Returns the remaining seconds of the given leases that have less than their TTL. They cannot be renewed until
-    /// [`Self::end_checkpoint`], because the checkpoint would undo the renewal at the next leader.
+    /// Returns the remaining seconds of the given leases that have less than their TTL. They cannot
+    /// be renewed until [`Self::end_checkpoint`], because the checkpoint would undo the renewal at
+    /// the next leader.
     pub(crate) fn begin_checkpoint(&self, now: Instant, ids: &[i64]) -> InTerm<(i64, i64)> {
         let mut lessor = self.lessor.lock();
         let now = lessor.time.at(now);
@@ -238,9 +242,9 @@ impl Lessor {
         }
     }
 
-    /// Restarts the TTL of a lease and returns it. A lease after its deadline cannot be renewed: whether it is revoked,
-    /// or restarted by the next leader, is only known later (etcd: lessor.Renew). A lease that is not known yet starts
-    /// now.
+    /// Restarts the TTL of a lease and returns it. A lease after its deadline cannot be renewed:
+    /// whether it is revoked, or restarted by the next leader, is only known later (etcd:
+    /// lessor.Renew). A lease that is not known yet starts now.
     pub(crate) fn renew(&self, now: Instant, id: i64, ttl: i64) -> Result<i64, NotPrimaryLessor> {
         let mut lessor = self.lessor.lock();
         let now = lessor.time.at(now);
@@ -292,7 +296,8 @@ mod tests {
         lessor
     }
 
-    /// Simulates that `seconds` pass while the process is running. Returns the leases that have expired.
+    /// Simulates that `seconds` pass while the process is running. Returns the leases that have
+    /// expired.
     fn run(lessor: &Lessor, now: Instant, seconds: u64) -> Vec<i64> {
         let checks =
             (1..=seconds * 2).map(|number| now + Duration::from_millis(500) * number as u32);

@@ -1,10 +1,10 @@
 //! One member: the operations that the API uses, and the background tasks.
 //!
-//! Guarantees: after the response to a write, the write is committed and visible on this member. The revision in
-//! responses never decreases. Everything that waits is bounded and has a deadline.
+//! Guarantees: after the response to a write, the write is committed and visible on this member.
+//! The revision in responses never decreases. Everything that waits is bounded and has a deadline.
 //!
-//! [`Node`] is the handle, and `start` creates it. [`Membership`], [`ClusterDowngrade`] and [`Quota`] are parts of it that do not
-//! know it. The tasks in `background` use the handle.
+//! [`Node`] is the handle, and `start` creates it. [`Membership`], [`ClusterDowngrade`] and
+//! [`Quota`] are parts of it that do not know it. The tasks in `background` use the handle.
 
 mod background;
 mod command_cost;

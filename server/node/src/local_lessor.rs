@@ -1,5 +1,5 @@
-//! Renews leases on the leader, and returns their remaining time. The requests come from clients of all members:
-//! `server/raft/src/lease_requests.rs` forwards them.
+//! Renews leases on the leader, and returns their remaining time. The requests come from clients of
+//! all members: `server/raft/src/lease_requests.rs` forwards them.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,8 +10,8 @@ use metastore_state_machine::StateView;
 use crate::lessor::{Lessor, seconds};
 use crate::metrics::NodeMetrics;
 
-/// Combines the lessor with the leases of the applied log, because the lessor is notified of grants and revocations a
-/// moment later.
+/// Combines the lessor with the leases of the applied log, because the lessor is notified of grants
+/// and revocations a moment later.
 pub(crate) struct LocalLessor {
     pub(crate) lessor: Arc<Lessor>,
     pub(crate) view: StateView,

@@ -1,7 +1,7 @@
 //! Changes the members, with the preconditions of etcd (`server/etcdserver/server.go`).
 //!
-//! Guarantees: when a change returns, it is effective on this member. A member is removed only if the remaining voters
-//! have a quorum. The caller must have checked the format of peer URLs.
+//! Guarantees: when a change returns, it is effective on this member. A member is removed only if
+//! the remaining voters have a quorum. The caller must have checked the format of peer URLs.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -21,14 +21,17 @@ use crate::metrics::NodeMetrics;
 use crate::options::MemberRules;
 use crate::status::Status;
 
-/// A member counts as healthy when it has been reachable for this time. etcd requires 5 s (HealthInterval) from the first
-/// connection on. This member measures from the first successful request, which is later, so it requires less.
+/// A member counts as healthy when it has been reachable for this time. etcd requires 5 s
+/// (HealthInterval) from the first connection on. This member measures from the first successful
+/// request, which is later, so it requires less.
 const HEALTHY_AFTER: Duration = Duration::from_millis(4_500);
-/// Minimum part of the log that a learner needs for a promotion, in percent (etcd: readyPercentThreshold).
+/// Minimum part of the log that a learner needs for a promotion, in percent (etcd:
+/// readyPercentThreshold).
 const READY_PERCENT: u128 = 90;
 /// Interval at which raft's progress is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Time for which a removed member still responds to members that have not applied its removal (etcd: stopWithDelay).
+/// Time for which a removed member still responds to members that have not applied its removal
+/// (etcd: stopWithDelay).
 const STOP_DELAY: Duration = Duration::from_secs(1);
 /// Maximum time that a removed leader waits for a new leader.
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,8 +46,8 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Adds a member. Returns its id and all members. Unless it is a learner, it becomes a voter as soon as it has
-    /// caught up.
+    /// Adds a member. Returns its id and all members. Unless it is a learner, it becomes a voter as
+    /// soon as it has caught up.
     pub async fn add_member(
         &self,
         peer_urls: Vec<String>,
@@ -68,7 +71,8 @@ impl Membership {
         Ok((id, members))
     }
 
-    /// Removes a member permanently and returns the remaining ones. Returns when its vote no longer counts.
+    /// Removes a member permanently and returns the remaining ones. Returns when its vote no longer
+    /// counts.
     pub async fn remove_member(&self, id: u64) -> Result<Arc<Members>, Error> {
         if self.rules.strict {
             self.raft.probe_members().await;
@@ -83,7 +87,8 @@ impl Membership {
             .inspect_err(|error| self.warn_rejected_removal(id, error))?;
         let removal = MemberRemove { member_id: id };
         let members = self.change_members(Request::MemberRemove(removal)).await;
-        // The caller may also stop the member if it is not found, because an earlier request has removed it.
+        // The caller may also stop the member if it is not found, because an earlier request has
+        // removed it.
         if self.view.members().is_removed(id) && self.can_remove_vote(id).await {
             self.wait_vote_removed(id, deadline).await?;
         }
@@ -142,7 +147,8 @@ impl Membership {
         Ok(members)
     }
 
-    /// Transfers leadership to a voter. Only the leader can do this. Returns when the other member is the leader.
+    /// Transfers leadership to a voter. Only the leader can do this. Returns when the other member
+    /// is the leader.
     pub async fn move_leader(&self, target: u64) -> Result<(), Error> {
         if !self.status.borrow().is_leader() {
             return Err(Error::NotLeader);
@@ -170,8 +176,9 @@ impl Membership {
         let _ = tokio::time::timeout(LEADER_TRANSFER_TIMEOUT, succeeded).await;
     }
 
-    /// Delays the stop of this member if it was removed and its vote still counts, for the request timeout at most. If it is
-    /// one of two members, the other one could never lead without this vote.
+    /// Delays the stop of this member if it was removed and its vote still counts, for the request
+    /// timeout at most. If it is one of two members, the other one could never lead without this
+    /// vote.
     pub async fn wait_safe_to_stop(&self) {
         if !self.raft.is_removed() {
             return;
@@ -183,7 +190,8 @@ impl Membership {
         }
     }
 
-    /// Returns whether the remaining voters have a quorum for their new membership. Strict rules have checked that before.
+    /// Returns whether the remaining voters have a quorum for their new membership. Strict rules
+    /// have checked that before.
     async fn can_remove_vote(&self, id: u64) -> bool {
         let has_quorum = || self.remaining_voters(id) == RemainingVoters::HasQuorum;
         if self.rules.strict || has_quorum() {
@@ -259,8 +267,8 @@ impl Membership {
         })
     }
 
-    /// Waits while the voters except `id` have no quorum, but will soon have one: a member that was added becomes a
-    /// voter when it has caught up.
+    /// Waits while the voters except `id` have no quorum, but will soon have one: a member that was
+    /// added becomes a voter when it has caught up.
     async fn wait_for_quorum_without(&self, id: u64, deadline: Instant) -> Result<(), Error> {
         let strict = self.rules.strict;
         loop {
@@ -279,7 +287,8 @@ impl Membership {
     }
 }
 
-/// The remaining voters after the removal of a member. `is_growing` is true if another member will soon become a voter.
+/// The remaining voters after the removal of a member. `is_growing` is true if another member will
+/// soon become a voter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RemainingVoters {
     /// A quorum of them is reachable.
@@ -320,7 +329,8 @@ fn remaining_voters(
     }
 }
 
-/// Returns whether a learner has enough entries of the log for a promotion. The numbers can come from another member.
+/// Returns whether a learner has enough entries of the log for a promotion. The numbers can come
+/// from another member.
 fn is_learner_ready(replicated: u64, total: u64) -> bool {
     total > 0 && u128::from(replicated) * 100 >= u128::from(total) * READY_PERCENT
 }

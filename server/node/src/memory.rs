@@ -1,22 +1,25 @@
 //! How much memory a member needs.
 //!
-//! The formula is also in `docs/*/sizing.md`. A test compares the constants, and another one in `tests/cluster` compares
-//! the result with the memory of members.
+//! The formula is also in `docs/*/sizing.md`. A test compares the constants, and another one in
+//! `tests/cluster` compares the result with the memory of members.
 
 use metastore_state_machine::LeaseTableSize;
 
-/// The binary, its threads, the recent changes, the newest entries of the log, and the buffers of usual requests.
+/// The binary, its threads, the recent changes, the newest entries of the log, and the buffers of
+/// usual requests.
 const BASE_BYTES: u64 = 88 << 20;
 /// The workers that [`BASE_BYTES`] includes.
 const BASE_WORKERS: u64 = 2;
-/// Memory of a further worker: its stack, its cache in the allocator, and its share of the threads for large reads.
+/// Memory of a further worker: its stack, its cache in the allocator, and its share of the threads
+/// for large reads.
 const WORKER_BYTES: u64 = 2 << 20;
-/// Memory of a cache in percent of its limit. It includes the headers of cached values and the allocator's rounding.
+/// Memory of a cache in percent of its limit. It includes the headers of cached values and the
+/// allocator's rounding.
 const CACHE_PERCENT: u64 = 125;
 /// Memory of a key in the index, in addition to its length.
 const KEY_BYTES: u64 = 112;
-/// Memory of the bytes of keys in percent of their length. The buffers of the index have up to an eighth of spare capacity, and
-/// the allocator rounds up by at most a quarter.
+/// Memory of the bytes of keys in percent of their length. The buffers of the index have up to an
+/// eighth of spare capacity, and the allocator rounds up by at most a quarter.
 const KEY_LENGTH_PERCENT: u64 = 140;
 /// Memory of an older revision of a key, until it is compacted.
 const OLD_REVISION_BYTES: u64 = 64;

@@ -74,7 +74,8 @@ fn is_success(outcome: &Outcome) -> bool {
     matches!(outcome, Ok(_) | Err(Error::Compacted))
 }
 
-/// Measures the duration of applied commands, and logs those that are slow or rejected. Reads the clock once per command.
+/// Measures the duration of applied commands, and logs those that are slow or rejected. Reads the
+/// clock once per command.
 pub(crate) struct ApplyTimer {
     metrics: Arc<NodeMetrics>,
     slow: Duration,
@@ -91,8 +92,8 @@ impl ApplyTimer {
         }
     }
 
-    /// Logs a command with the messages of etcd's `server/etcdserver/txn/util.go`. Its response is unknown, because only the
-    /// member of the client creates one.
+    /// Logs a command with the messages of etcd's `server/etcdserver/txn/util.go`. Its response is
+    /// unknown, because only the member of the client creates one.
     #[cold]
     fn report(&mut self, command: &Command, outcome: &Outcome, took: Duration) {
         let request = request_text::command(command);

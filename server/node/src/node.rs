@@ -1,4 +1,5 @@
-//! The handle of a member: proposals, reads, leases, maintenance and status, and access to its other parts.
+//! The handle of a member: proposals, reads, leases, maintenance and status, and access to its
+//! other parts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -89,12 +90,14 @@ pub struct Node {
 }
 
 impl Node {
-    /// Proposes a command of this member, before those of clients. Resolves with its outcome on this member.
+    /// Proposes a command of this member, before those of clients. Resolves with its outcome on
+    /// this member.
     pub async fn propose(&self, command: Command) -> Result<AppliedCommand, Error> {
         Ok(self.inner.raft.propose(command).await??)
     }
 
-    /// Proposes a command of a client in the turn of its connection. The future resolves with its outcome on this member.
+    /// Proposes a command of a client in the turn of its connection. The future resolves with its
+    /// outcome on this member.
     pub fn propose_for_client(
         &self,
         flow: &ProposalFlow,
@@ -117,7 +120,8 @@ impl Node {
         }
     }
 
-    /// Proposes a command that this member has created as the leader of `term`. In any other term, nothing is written.
+    /// Proposes a command that this member has created as the leader of `term`. In any other term,
+    /// nothing is written.
     pub(crate) async fn propose_as_leader(
         &self,
         term: u64,
@@ -126,13 +130,15 @@ impl Node {
         Ok(self.inner.raft.propose_as_leader(term, command).await??)
     }
 
-    /// Waits until this member has applied everything that any member had responded to before the call.
+    /// Waits until this member has applied everything that any member had responded to before the
+    /// call.
     pub async fn read_barrier(&self) -> Result<(), Error> {
         let barrier = self.inner.raft.read_barrier();
         barrier.await.map_err(Error::of_read_barrier)
     }
 
-    /// Returns the members that are known to have run MetaStore since an import from etcd, including removed ones.
+    /// Returns the members that are known to have run MetaStore since an import from etcd,
+    /// including removed ones.
     pub fn switched_members(&self) -> Vec<u64> {
         self.inner.raft.switched_members()
     }
@@ -156,7 +162,8 @@ impl Node {
             .filter(|damage| damage.severity > Severity::Repairing)
     }
 
-    /// Returns whether the files are gone and no other member has a vote, so that the state can never change again.
+    /// Returns whether the files are gone and no other member has a vote, so that the state can
+    /// never change again.
     pub fn is_last_copy(&self) -> bool {
         self.has_damage(Severity::Gone) && self.is_sole_voter()
     }
@@ -177,18 +184,20 @@ impl Node {
         self.inner.raft.voters() == [self.inner.member_id]
     }
 
-    /// Returns whether a linearizable read can use the current state without [`Self::read_barrier`].
+    /// Returns whether a linearizable read can use the current state without
+    /// [`Self::read_barrier`].
     pub fn has_newest_state(&self) -> bool {
         self.inner.raft.has_newest_state()
     }
 
-    /// Waits until this member has applied everything that was committed before the call. Unlike [`Node::read_barrier`], it
-    /// also waits for changes that no client has seen yet.
+    /// Waits until this member has applied everything that was committed before the call. Unlike
+    /// [`Node::read_barrier`], it also waits for changes that no client has seen yet.
     pub async fn wait_all_applied(&self) -> Result<(), Error> {
         Ok(self.inner.raft.wait_all_applied().await?)
     }
 
-    /// Returns whether the member needs the space of old data, which unfinished lists and snapshots retain.
+    /// Returns whether the member needs the space of old data, which unfinished lists and snapshots
+    /// retain.
     pub fn needs_retained_space(&self) -> bool {
         self.inner.raft.is_disk_full() || self.store().is_retaining_too_much()
     }
@@ -253,8 +262,9 @@ impl Node {
 
     /// Returns the indexes for tools that were written for etcd.
     ///
-    /// etcd has an entry for each write, so tools take the index as an upper limit of the revision. Here an entry holds many
-    /// writes, so the revision is added, unless a member is too old to do the same. `status` has the positions in the log.
+    /// etcd has an entry for each write, so tools take the index as an upper limit of the revision.
+    /// Here an entry holds many writes, so the revision is added, unless a member is too old to do
+    /// the same. `status` has the positions in the log.
     pub fn reported_indexes(&self, status: &Status) -> ReportedIndexes {
         let revision = self.store().revision();
         let offset = if self.inner.raft.feature_level() >= FeatureLevel::COUNTS_REVISIONS {
@@ -353,18 +363,20 @@ impl Node {
         let _ = metastore_blocking::spawn_blocking(move || store.resize(sizes)).await;
     }
 
-    /// Returns a new unique lease id. Like those of etcd, it is positive (server/etcdserver/v3_server.go LeaseGrant).
+    /// Returns a new unique lease id. Like those of etcd, it is positive
+    /// (server/etcdserver/v3_server.go LeaseGrant).
     pub fn new_lease_id(&self) -> i64 {
         self.inner.next_id.fetch_add(1, Ordering::Relaxed) & i64::MAX
     }
 
-    /// Returns the minimum TTL of a lease in seconds (etcd: minTTL, derived from the election timeout).
+    /// Returns the minimum TTL of a lease in seconds (etcd: minTTL, derived from the election
+    /// timeout).
     pub fn min_lease_ttl(&self) -> i64 {
         self.inner.min_lease_ttl
     }
 
-    /// Restarts the TTL of a lease and returns it in seconds. A checkpoint of its remaining TTL is invalidated before
-    /// (etcd: lessor.Renew, server/lease/lessor.go).
+    /// Restarts the TTL of a lease and returns it in seconds. A checkpoint of its remaining TTL is
+    /// invalidated before (etcd: lessor.Renew, server/lease/lessor.go).
     pub async fn lease_renew(&self, id: i64) -> Result<i64, Error> {
         let result = self.inner.raft.renew_lease(id).await?;
         let renewal = result.ok_or(Error::LeaseNotFound)?;
@@ -382,8 +394,8 @@ impl Node {
         Ok(renewal.ttl)
     }
 
-    /// Returns the ids of all leases: on the leader in the order of their expiry (etcd: lessor.Leases,
-    /// server/lease/lessor.go), on other members in ascending order.
+    /// Returns the ids of all leases: on the leader in the order of their expiry (etcd:
+    /// lessor.Leases, server/lease/lessor.go), on other members in ascending order.
     pub fn lease_ids(&self) -> Vec<i64> {
         let leases = self.view().leases();
         let ids_and_ttls = leases.iter().map(|lease| (lease.id, lease.ttl));
@@ -434,16 +446,16 @@ impl Node {
         hashed.map_err(Error::storage)
     }
 
-    /// Returns the current data of this member, which can be written to a snapshot file. Reads all data, blocks on the
-    /// disk, and fails when the result is no longer wanted.
+    /// Returns the current data of this member, which can be written to a snapshot file. Reads all
+    /// data, blocks on the disk, and fails when the result is no longer wanted.
     pub fn export_snapshot(
         &self,
         should_continue: &dyn Fn() -> bool,
     ) -> Result<Export, metastore_snapshot::Error> {
         let store = &self.inner.store;
         let snapshot = store.snapshot_for_backup().or_else(|error| {
-            // Users make backups especially when the disk is full. The data that is already in the engine is consistent
-            // too.
+            // Users make backups especially when the disk is full. The data that is already in the
+            // engine is consistent too.
             tracing::warn!(%error, "failed to flush the newest writes; this snapshot does not contain them");
             store.persisted_snapshot()
         });
@@ -469,8 +481,8 @@ impl Node {
         &self.inner.metrics
     }
 
-    /// Resolves with the reason when the process must exit. A member that has served clients and loses its files is only
-    /// stopped, because the process may have the last copy of the data.
+    /// Resolves with the reason when the process must exit. A member that has served clients and
+    /// loses its files is only stopped, because the process may have the last copy of the data.
     pub async fn wait_failed(&self) -> Failure {
         let failure = self.inner.raft.wait_failed().await;
         if self.inner.raft.has_lost_files() && self.inner.was_ready.load(Ordering::Relaxed) {
@@ -480,7 +492,8 @@ impl Node {
         failure
     }
 
-    /// Transfers leadership to another member, if this one is the leader and another one is suitable.
+    /// Transfers leadership to another member, if this one is the leader and another one is
+    /// suitable.
     pub async fn transfer_leadership(&self) {
         let timeout = Duration::from_millis(500);
         self.inner.raft.transfer_leadership(timeout).await;
@@ -491,8 +504,8 @@ impl Node {
         if self.inner.stopped.swap(true, Ordering::Relaxed) {
             return;
         }
-        // The store's writer is dropped with raft. Entries that are applied after this are applied again at the next
-        // start.
+        // The store's writer is dropped with raft. Entries that are applied after this are applied
+        // again at the next start.
         if !self.inner.raft.has_lost_files() {
             let store = self.inner.store.clone();
             let flushed = metastore_blocking::spawn_blocking(move || store.flush()).await;
@@ -530,7 +543,8 @@ impl Collect for Node {
         self.inner.store.collect_metrics(scrape);
         self.inner.watchable.collect_metrics(scrape);
         self.inner.quota.collect_metrics(scrape);
-        // A member that catches up can have keys before it has the entry that enables authentication.
+        // A member that catches up can have keys before it has the entry that enables
+        // authentication.
         let may_have_auth =
             !self.inner.was_ready.load(Ordering::Relaxed) || self.view().is_auth_enabled();
         let policy = &self.inner.label_policy;

@@ -23,7 +23,8 @@ pub struct Limits {
     pub max_request_bytes: usize,
     /// Maximum number of operations in a transaction (etcd: --max-txn-ops).
     pub max_txn_ops: usize,
-    /// The quota in bytes, after resolving the default; 0 if there is none (etcd: --quota-backend-bytes < 0).
+    /// The quota in bytes, after resolving the default; 0 if there is none (etcd:
+    /// --quota-backend-bytes < 0).
     pub quota_backend_bytes: u64,
 }
 
@@ -48,7 +49,8 @@ pub struct QuotaRules {
     pub prefixes: Vec<PrefixQuota>,
 }
 
-/// For which stores a member compacts the history at the quota, instead of raising the alarm NOSPACE.
+/// For which stores a member compacts the history at the quota, instead of raising the alarm
+/// NOSPACE.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum QuotaRecovery {
     #[default]
@@ -91,10 +93,11 @@ pub struct ConsistencyChecks {
     pub data: Option<Duration>,
     /// Compares the data at the last compactions (etcd: --compact-hash-check-time).
     pub compactions: Option<Duration>,
-    /// Checks whether all members run the target version of a downgrade (etcd: --downgrade-check-time).
+    /// Checks whether all members run the target version of a downgrade (etcd:
+    /// --downgrade-check-time).
     pub downgrade: Option<Duration>,
-    /// Whether this member compares its data with the others before it joins the group (etcd: the feature gate
-    /// InitialCorruptCheck).
+    /// Whether this member compares its data with the others before it joins the group (etcd: the
+    /// feature gate InitialCorruptCheck).
     pub on_start: bool,
 }
 
@@ -122,7 +125,8 @@ pub struct Options {
     pub joins: bool,
     /// Whether all other members are permanently lost (etcd: --force-new-cluster).
     pub force_new: bool,
-    /// By how much `force_new` raises the revision. Without a value it only raises that of a store of Kubernetes.
+    /// By how much `force_new` raises the revision. Without a value it only raises that of a store
+    /// of Kubernetes.
     pub revision_bump: Option<u64>,
     pub state_directory: PathBuf,
     /// The directory of the raft log.

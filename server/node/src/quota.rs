@@ -1,9 +1,10 @@
-//! The admission of writes. It decides before a command is proposed whether there is space for it: in the store (etcd:
-//! server/storage/quota.go), in its group, and below its prefixes.
+//! The admission of writes. It decides before a command is proposed whether there is space for it:
+//! in the store (etcd: server/storage/quota.go), in its group, and below its prefixes.
 //!
-//! Guarantees: what a log entry does never depends on these decisions, so members with different limits stay equal. Only a
-//! caller with the permission for its write waits. Below the quota of the store, a write of keys without a limit of their own
-//! takes no lock, allocates nothing and reads no clock.
+//! Guarantees: what a log entry does never depends on these decisions, so members with different
+//! limits stay equal. Only a caller with the permission for its write waits. Below the quota of the
+//! store, a write of keys without a limit of their own takes no lock, allocates nothing and reads
+//! no clock.
 
 mod growth;
 mod ledger;
@@ -37,7 +38,8 @@ use limits::ScopeLimits;
 use recovery::Recovery;
 use waiting::{LARGE_WRITE_BYTES, Reason, WaitingWrites};
 
-/// The groups are compared with their share whenever the size of the store has changed by this fraction of a share.
+/// The groups are compared with their share whenever the size of the store has changed by this
+/// fraction of a share.
 const SHARE_CHECK_STEPS: u64 = 64;
 /// Interval between two warnings of the same kind.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -90,7 +92,8 @@ struct Write<'a> {
     command: &'a Command,
     summary: Summary,
     recovers: bool,
-    /// Whether it is the first one of a queue. Others do not overtake the writes that wait for the same room.
+    /// Whether it is the first one of a queue. Others do not overtake the writes that wait for the
+    /// same room.
     has_turn: bool,
 }
 
@@ -131,11 +134,13 @@ impl Quota {
         }
     }
 
-    /// Waits until there is space for a valid command, or rejects it. The caller must keep the permit until the command is
-    /// applied, so that concurrent commands cannot exceed a limit together.
+    /// Waits until there is space for a valid command, or rejects it. The caller must keep the
+    /// permit until the command is applied, so that concurrent commands cannot exceed a limit
+    /// together.
     pub async fn admit(&self, command: &Command) -> Result<Permit<'_>, Error> {
         let summary = Summary::of(command);
-        // Like etcd, this accepts requests that add no data, such as a transaction without puts (quota.go Available).
+        // Like etcd, this accepts requests that add no data, such as a transaction without puts
+        // (quota.go Available).
         if summary.bytes == 0
             || !self.is_near_quota(summary.bytes) && !self.scopes.is_limited(command)
         {
@@ -145,8 +150,8 @@ impl Quota {
         Box::pin(self.admit_near_limit(command, summary)).await
     }
 
-    /// Does what etcd does before all other checks of a request: if the store has no space for it, raises the alarm NOSPACE
-    /// and fails. A store that recovers passes.
+    /// Does what etcd does before all other checks of a request: if the store has no space for it,
+    /// raises the alarm NOSPACE and fails. A store that recovers passes.
     pub async fn check_store(&self, command: &Command) -> Result<(), Error> {
         let bytes = Summary::of(command).bytes;
         let is_full =
@@ -189,8 +194,8 @@ impl Quota {
             has_turn: false,
         };
         if let Err(denied) = permission {
-            // This member may not have applied a new permission yet, so the state machine decides if there is room. The error
-            // of a limit would reveal sizes.
+            // This member may not have applied a new permission yet, so the state machine decides
+            // if there is room. The error of a limit would reveal sizes.
             let uncounted = Summary {
                 bytes: 0,
                 ..summary
@@ -232,7 +237,8 @@ impl Quota {
 
     fn attempt(&self, write: Write<'_>) -> Attempt<'_> {
         match self.decide(write) {
-            // A key that was created between the reads of the growth and of the usage is counted in both.
+            // A key that was created between the reads of the growth and of the usage is counted in
+            // both.
             Ok(Err(_)) => self.decide(write),
             attempt => attempt,
         }

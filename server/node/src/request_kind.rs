@@ -4,7 +4,8 @@ use metastore_proto::commandpb::{Command, command::Request};
 
 macro_rules! request_kinds {
     ($($name:ident),* $(,)?) => {
-        /// A command or a read with etcd's name (`dispatch` in `server/etcdserver/apply/uber_applier.go`).
+        /// A command or a read with etcd's name (`dispatch` in
+        /// `server/etcdserver/apply/uber_applier.go`).
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum RequestKind { $($name,)* Unknown }
 

@@ -1,7 +1,8 @@
-//! Formats requests for the log in protobuf's text format, as etcd does (`api/etcdserverpb/raft_internal_stringer.go`).
+//! Formats requests for the log in protobuf's text format, as etcd does
+//! (`api/etcdserverpb/raft_internal_stringer.go`).
 //!
-//! Guarantees: a text contains no value, password or token. Keys and names are escaped, and long ones are shortened.
-//! Nothing is formatted until the result is displayed.
+//! Guarantees: a text contains no value, password or token. Keys and names are escaped, and long
+//! ones are shortened. Nothing is formatted until the result is displayed.
 
 use std::fmt::{self, Display, Formatter, from_fn};
 
@@ -176,7 +177,8 @@ fn quoted(key: &[u8]) -> impl Display {
     })
 }
 
-/// Writes the fields of one message, separated by spaces. Fields with the default value are omitted.
+/// Writes the fields of one message, separated by spaces. Fields with the default value are
+/// omitted.
 struct Fields<'a, 'f> {
     formatter: &'a mut Formatter<'f>,
     separator: &'static str,

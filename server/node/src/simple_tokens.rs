@@ -1,10 +1,12 @@
-//! Simple tokens of authenticated users, identified by their hashes (etcd: `server/auth/simple_token.go`).
+//! Simple tokens of authenticated users, identified by their hashes (etcd:
+//! `server/auth/simple_token.go`).
 //!
-//! Guarantees: after a token was issued, every member that has applied its log entry accepts it. It becomes invalid
-//! when it was not used on that member for its TTL, when its user is deleted or gets another password, or when
-//! authentication is disabled. After a regular restart, a member accepts the same tokens, and those that were issued
-//! meanwhile. After a crash, or after it has received a snapshot, it may not know some of them. As in etcd, their
-//! clients must authenticate again.
+//! Guarantees: after a token was issued, every member that has applied its log entry accepts it. It
+//! becomes invalid when it was not used on that member for its TTL, when its user is deleted or
+//! gets another password, or when authentication is disabled. After a regular restart, a member
+//! accepts the same tokens, and those that were issued meanwhile. After a crash, or after it has
+//! received a snapshot, it may not know some of them. As in etcd, their clients must authenticate
+//! again.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,8 +24,8 @@ use crate::token_file::{SavedToken, SavedTokens};
 /// SHA-256 of a token's random part.
 pub type TokenHash = [u8; 32];
 
-/// Maximum number of tokens. If it is exceeded, the least recently used quarter is removed, and those clients must
-/// authenticate again.
+/// Maximum number of tokens. If it is exceeded, the least recently used quarter is removed, and
+/// those clients must authenticate again.
 const MAX_TOKENS: usize = 1 << 17;
 
 struct SimpleToken {
@@ -93,8 +95,8 @@ impl SimpleTokens {
         Some(token.user.clone())
     }
 
-    /// Called when everything that was committed before the start is applied. From now on the TTL of a token starts
-    /// when its entry is applied, independent of the clocks of other members.
+    /// Called when everything that was committed before the start is applied. From now on the TTL
+    /// of a token starts when its entry is applied, independent of the clocks of other members.
     pub(crate) fn caught_up(&self) {
         self.catching_up.store(false, Relaxed);
     }
@@ -189,7 +191,8 @@ impl SimpleTokens {
         self.by_hash.write().clear();
     }
 
-    /// After a snapshot was received, invalidates the tokens of users that do not exist or have another password.
+    /// After a snapshot was received, invalidates the tokens of users that do not exist or have
+    /// another password.
     fn invalidate_outdated(&self, auth: &Auth) {
         if !auth.is_enabled() {
             return self.invalidate_all();

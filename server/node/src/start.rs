@@ -96,8 +96,8 @@ impl LocalMemberInfo for LocalInfo {
 }
 
 impl Node {
-    /// Opens the data and joins the raft group. The peer port must be served from now on, the client ports only after
-    /// [`Node::wait_ready`].
+    /// Opens the data and joins the raft group. The peer port must be served from now on, the
+    /// client ports only after [`Node::wait_ready`].
     pub async fn start(options: Options) -> Result<Self, StartError> {
         let (directory, store, mut machine) = open(&options).await?;
         let view = machine.view();
@@ -163,14 +163,16 @@ impl Node {
         Ok(node)
     }
 
-    /// Waits until clients can be served: there is a leader, everything that was committed before is applied on this
-    /// member, and the cluster knows this member's client URLs. A halted member only tells its clients about the damage.
+    /// Waits until clients can be served: there is a leader, everything that was committed before
+    /// is applied on this member, and the cluster knows this member's client URLs. A halted member
+    /// only tells its clients about the damage.
     pub async fn wait_ready(&self, name: &str, client_urls: &[String]) {
         self.catch_up_and_publish(name, client_urls).await;
         self.inner.was_ready.store(true, Ordering::Relaxed);
     }
 
-    /// Returns false for a member that is stopped, or halted and rejects requests. A halted sole voter is stopped soon.
+    /// Returns false for a member that is stopped, or halted and rejects requests. A halted sole
+    /// voter is stopped soon.
     fn can_catch_up(&self) -> bool {
         let is_halted = self.has_damage(Severity::Halted) && !self.status().has_leader();
         !self.is_stopped() && (!is_halted || self.is_sole_voter())
@@ -185,7 +187,8 @@ impl Node {
             }
         }
         self.simple_tokens().caught_up();
-        // Determine soon which members are reachable, so that members can be added as early as in etcd.
+        // Determine soon which members are reachable, so that members can be added as early as in
+        // etcd.
         let raft = self.inner.raft.clone();
         tokio::spawn(async move { raft.probe_members().await });
         let attributes = MemberAttributes {
@@ -242,7 +245,8 @@ async fn start_raft(
     store: Store,
     directory: StateDirectory,
 ) -> Result<(RaftHandle, TaskThread), StartError> {
-    // One thread is enough: the tasks wake each other with every message, which is cheapest on the same thread.
+    // One thread is enough: the tasks wake each other with every message, which is cheapest on the
+    // same thread.
     let runtime = TaskThread::start("raft")?;
     match RaftHandle::start(options, machine, store, directory, runtime.handle().clone()).await {
         Ok(raft) => Ok((raft, runtime)),
@@ -384,16 +388,17 @@ fn raft_options(
     }
 }
 
-/// Returns the minimum TTL of a lease in seconds. Follows etcd: minTTL = (3 * electionTicks) / 2 * heartbeat, in whole
-/// seconds rounded up (server/etcdserver/server.go). The election timeout is rounded to whole heartbeats.
+/// Returns the minimum TTL of a lease in seconds. Follows etcd: minTTL = (3 * electionTicks) / 2 *
+/// heartbeat, in whole seconds rounded up (server/etcdserver/server.go). The election timeout is
+/// rounded to whole heartbeats.
 pub fn min_lease_ttl(heartbeat: Duration, election: Duration) -> i64 {
     let heartbeat = heartbeat.as_millis().max(1);
     let millis = 3 * (election.as_millis() / heartbeat) / 2 * heartbeat;
     i64::try_from(millis.div_ceil(1000)).unwrap_or(i64::MAX)
 }
 
-/// Returns the first id of a sequence that is unique over members and restarts, like etcd's generator (pkg/idutil): two
-/// bytes of the member id, then the time.
+/// Returns the first id of a sequence that is unique over members and restarts, like etcd's
+/// generator (pkg/idutil): two bytes of the member id, then the time.
 fn first_request_id(member_id: u64) -> i64 {
     let since_epoch = std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)

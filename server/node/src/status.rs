@@ -8,14 +8,16 @@ pub struct Status {
     /// The id of the current leader; 0 if there is none.
     pub leader: u64,
     pub term: u64,
-    /// Index of the last log entry that is known to be committed. Like in etcd, the first index is 1.
+    /// Index of the last log entry that is known to be committed. Like in etcd, the first index
+    /// is 1.
     pub committed_index: u64,
     /// Index of the last applied log entry. Like in etcd, the first index is 1.
     pub applied_index: u64,
     pub is_learner: bool,
 }
 
-/// The raft indexes under etcd's names, in `Status` responses, metrics and `/debug/vars`. They are not positions in the log.
+/// The raft indexes under etcd's names, in `Status` responses, metrics and `/debug/vars`. They are
+/// not positions in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReportedIndexes {
     /// `raftIndex`.
@@ -31,7 +33,8 @@ impl Status {
         self.leader != 0 && self.leader == self.member_id
     }
 
-    /// Returns the term in which this member is the leader. Its decisions are valid only in that term.
+    /// Returns the term in which this member is the leader. Its decisions are valid only in that
+    /// term.
     pub fn leading_term(&self) -> Option<u64> {
         self.is_leader().then_some(self.term)
     }

@@ -1,8 +1,8 @@
 //! Saves the simple tokens when a member stops, and loads them at its next start.
 //!
-//! Guarantees: a loaded token is valid only if it would also be valid without the restart. The file is ignored if users
-//! or roles have changed since, and each token expires at its previous time according to this member's clock. The file
-//! contains only hashes of tokens.
+//! Guarantees: a loaded token is valid only if it would also be valid without the restart. The file
+//! is ignored if users or roles have changed since, and each token expires at its previous time
+//! according to this member's clock. The file contains only hashes of tokens.
 
 use std::fs;
 use std::io;
@@ -42,7 +42,8 @@ impl TokenFile {
         Self(state_directory.join(NAME))
     }
 
-    /// Loads the tokens of the last run. If the file is missing or corrupt, the clients must authenticate again.
+    /// Loads the tokens of the last run. If the file is missing or corrupt, the clients must
+    /// authenticate again.
     pub(crate) fn read(&self) -> SavedTokens {
         let bytes = metastore_files::read(&self.0).unwrap_or_default();
         SavedTokens::decode(&bytes[..]).unwrap_or_default()

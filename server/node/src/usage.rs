@@ -54,7 +54,8 @@ pub(crate) fn describe(
     }
 }
 
-/// Returns the groups that the store counts. If it has too many, it counts the first ones, and only a scan finds the largest.
+/// Returns the groups that the store counts. If it has too many, it counts the first ones, and only
+/// a scan finds the largest.
 fn largest_groups(store: &Store) -> Vec<Group> {
     let counted = store.groups();
     if counted.iter().all(|group| group.prefix.is_some()) {
@@ -113,7 +114,8 @@ fn label(group: &GroupUsage) -> String {
     }
 }
 
-/// Returns the groups, followed by the empty ones that are watched. Each watcher is counted in exactly one row.
+/// Returns the groups, followed by the empty ones that are watched. Each watcher is counted in
+/// exactly one row.
 fn with_watchers(
     groups: Vec<Group>,
     grouping: Grouping,

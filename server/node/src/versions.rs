@@ -14,7 +14,8 @@ pub struct Versions {
 }
 
 impl Versions {
-    /// Returns the cluster version of a cluster with only such members: major and minor of the server version.
+    /// Returns the cluster version of a cluster with only such members: major and minor of the
+    /// server version.
     pub fn cluster_version(&self) -> String {
         Version::read(&self.server).unwrap_or_default().to_string()
     }

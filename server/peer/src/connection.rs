@@ -1,14 +1,16 @@
-//! Connections for the frequent messages between members: the log, heartbeats, read index, forwarded commands, leases.
+//! Connections for the frequent messages between members: the log, heartbeats, read index,
+//! forwarded commands, leases.
 //!
-//! A connection starts as an HTTP/1.1 upgrade on the peer port and carries frames from then on (see [`frame`]). One
-//! task serves each of its ends; the calling task writes its request to the socket itself. A call over HTTP/2 wakes
-//! several times as many tasks and threads, and these wake-ups are most of the cost of a cluster's small messages.
+//! A connection starts as an HTTP/1.1 upgrade on the peer port and carries frames from then on (see
+//! [`frame`]). One task serves each of its ends; the calling task writes its request to the socket
+//! itself. A call over HTTP/2 wakes several times as many tasks and threads, and these wake-ups are
+//! most of the cost of a cluster's small messages.
 //!
-//! Both members send requests over a connection, whichever of them has opened it. So each reaches the other as long as
-//! one of them can open connections to the other.
+//! Both members send requests over a connection, whichever of them has opened it. So each reaches
+//! the other as long as one of them can open connections to the other.
 //!
-//! Guarantees: the requests of one append session arrive in order, and so do their responses; a response is delivered
-//! only to its own request; the number of messages in flight is bounded.
+//! Guarantees: the requests of one append session arrive in order, and so do their responses; a
+//! response is delivered only to its own request; the number of messages in flight is bounded.
 
 mod append_session;
 mod client;

@@ -19,7 +19,8 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> PeerStream for T {}
 
 pub type PeerStreamFuture = BoxFuture<'static, io::Result<Box<dyn PeerStream>>>;
 
-/// Opens a byte stream to a peer URL (`http://host:port` or `https://host:port`), with a timeout of its own.
+/// Opens a byte stream to a peer URL (`http://host:port` or `https://host:port`), with a timeout of
+/// its own.
 pub type Connect = Arc<dyn Fn(String) -> PeerStreamFuture + Send + Sync>;
 
 /// Connects without TLS.

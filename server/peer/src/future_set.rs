@@ -9,8 +9,9 @@ use futures::stream::FuturesUnordered;
 
 /// Any number of futures, which complete in any order.
 ///
-/// `FuturesUnordered` wakes its task once more after it has polled all its futures. A single future would be polled
-/// twice each time, and the second wake-up may wake a thread. A future that never completes avoids that.
+/// `FuturesUnordered` wakes its task once more after it has polled all its futures. A single future
+/// would be polled twice each time, and the second wake-up may wake a thread. A future that never
+/// completes avoids that.
 pub struct FutureSet<F: Future> {
     all: FuturesUnordered<Either<F, Pending<F::Output>>>,
 }

@@ -1,4 +1,5 @@
-//! Every request names the cluster, its sender and its receiver. The receiver rejects requests with other ids.
+//! Every request names the cluster, its sender and its receiver. The receiver rejects requests with
+//! other ids.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Once};

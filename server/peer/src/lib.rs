@@ -1,7 +1,8 @@
 //! The connections between members, and the metrics of their traffic.
 //!
-//! Guarantees: a short message never waits for a long one, a request reaches only the member that it names, and the
-//! number of messages in flight is bounded. The crate does not depend on openraft.
+//! Guarantees: a short message never waits for a long one, a request reaches only the member that
+//! it names, and the number of messages in flight is bounded. The crate does not depend on
+//! openraft.
 
 mod connection;
 mod dial;
@@ -25,8 +26,8 @@ pub use peers::{
     client_without_identity, hello_request, serve,
 };
 
-/// Maximum size of one message between members: one command (in an entry, or as a row of a snapshot), up to a MiB of
-/// others in the same entry, and the fields around them.
+/// Maximum size of one message between members: one command (in an entry, or as a row of a
+/// snapshot), up to a MiB of others in the same entry, and the fields around them.
 pub const MAX_MESSAGE_BYTES: usize = 66 << 20;
 
 /// Why a message of another member cannot be decoded.

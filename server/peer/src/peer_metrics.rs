@@ -142,7 +142,8 @@ impl PeerMetrics {
     /// Records a response and its round-trip time.
     pub fn record_round_trip(&self, duration: Duration) {
         let mut round_trips = self.round_trips.lock();
-        // The thresholds of alerts are made for etcd's average, in which one lost packet does not show.
+        // The thresholds of alerts are made for etcd's average, in which one lost packet does not
+        // show.
         let average = round_trips.map_or(duration, |(_, average)| (average * 7 + duration) / 8);
         *round_trips = Some((duration, average));
         self.round_trip.observe_duration(average);
@@ -155,7 +156,8 @@ impl PeerMetrics {
         round_trips.map_or(Duration::ZERO, |(last, _)| last)
     }
 
-    /// Returns how long the member has been responding without interruption; none if it does not respond.
+    /// Returns how long the member has been responding without interruption; none if it does not
+    /// respond.
     pub fn active_for(&self) -> Option<Duration> {
         match self.active_since.load(Relaxed) {
             0 => None,
@@ -172,7 +174,8 @@ impl PeerMetrics {
 }
 
 impl SnapshotTransferMetrics {
-    /// Starts a transfer, which counts as failed unless [`SnapshotTransferGuard::succeed`] is called.
+    /// Starts a transfer, which counts as failed unless [`SnapshotTransferGuard::succeed`] is
+    /// called.
     pub fn begin(&self) -> SnapshotTransferGuard<'_> {
         SnapshotTransferGuard {
             transfers: self,

@@ -1,8 +1,9 @@
 //! Connections to the other members.
 //!
-//! Two members share four links, so that a long message never delays a short one: the connections `control`
-//! (heartbeats, read index, forwarded commands, leases) and `log`, which carry requests in both directions, and over
-//! HTTP/2 `calls` (votes) and `bulk` (snapshots), one for each direction. All are kept open, whichever member leads.
+//! Two members share four links, so that a long message never delays a short one: the connections
+//! `control` (heartbeats, read index, forwarded commands, leases) and `log`, which carry requests
+//! in both directions, and over HTTP/2 `calls` (votes) and `bulk` (snapshots), one for each
+//! direction. All are kept open, whichever member leads.
 
 mod call_channel;
 mod connection_monitor;
@@ -37,7 +38,8 @@ use metered_transport::MeteredClient;
 pub use metered_transport::MeteredService;
 use reconnector::Reconnector;
 
-/// The idle timeout for snapshots is so many times as long, because a ping waits behind the chunks that are on their way.
+/// The idle timeout for snapshots is so many times as long, because a ping waits behind the chunks
+/// that are on their way.
 const BULK_IDLE_FACTOR: u32 = 6;
 
 pub type Client = PeerClient<InterceptedService<MeteredClient<CallChannel>, PeerHeaders>>;
@@ -83,9 +85,9 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// `idle_timeout`: how long a connection may receive nothing, not even the response to a ping, before it is closed.
-    /// `failover_timeout`: how long a response may be missing before another connection is used. Connections are served
-    /// on `runtime`.
+    /// `idle_timeout`: how long a connection may receive nothing, not even the response to a ping,
+    /// before it is closed. `failover_timeout`: how long a response may be missing before another
+    /// connection is used. Connections are served on `runtime`.
     pub fn new(
         local: LocalIds,
         connect: Connect,
@@ -106,14 +108,15 @@ impl Peers {
         }
     }
 
-    /// Sets the handler of the requests that arrive over connections opened by this member. Only the first call has an
-    /// effect.
+    /// Sets the handler of the requests that arrive over connections opened by this member. Only
+    /// the first call has an effect.
     pub fn set_request_handler(&self, handler: &Arc<impl RequestHandler>) {
         let handler: Arc<dyn RequestHandler> = handler.clone();
         let _ = self.handler.set(Arc::downgrade(&handler));
     }
 
-    /// Returns the links to a member. The first call creates them; `urls` replace the previous ones.
+    /// Returns the links to a member. The first call creates them; `urls` replace the previous
+    /// ones.
     pub fn links(&self, id: u64, urls: &[String]) -> PeerLinks {
         let mut peers = self.peers.lock();
         if let Some(peer) = peers.get(&id) {
@@ -155,8 +158,8 @@ impl Peers {
         links
     }
 
-    /// Keeps all links to a member open from now on, while it responds. Has no effect before there are links and a
-    /// request handler, without which the member could not use the connections.
+    /// Keeps all links to a member open from now on, while it responds. Has no effect before there
+    /// are links and a request handler, without which the member could not use the connections.
     pub fn keep_connected(&self, id: u64) {
         if self.handler.get().is_some()
             && let Some(peer) = self.peers.lock().get_mut(&id)
@@ -168,8 +171,8 @@ impl Peers {
 
     /// Removes the links to members for which `is_removed` returns true, with their metrics.
     pub fn remove(&self, is_removed: impl Fn(u64) -> bool) {
-        // `is_removed` is called without the lock, because a caller that has locked the membership may call
-        // [`Self::links`].
+        // `is_removed` is called without the lock, because a caller that has locked the membership
+        // may call [`Self::links`].
         let ids: Vec<u64> = self.peers.lock().keys().copied().collect();
         for id in ids.into_iter().filter(|id| is_removed(*id)) {
             self.peers.lock().remove(&id);
@@ -181,7 +184,8 @@ impl Peers {
         Some(self.peers.lock().get(&id)?.metrics.clone())
     }
 
-    /// Returns how long a member has been responding without interruption; none if it does not respond.
+    /// Returns how long a member has been responding without interruption; none if it does not
+    /// respond.
     pub fn active_for(&self, id: u64) -> Option<Duration> {
         self.metrics(id)?.active_for()
     }
@@ -229,7 +233,8 @@ impl Peers {
         client_without_identity(self.connect.clone(), url, self.idle_timeout)
     }
 
-    /// Sends a hello request to one of these URLs over a new connection. If all of them fail, returns the last error.
+    /// Sends a hello request to one of these URLs over a new connection. If all of them fail,
+    /// returns the last error.
     pub async fn hello_over_new_connection(
         &self,
         urls: &[String],

@@ -1,8 +1,8 @@
 //! A cache of the responses to reads, for serializable ones.
 //!
-//! Guarantees: after a write through this proxy, no response from before it is returned. Writes elsewhere are seen after
-//! [`MAX_AGE`] at the latest. A user gets only responses to requests with the same token. Number and size of the entries
-//! are limited.
+//! Guarantees: after a write through this proxy, no response from before it is returned. Writes
+//! elsewhere are seen after [`MAX_AGE`] at the latest. A user gets only responses to requests with
+//! the same token. Number and size of the entries are limited.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -22,7 +22,8 @@ use crate::caller::Caller;
 const MAX_ENTRIES: usize = 2048;
 const MAX_BYTES: usize = 64 << 20;
 const MAX_ENTRY_BYTES: usize = 1 << 20;
-/// Maximum number of ranges of a write that are compared with all entries. A longer comparison would block other requests.
+/// Maximum number of ranges of a write that are compared with all entries. A longer comparison
+/// would block other requests.
 const MAX_COMPARED_RANGES: usize = 1024;
 /// After this time a response is no longer used, because other clients may have changed the keys.
 const MAX_AGE: Duration = Duration::from_secs(5);
@@ -117,7 +118,8 @@ impl Cache {
         state.entries.insert(key, entry);
     }
 
-    /// Removes responses with keys that a write may have changed. `revision` is the write's, or 0 if it is unknown.
+    /// Removes responses with keys that a write may have changed. `revision` is the write's, or 0
+    /// if it is unknown.
     pub(crate) fn invalidate(&self, ranges: &[KeyRange], revision: i64) {
         let is_comparable = ranges.len() <= MAX_COMPARED_RANGES;
         let mut state = self.0.lock();

@@ -1,4 +1,5 @@
-//! Forwards requests to a member without decoding them: `Auth`, `Maintenance`, `Lock` and `Election`.
+//! Forwards requests to a member without decoding them: `Auth`, `Maintenance`, `Lock` and
+//! `Election`.
 
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
@@ -21,7 +22,8 @@ const ENCODING_HEADERS: [&str; 2] = ["grpc-encoding", "grpc-accept-encoding"];
 
 /// Sends a request to a member, and returns its response as it arrives.
 pub(crate) async fn forward(State(members): State<MemberChannel>, request: Request) -> Response {
-    // A client that reads a stream slowly must not fill the window of the connection that all requests share.
+    // A client that reads a stream slowly must not fill the window of the connection that all
+    // requests share.
     let mut members = match request.uri().path() {
         "/etcdserverpb.Maintenance/Snapshot" => members.with_traffic(Traffic::Snapshots),
         "/v3electionpb.Election/Observe" => members.with_traffic(Traffic::Observers),

@@ -196,7 +196,8 @@ impl Kv for KvProxy {
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let (metadata, _, mut request) = request.into_parts();
-        // A comparison may have failed because of a cached response, so the next read must not return it again.
+        // A comparison may have failed because of a cached response, so the next read must not
+        // return it again.
         let mut ranges = Vec::new();
         ranges_of_txn(&request, &mut ranges);
         self.0.namespace.add_to_txn(&mut request)?;

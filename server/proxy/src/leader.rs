@@ -28,7 +28,8 @@ impl LeaderState {
         }
     }
 
-    /// Returns the responses for a client's stream. If it requires a leader, they end with an error when there is none.
+    /// Returns the responses for a client's stream. If it requires a leader, they end with an error
+    /// when there is none.
     ///
     /// # Errors
     /// It requires a leader, and there is none now.

@@ -1,4 +1,5 @@
-//! The service Lease. Renewals are combined; everything else is forwarded (`server/proxy/grpcproxy/lease.go`).
+//! The service Lease. Renewals are combined; everything else is forwarded
+//! (`server/proxy/grpcproxy/lease.go`).
 
 use std::sync::Arc;
 

@@ -1,8 +1,9 @@
-//! The gRPC proxy: a stateless process between clients and members, the counterpart of etcd's `server/proxy/grpcproxy`.
+//! The gRPC proxy: a stateless process between clients and members, the counterpart of etcd's
+//! `server/proxy/grpcproxy`.
 //!
-//! Guarantees: clients get the responses of the members, except that serializable reads may come from a cache. Watches and
-//! lease renewals of several clients are combined. All queues and caches are limited. Does not depend on raft or the
-//! engine.
+//! Guarantees: clients get the responses of the members, except that serializable reads may come
+//! from a cache. Watches and lease renewals of several clients are combined. All queues and caches
+//! are limited. Does not depend on raft or the engine.
 
 mod cache;
 mod call_metrics;

@@ -1,7 +1,7 @@
 //! Sends requests to the members: all to the same one, until it fails.
 //!
-//! Guarantees: if the member is unreachable, does not respond or has no leader, requests go to another one. A request that
-//! may have reached a member is never repeated.
+//! Guarantees: if the member is unreachable, does not respond or has no leader, requests go to
+//! another one. A request that may have reached a member is never repeated.
 
 mod member;
 mod monitor;
@@ -46,7 +46,8 @@ pub struct MemberAccess {
     pub keepalive_timeout: Duration,
     /// Whether pings are sent while no request is in progress.
     pub pings_while_idle: bool,
-    /// Whether members must refuse all calls while authentication is disabled. etcd and earlier versions ignore this.
+    /// Whether members must refuse all calls while authentication is disabled. etcd and earlier
+    /// versions ignore this.
     pub requires_auth: bool,
 }
 
@@ -91,7 +92,8 @@ impl MemberChannel {
         }
     }
 
-    /// Replaces the current member whenever it fails, and reports whether the cluster has a leader. Never returns.
+    /// Replaces the current member whenever it fails, and reports whether the cluster has a leader.
+    /// Never returns.
     pub(crate) async fn monitor(self, leader: LeaderState) {
         Monitor::new(self.members, leader).run().await;
     }
@@ -204,7 +206,8 @@ impl Members {
     }
 }
 
-/// Returns whether the member has rejected the request because it has no leader, or is about to stop.
+/// Returns whether the member has rejected the request because it has no leader, or is about to
+/// stop.
 fn is_unavailable(response: &http::Response<Body>) -> bool {
     let status = response.headers().get("grpc-status");
     status.is_some_and(|status| status == "14")

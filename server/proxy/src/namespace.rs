@@ -1,4 +1,5 @@
-//! `--namespace`: a prefix that all keys have at the members, and that clients do not see; follows `client/v3/namespace`.
+//! `--namespace`: a prefix that all keys have at the members, and that clients do not see; follows
+//! `client/v3/namespace`.
 //!
 //! Guarantees: a request reaches only keys with the prefix.
 

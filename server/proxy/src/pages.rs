@@ -1,4 +1,5 @@
-//! The HTTP endpoints: health and metrics of a member, and of the proxy itself (`server/proxy/grpcproxy/{health,metrics}.go`).
+//! The HTTP endpoints: health and metrics of a member, and of the proxy itself
+//! (`server/proxy/grpcproxy/{health,metrics}.go`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +40,8 @@ pub(crate) struct Pages {
     pub(crate) kv: KvProxy,
     pub(crate) watches: Watches,
     pub(crate) metrics: Arc<Metrics>,
-    /// Whether the proxy has an address for clients. Without one it counts as unhealthy, as in etcd.
+    /// Whether the proxy has an address for clients. Without one it counts as unhealthy, as in
+    /// etcd.
     pub(crate) is_advertised: bool,
 }
 

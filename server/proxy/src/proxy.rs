@@ -47,7 +47,8 @@ const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Clone)]
 pub struct Options {
     pub members: MemberAccess,
-    /// Interval at which the endpoints are replaced by the client URLs of all members; `None` for never.
+    /// Interval at which the endpoints are replaced by the client URLs of all members; `None` for
+    /// never.
     pub sync_interval: Option<Duration>,
     /// The prefix of all keys; empty for none.
     pub namespace: String,
@@ -149,7 +150,8 @@ impl Proxy {
         })
     }
 
-    /// Returns the routes of the port for clients. Each request needs the budget of its connection as an extension.
+    /// Returns the routes of the port for clients. Each request needs the budget of its connection
+    /// as an extension.
     pub fn router(&self) -> Router {
         self.router.clone()
     }
@@ -233,7 +235,8 @@ async fn unknown(request: Request) -> Response {
     status.into_http::<Body>().map(axum::body::Body::new)
 }
 
-/// Replaces the endpoints by the client URLs of the members at each interval (`--endpoints-auto-sync-interval`).
+/// Replaces the endpoints by the client URLs of the members at each interval
+/// (`--endpoints-auto-sync-interval`).
 async fn sync_endpoints(members: MemberChannel, interval: Duration) {
     let mut cluster = ClusterClient::new(members.clone());
     loop {

@@ -1,7 +1,8 @@
-//! `--resolver-prefix`: a list of proxies that is stored in the cluster (`server/proxy/grpcproxy/register.go`).
+//! `--resolver-prefix`: a list of proxies that is stored in the cluster
+//! (`server/proxy/grpcproxy/register.go`).
 //!
-//! Guarantees: a proxy is listed while it runs; its key has a lease, so that it disappears with the proxy. Keys and values
-//! are those of etcd, so that both kinds of proxies can be in one list.
+//! Guarantees: a proxy is listed while it runs; its key has a lease, so that it disappears with the
+//! proxy. Keys and values are those of etcd, so that both kinds of proxies can be in one list.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;

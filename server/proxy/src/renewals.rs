@@ -19,8 +19,8 @@ use crate::caller::Caller;
 use crate::kv::plain;
 use crate::member_channel::{MemberChannel, is_permanent};
 
-/// Part of the TTL for which a renewal counts. Clients renew after a third of it, so that each of their renewals reaches
-/// a member if there is only one client.
+/// Part of the TTL for which a renewal counts. Clients renew after a third of it, so that each of
+/// their renewals reaches a member if there is only one client.
 const REUSED_PART: u32 = 4;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Minimum number of leases at which expired ones are removed.

@@ -1,8 +1,9 @@
 //! Checks the messages of requests before they are decoded.
 //!
-//! Guarantees: a nested message cannot overflow the stack of a thread, and a transaction with far too many operations cannot
-//! exhaust the memory. Messages are received within the budget for requests, and only complete ones are passed on.
-//! Decompresses messages, so that these limits count for their content.
+//! Guarantees: a nested message cannot overflow the stack of a thread, and a transaction with far
+//! too many operations cannot exhaust the memory. Messages are received within the budget for
+//! requests, and only complete ones are passed on. Decompresses messages, so that these limits
+//! count for their content.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -29,9 +30,9 @@ use tonic::{Code, Status};
 
 /// The limit of grpc-go, which etcd's proxy does not change.
 const MAX_MESSAGE_BYTES: usize = 4 << 20;
-/// Maximum number of messages within a request; an operation of a transaction consists of two. The members have a lower
-/// limit, `--max-txn-ops`, which the proxy does not know. An encoded operation can have two bytes, and needs a hundred times
-/// as much when it is decoded.
+/// Maximum number of messages within a request; an operation of a transaction consists of two. The
+/// members have a lower limit, `--max-txn-ops`, which the proxy does not know. An encoded operation
+/// can have two bytes, and needs a hundred times as much when it is decoded.
 const MAX_NESTED_MESSAGES: usize = 100_000;
 const GRPC_ENCODING: &str = "grpc-encoding";
 
@@ -40,12 +41,13 @@ const GRPC_ENCODING: &str = "grpc-encoding";
 pub(crate) enum Handling {
     /// tonic copies it, and the copies exist until the response.
     Decode,
-    /// It is freed when it has been sent to a member. The response can take any time, as for a lock.
+    /// It is freed when it has been sent to a member. The response can take any time, as for a
+    /// lock.
     Forward,
 }
 
-/// The messages of a client's stream, in the extensions of its request. They bypass tonic, which would keep a buffer of the
-/// size of the largest one as long as the stream.
+/// The messages of a client's stream, in the extensions of its request. They bypass tonic, which
+/// would keep a buffer of the size of the largest one as long as the stream.
 #[derive(Clone)]
 struct ClientMessages(Arc<Mutex<Option<MessageReader<Body>>>>);
 

@@ -1,7 +1,9 @@
-//! The service Watch. Clients that watch the same keys with the same token share one watch at a member.
+//! The service Watch. Clients that watch the same keys with the same token share one watch at a
+//! member.
 //!
-//! Guarantees: each client receives each event once, in order and with its whole transaction, however slow it or another
-//! client is, and only while its user may read the keys. Memory for events that a client has not taken yet is limited.
+//! Guarantees: each client receives each event once, in order and with its whole transaction,
+//! however slow it or another client is, and only while its user may read the keys. Memory for
+//! events that a client has not taken yet is limited.
 
 mod client_stream;
 mod client_watch;
@@ -45,8 +47,8 @@ struct WatchesInner {
     kv: KvClient<MemberChannel>,
     namespace: Namespace,
     metrics: Arc<Metrics>,
-    /// The watches that clients share. Each exists while a client uses it. A member cancels a watch when its user loses the
-    /// permission, so clients with different tokens do not share one.
+    /// The watches that clients share. Each exists while a client uses it. A member cancels a watch
+    /// when its user loses the permission, so clients with different tokens do not share one.
     shared: Mutex<HashMap<(Caller, KeyRange), Weak<SharedWatch>>>,
     total_bytes: Arc<TotalBytes>,
 }
@@ -118,7 +120,8 @@ impl Watches {
         Ok(shared)
     }
 
-    /// Checks that a user may read a range. Returns the header of the member's response, with its current revision.
+    /// Checks that a user may read a range. Returns the header of the member's response, with its
+    /// current revision.
     async fn check_permission(
         &self,
         range: &KeyRange,

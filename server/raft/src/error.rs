@@ -16,10 +16,12 @@ pub enum ProposeError {
     /// As `Timeout`, and the leader changed while the command waited.
     #[error("request timed out, possibly due to previous leader failure")]
     LeaderFailure,
-    /// As `Timeout`, and the connection to the leader, or the leader's to a quorum, was interrupted meanwhile.
+    /// As `Timeout`, and the connection to the leader, or the leader's to a quorum, was interrupted
+    /// meanwhile.
     #[error("request timed out, possibly due to connection lost")]
     ConnectionLost,
-    /// This member proposed the command as the leader of a term that has ended. It was not appended.
+    /// This member proposed the command as the leader of a term that has ended. It was not
+    /// appended.
     #[error("the term has ended")]
     TermEnded,
     /// The queue of this member is full.
@@ -52,7 +54,8 @@ pub enum StartError {
     /// This member was part of the cluster before and has lost its data.
     #[error("member {0:x} {ALREADY_BOOTSTRAPPED}")]
     AlreadyBootstrapped(u64),
-    /// The member has a state but no log. The log contains its vote and the entries that it has acknowledged.
+    /// The member has a state but no log. The log contains its vote and the entries that it has
+    /// acknowledged.
     #[error(
         "the log in {0} is empty, but the member's state is not: is --wal-dir as in its last start or restore, and its volume mounted?"
     )]
@@ -68,8 +71,8 @@ pub enum StartError {
     OtherHistory(PathBuf),
     #[error("member {0:x} has been permanently removed from the cluster")]
     Removed(u64),
-    /// Another member uses another storage engine. Members send each other snapshots as rows of their engine, so all
-    /// need the same one.
+    /// Another member uses another storage engine. Members send each other snapshots as rows of
+    /// their engine, so all need the same one.
     #[error(
         "member {member:x} has --storage-engine={peer_engine} and this one --storage-engine={local_engine}: all members of a cluster need the same"
     )]

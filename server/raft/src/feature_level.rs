@@ -1,5 +1,5 @@
-//! Tracks the feature level that all members support. `decision` computes it from their Hello messages, and `file` keeps
-//! it for the next start.
+//! Tracks the feature level that all members support. `decision` computes it from their Hello
+//! messages, and `file` keeps it for the next start.
 
 mod decision;
 pub(crate) mod file;

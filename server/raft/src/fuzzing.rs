@@ -31,7 +31,8 @@ pub const ENTRY: Decoder = Decoder {
     memory_factor: OPERATION_FACTOR,
 };
 
-/// Decodes the requests of other members. The parts of the input are an append request, a proposal, and a vote request.
+/// Decodes the requests of other members. The parts of the input are an append request, a proposal,
+/// and a vote request.
 pub const REQUESTS: Decoder = Decoder {
     name: "peer-requests",
     generate: || vec![requests()],
@@ -51,8 +52,8 @@ pub const REQUESTS: Decoder = Decoder {
     memory_factor: OPERATION_FACTOR,
 };
 
-/// Decodes the responses of other members. The first part of the input is an append response, the second one a vote
-/// response.
+/// Decodes the responses of other members. The first part of the input is an append response, the
+/// second one a vote response.
 pub const RESPONSES: Decoder = Decoder {
     name: "peer-responses",
     generate: responses,
@@ -68,7 +69,8 @@ pub const RESPONSES: Decoder = Decoder {
     memory_factor: 10,
 };
 
-/// Decodes a snapshot that another member sends. The first part of the input is its header, the second one are rows.
+/// Decodes a snapshot that another member sends. The first part of the input is its header, the
+/// second one are rows.
 pub const SNAPSHOT: Decoder = Decoder {
     name: "peer-snapshot",
     generate: || vec![snapshot()],

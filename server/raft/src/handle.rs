@@ -38,7 +38,8 @@ use crate::shared_state::waiters::Waiter;
 pub use options::{Options, Settings};
 pub use replacement::{Replacer, Survey};
 
-/// How long the exit after a failure of the engine is delayed. The cause may be a deletion that has not reached its directory yet.
+/// How long the exit after a failure of the engine is delayed. The cause may be a deletion that has
+/// not reached its directory yet.
 const DELETION_GRACE_PERIOD: Duration = Duration::from_millis(200);
 
 /// Positions in the log, counted from 1 as in etcd.
@@ -92,8 +93,8 @@ impl Collect for RaftHandle {
 }
 
 impl RaftHandle {
-    /// Appends a command of this member to the log, before those of clients. The future resolves when this member has
-    /// applied it.
+    /// Appends a command of this member to the log, before those of clients. The future resolves
+    /// when this member has applied it.
     pub fn propose(
         &self,
         command: Command,
@@ -106,8 +107,8 @@ impl RaftHandle {
         self.queue.set_max_bytes(bytes);
     }
 
-    /// As [`Self::propose`], for a command of a client, which waits for its connection's turn. `work` is the cost of
-    /// applying it, in bytes that take as long to write.
+    /// As [`Self::propose`], for a command of a client, which waits for its connection's turn.
+    /// `work` is the cost of applying it, in bytes that take as long to write.
     pub fn propose_for_client(
         &self,
         flow: &ProposalFlow,
@@ -117,8 +118,8 @@ impl RaftHandle {
         self.propose_from(Origin::Client(flow, work), command)
     }
 
-    /// As [`Self::propose`], for a command that this member proposes as the leader of `term`. When that term has ended
-    /// the command is dropped; it is not forwarded to another leader.
+    /// As [`Self::propose`], for a command that this member proposes as the leader of `term`. When
+    /// that term has ended the command is dropped; it is not forwarded to another leader.
     pub async fn propose_as_leader(
         &self,
         term: u64,
@@ -127,15 +128,16 @@ impl RaftHandle {
         self.propose_from(Origin::Leader(term), command).await
     }
 
-    /// Queues the command before it returns, so that the future does not contain it. The futures of all writes contain this
-    /// one, and are moved several times.
+    /// Queues the command before it returns, so that the future does not contain it. The futures of
+    /// all writes contain this one, and are moved several times.
     fn propose_from(
         &self,
         origin: Origin<'_>,
         command: Command,
     ) -> impl Future<Output = Result<Outcome, ProposeError>> + Send {
         let proposing = self.replica.shared.group_metrics.start_proposal();
-        // The whole entry is checked again later. This check protects the other commands of the entry.
+        // The whole entry is checked again later. This check protects the other commands of the
+        // entry.
         let queued = if self.replica.disk_space.rejects_command(&command) {
             Err(ProposeError::NoSpace)
         } else {
@@ -152,7 +154,8 @@ impl RaftHandle {
         }
     }
 
-    /// Resolves when the state of this member includes everything that a client of any member has seen before the call.
+    /// Resolves when the state of this member includes everything that a client of any member has
+    /// seen before the call.
     pub async fn read_barrier(&self) -> Result<(), ReadError> {
         let replica = self.replica.clone();
         let round = move || {
@@ -165,8 +168,9 @@ impl RaftHandle {
             .await
     }
 
-    /// Returns whether a member that has caught up may serve clients: it has applied its leader's entries, not others with
-    /// the same numbers. They are also durable, so a member that has served and has no log has lost data.
+    /// Returns whether a member that has caught up may serve clients: it has applied its leader's
+    /// entries, not others with the same numbers. They are also durable, so a member that has
+    /// served and has no log has lost data.
     pub async fn confirm_history(&self) -> bool {
         let replica = &self.replica;
         replica.process.wait_cleared().await;
@@ -179,18 +183,21 @@ impl RaftHandle {
             && (!is_new || replica.log.wait_until_durable().await.is_ok())
     }
 
-    /// Returns whether the cluster may have been imported from etcd, and has recorded no proposal of this member.
+    /// Returns whether the cluster may have been imported from etcd, and has recorded no proposal
+    /// of this member.
     pub fn lacks_own_switch(&self) -> bool {
         self.replica.history.recorder.lacks_own_switch()
     }
 
-    /// Returns the members that are known to have run MetaStore since an import from etcd, including removed ones.
+    /// Returns the members that are known to have run MetaStore since an import from etcd,
+    /// including removed ones.
     pub fn switched_members(&self) -> Vec<u64> {
         self.replica.history.recorder.switched_members()
     }
 
-    /// Returns whether the state of this member certainly includes everything that a client of any member has seen, so that
-    /// a linearizable read does not need [`Self::read_barrier`]. This is true only without other members.
+    /// Returns whether the state of this member certainly includes everything that a client of any
+    /// member has seen, so that a linearizable read does not need [`Self::read_barrier`]. This is
+    /// true only without other members.
     pub fn has_newest_state(&self) -> bool {
         self.replica.has_newest_state()
     }
@@ -229,8 +236,8 @@ impl RaftHandle {
         }
     }
 
-    /// Returns the feature level that all members support, as far as this one knows. It can fall at any time. Takes locks,
-    /// so it is not for each request.
+    /// Returns the feature level that all members support, as far as this one knows. It can fall at
+    /// any time. Takes locks, so it is not for each request.
     pub fn feature_level(&self) -> FeatureLevel {
         self.prober.levels.refresh()
     }
@@ -251,7 +258,8 @@ impl RaftHandle {
         self.replica.shared.damage.worst()
     }
 
-    /// Looks whether the files of this member were deleted, moved or replaced. Then nothing may be written under their paths.
+    /// Looks whether the files of this member were deleted, moved or replaced. Then nothing may be
+    /// written under their paths.
     pub fn has_lost_files(&self) -> bool {
         self.files.is_gone()
     }
@@ -261,7 +269,8 @@ impl RaftHandle {
         self.queue.len() + self.replica.shared.waiters.len()
     }
 
-    /// Returns the runtime for the peer port. Raft runs on it as well, so that no message switches threads.
+    /// Returns the runtime for the peer port. Raft runs on it as well, so that no message switches
+    /// threads.
     pub fn runtime(&self) -> &Handle {
         &self.runtime
     }
@@ -276,8 +285,9 @@ impl RaftHandle {
         lease_requests::remaining(&self.replica, &self.request_handler.leases, id).await
     }
 
-    /// Transfers leadership to another voter, if this member leads and there is one. Resolves when another member leads
-    /// or `limit` has passed, in addition to the time for the messages and syncs of an election.
+    /// Transfers leadership to another voter, if this member leads and there is one. Resolves when
+    /// another member leads or `limit` has passed, in addition to the time for the messages and
+    /// syncs of an election.
     pub async fn transfer_leadership(&self, limit: Duration) {
         let replica = &self.replica;
         let delays = replica.peers.longest_round_trip() + replica.log.metrics().last_sync_time();
@@ -289,7 +299,8 @@ impl RaftHandle {
         }
     }
 
-    /// Transfers leadership to one voter. Resolves when it leads, which may never happen: the caller limits the time.
+    /// Transfers leadership to one voter. Resolves when it leads, which may never happen: the
+    /// caller limits the time.
     pub async fn transfer_leadership_to(&self, target: u64) {
         transfer::transfer_leadership_to(&self.replica, target).await;
     }
@@ -299,8 +310,8 @@ impl RaftHandle {
         self.replica.timeouts.request_timeout
     }
 
-    /// Returns the ids of the voters, ascending. They match the table of members, except for a member that was just
-    /// added or removed.
+    /// Returns the ids of the voters, ascending. They match the table of members, except for a
+    /// member that was just added or removed.
     pub fn voters(&self) -> Vec<u64> {
         let mut voters: Vec<u64> = self.replica.membership().voter_ids().collect();
         voters.sort_unstable();
@@ -318,7 +329,8 @@ impl RaftHandle {
         self.prober.call_all().await;
     }
 
-    /// Returns how long another member has been responding without interruption; none if it does not respond.
+    /// Returns how long another member has been responding without interruption; none if it does
+    /// not respond.
     pub fn active_for(&self, member: u64) -> Option<Duration> {
         self.replica.peers.active_for(member)
     }
@@ -328,13 +340,14 @@ impl RaftHandle {
         progress::progress_from_leader(&self.replica, member).await
     }
 
-    /// Returns whether this member has been removed from its cluster. Another member may have reported that.
+    /// Returns whether this member has been removed from its cluster. Another member may have
+    /// reported that.
     pub fn is_removed(&self) -> bool {
         self.replica.shared.is_removed()
     }
 
-    /// Resolves when this member has been removed from its cluster, and its vote no longer counts or no other member is
-    /// reachable.
+    /// Resolves when this member has been removed from its cluster, and its vote no longer counts
+    /// or no other member is reachable.
     pub async fn wait_removed(&self) {
         let shared = &self.replica.shared;
         shared.wait_removed().await;
@@ -345,8 +358,8 @@ impl RaftHandle {
         }
     }
 
-    /// Waits until the vote of a removed member no longer counts; the caller limits the time. Returns false if that is
-    /// this member, and no other one is reachable.
+    /// Waits until the vote of a removed member no longer counts; the caller limits the time.
+    /// Returns false if that is this member, and no other one is reachable.
     pub async fn wait_vote_removed(&self, member: u64) -> bool {
         removal::wait_vote_removed(&self.replica, member).await
     }
@@ -366,7 +379,8 @@ impl RaftHandle {
         shared.waiters.fail_all(ProposeError::Stopped);
     }
 
-    /// Resolves when raft must be stopped, because its core, the log or the engine has failed, or their files are gone.
+    /// Resolves when raft must be stopped, because its core, the log or the engine has failed, or
+    /// their files are gone.
     pub async fn wait_failed(&self) -> Failure {
         tokio::select! {
             failure = self.core_failed() => failure,
@@ -383,8 +397,8 @@ impl RaftHandle {
     }
 
     async fn core_failed(&self) -> Failure {
-        // The core closes this channel when it ends. The metrics with the reason change with every entry, so waiting for
-        // them would wake this task as often.
+        // The core closes this channel when it ends. The metrics with the reason change with every
+        // entry, so waiting for them would wake this task as often.
         let mut core = self.replica.raft.watch_vote_progress();
         while core.changed().await.is_ok() {}
         let metrics = self.replica.raft.metrics();

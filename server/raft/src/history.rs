@@ -1,8 +1,9 @@
-//! Tells whether two members have applied the same entries. Their ids, terms and indexes can be equal if they have not
-//! (docs/decisions/0072-one-history.md).
+//! Tells whether two members have applied the same entries. Their ids, terms and indexes can be
+//! equal if they have not (docs/decisions/0072-one-history.md).
 //!
-//! `chain` records what a member applies, `difference` compares two such records, and `verdict` decides which member must
-//! stop. They do no I/O. Guarantees: what only one member has recorded is never a difference.
+//! `chain` records what a member applies, `difference` compares two such records, and `verdict`
+//! decides which member must stop. They do no I/O. Guarantees: what only one member has recorded is
+//! never a difference.
 
 pub(crate) mod chain;
 pub(crate) mod difference;

@@ -1,7 +1,9 @@
-//! One state machine that decides who counts as the leader, and when this member sends heartbeats, campaigns, and gives up a
-//! transfer of leadership. It replaces openraft's timers (docs/decisions/0057-slow-is-not-dead.md).
+//! One state machine that decides who counts as the leader, and when this member sends heartbeats,
+//! campaigns, and gives up a transfer of leadership. It replaces openraft's timers
+//! (docs/decisions/0057-slow-is-not-dead.md).
 //!
-//! It does no I/O and reads no clock: each call gets the time. `replica/leadership_task.rs` executes its actions.
+//! It does no I/O and reads no clock: each call gets the time. `replica/leadership_task.rs`
+//! executes its actions.
 
 mod check_timer;
 mod contacts;
@@ -32,8 +34,8 @@ pub(crate) struct Options {
     pub(crate) member_id: u64,
     pub(crate) timeouts: Timeouts,
     pub(crate) pre_vote: bool,
-    /// Whether the first election may begin before an election timeout has passed since the start (etcd: advanceTicks of
-    /// server/etcdserver/server.go).
+    /// Whether the first election may begin before an election timeout has passed since the start
+    /// (etcd: advanceTicks of server/etcdserver/server.go).
     pub(crate) early_election: bool,
     /// The seed for the random part of election timeouts.
     pub(crate) seed: u64,
@@ -55,7 +57,8 @@ pub(crate) enum Event {
     RequestSent,
     /// The result of [`Action::CheckConnections`]: whether no response is missing.
     ConnectionsChecked { is_answered: bool },
-    /// The result of the [`Action::Poll`] of the tick at `asked`; no answer if the voter is unreachable.
+    /// The result of the [`Action::Poll`] of the tick at `asked`; no answer if the voter is
+    /// unreachable.
     Polled {
         id: u64,
         asked: Instant,
@@ -74,7 +77,8 @@ pub(crate) enum Action {
     },
     /// Logs that no quorum responds to the heartbeats of this member any more.
     ReportQuorumLoss,
-    /// `leader`: another member that leads, and whether it has been in contact within the failover timeout.
+    /// `leader`: another member that leads, and whether it has been in contact within the failover
+    /// timeout.
     CheckConnections {
         leader: Option<(u64, bool)>,
     },
@@ -84,7 +88,8 @@ pub(crate) enum Action {
     /// Starts an election.
     Elect,
     BeginTransfer(u64),
-    /// Ends the term of a transfer whose target has not campaigned, because its leader accepts no writes.
+    /// Ends the term of a transfer whose target has not campaigned, because its leader accepts no
+    /// writes.
     AbortTransfer {
         vote: Vote,
         target: u64,
@@ -109,7 +114,8 @@ pub(crate) struct LeadershipMachine {
     contacts: Contacts,
     elections: Elections,
     checks: CheckTimer,
-    /// The vote at the last check of the connections, whose result says nothing about a later leader.
+    /// The vote at the last check of the connections, whose result says nothing about a later
+    /// leader.
     checked_vote: Option<Vote>,
     /// None while this member sends no heartbeats.
     next_heartbeat: Option<Instant>,
@@ -139,8 +145,9 @@ impl LeadershipMachine {
         }
     }
 
-    /// Returns whether this member has lost its leader, so that it may vote for another one. If the leader has exited,
-    /// clients are notified only after an election timeout, as by etcd, so most of them never notice the change.
+    /// Returns whether this member has lost its leader, so that it may vote for another one. If the
+    /// leader has exited, clients are notified only after an election timeout, as by etcd, so most
+    /// of them never notice the change.
     pub(crate) fn is_without_leader(&self) -> bool {
         let leader = self.leader;
         leader == 0 || (leader != self.options.member_id && self.contacts.has_leader_exited())
@@ -233,9 +240,11 @@ impl LeadershipMachine {
         if has_led && self.leader == 0 && expects_responses {
             actions.push(Action::ReportQuorumLoss);
         }
-        // A stalled follower applies no more entries. Clients that require a leader should move their watches.
+        // A stalled follower applies no more entries. Clients that require a leader should move
+        // their watches.
         let is_hidden = observed.is_log_stalled && self.leader != self.options.member_id;
-        // A halted leader only replicates its log. It must not expire leases or change members by its outdated state.
+        // A halted leader only replicates its log. It must not expire leases or change members by
+        // its outdated state.
         let is_hidden = is_hidden || observed.damage >= Severity::Halted;
         let leader = if is_hidden { 0 } else { self.leader };
         let term = observed.raft.vote.leader_id.term;
@@ -244,10 +253,10 @@ impl LeadershipMachine {
         }
     }
 
-    /// Returns the leader; 0 if there is none. openraft remembers a leader until it votes for another one, even after a
-    /// restart. So there is no leader if it has not been in contact for an election timeout, or if for as long it could
-    /// not reach a quorum or this member could not reach it. A leader without a quorum cannot step down, so its
-    /// followers leave it.
+    /// Returns the leader; 0 if there is none. openraft remembers a leader until it votes for
+    /// another one, even after a restart. So there is no leader if it has not been in contact for
+    /// an election timeout, or if for as long it could not reach a quorum or this member could not
+    /// reach it. A leader without a quorum cannot step down, so its followers leave it.
     fn find_leader(&self, now: Instant, observed: &Observation) -> u64 {
         let Some(leader) = observed.raft.leader else {
             return 0;
@@ -300,7 +309,8 @@ impl LeadershipMachine {
             self.next_heartbeat = Some(now + timeouts.heartbeat);
             self.checks.record_heartbeat(now);
         }
-        // The connections are checked first, so that only the response to the previous heartbeat can be missing.
+        // The connections are checked first, so that only the response to the previous heartbeat
+        // can be missing.
         if !self.is_sole_leader && self.checks.begin_if_due(now) {
             self.checked_vote = self.vote;
             let has_contact = self.contacts.leader_age(now) <= timeouts.failover_timeout;

@@ -1,9 +1,11 @@
-//! Renews leases on the leader, which is the primary lessor. Other members forward their requests to it.
+//! Renews leases on the leader, which is the primary lessor. Other members forward their requests
+//! to it.
 //!
-//! Guarantees: a quorum confirms the leader after it has renewed a lease and before the client gets the response. The
-//! next leader restarts the TTL of all leases, so no lease expires before the TTL that its client received. A leader
-//! reports that a lease does not exist only if its state includes everything that was granted before the request. A
-//! newly elected leader is not the primary lessor immediately, so the request is retried.
+//! Guarantees: a quorum confirms the leader after it has renewed a lease and before the client gets
+//! the response. The next leader restarts the TTL of all leases, so no lease expires before the TTL
+//! that its client received. A leader reports that a lease does not exist only if its state
+//! includes everything that was granted before the request. A newly elected leader is not the
+//! primary lessor immediately, so the request is retried.
 //!
 //! The clocks of the members need not be synchronized.
 
@@ -22,19 +24,21 @@ use crate::read::read_index::read_index;
 use crate::read::slow_entry::wait_readable;
 use crate::replica::Replica;
 
-/// Time after which a request to the leader is retried (etcd: LeaseRenew of server/etcdserver/v3_server.go).
+/// Time after which a request to the leader is retried (etcd: LeaseRenew of
+/// server/etcdserver/v3_server.go).
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Renewal {
     /// In seconds.
     pub ttl: i64,
-    /// Whether the log contains a remaining TTL of the lease. It is outdated now, but a new leader would use it.
+    /// Whether the log contains a remaining TTL of the lease. It is outdated now, but a new leader
+    /// would use it.
     pub checkpointed: bool,
 }
 
-/// This member is not the primary lessor: it does not lead or has not been promoted yet, or the lease has expired and
-/// is being revoked. The request is retried.
+/// This member is not the primary lessor: it does not lead or has not been promoted yet, or the
+/// lease has expired and is being revoked. The request is retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("not the primary lessor")]
 pub struct NotPrimaryLessor;
@@ -65,8 +69,8 @@ impl Leases {
         }
     }
 
-    /// Renews a lease if nothing has to be waited for: this member leads without other voters, and has applied everything
-    /// that is committed.
+    /// Renews a lease if nothing has to be waited for: this member leads without other voters, and
+    /// has applied everything that is committed.
     fn renew_immediately(&self, replica: &Replica, id: i64) -> Option<Renewal> {
         let is_sole_voter = || replica.is_leader() && replica.is_sole_voter();
         let committed = replica.committed();
@@ -88,8 +92,8 @@ impl Leases {
         self.query_lessor(replica, |lessor| lessor.renew(id)).await
     }
 
-    /// Returns the remaining seconds of a lease on this member. The outer option is none if it is not the primary
-    /// lessor.
+    /// Returns the remaining seconds of a lease on this member. The outer option is none if it is
+    /// not the primary lessor.
     pub(crate) async fn remaining_locally(
         &self,
         replica: &Arc<Replica>,
@@ -118,14 +122,15 @@ impl Leases {
         }
         self.confirm(replica).await?;
         if result.is_none() && query(&*self.lessor).ok()?.is_some() {
-            // The lease was granted meanwhile, so its remaining time would have to be confirmed as well.
+            // The lease was granted meanwhile, so its remaining time would have to be confirmed as
+            // well.
             return None;
         }
         Some(result)
     }
 
-    /// Resolves when a quorum has confirmed that this member leads, and its state includes everything that was
-    /// acknowledged before.
+    /// Resolves when a quorum has confirmed that this member leads, and its state includes
+    /// everything that was acknowledged before.
     async fn confirm(&self, replica: &Arc<Replica>) -> Option<()> {
         let voters = replica.shared.voters();
         let replica = replica.clone();
@@ -140,8 +145,8 @@ impl Leases {
     }
 }
 
-/// Waits for grants and revocations that another member may have applied and acknowledged before this one (etcd:
-/// waitAppliedIndex of server/etcdserver/v3_server.go).
+/// Waits for grants and revocations that another member may have applied and acknowledged before
+/// this one (etcd: waitAppliedIndex of server/etcdserver/v3_server.go).
 async fn wait_for_committed(replica: &Replica) -> Option<()> {
     match replica.committed() {
         Some(index) => readable(replica, index).await,

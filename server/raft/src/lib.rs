@@ -1,12 +1,14 @@
-//! Everything that depends on openraft: the log storage, the state machine's adapter, the peer network, proposals, the
-//! read index, snapshots.
+//! Everything that depends on openraft: the log storage, the state machine's adapter, the peer
+//! network, proposals, the read index, snapshots.
 //!
-//! Guarantees: a command with a successful response is on the disks of a quorum and applied on the member that
-//! responded. A linearizable read sees all writes that were acknowledged before it started. Does not depend on how
-//! requests are executed, on users, nor on the client API. Only `apply/visible_state` looks at the kind of a request.
+//! Guarantees: a command with a successful response is on the disks of a quorum and applied on the
+//! member that responded. A linearizable read sees all writes that were acknowledged before it
+//! started. Does not depend on how requests are executed, on users, nor on the client API. Only
+//! `apply/visible_state` looks at the kind of a request.
 //!
-//! [`RaftHandle`] is the interface for other crates. Its tasks work on the `Replica`, which owns openraft's instance. The parts
-//! that openraft calls cannot refer to that instance, so they use `SharedState`.
+//! [`RaftHandle`] is the interface for other crates. Its tasks work on the `Replica`, which owns
+//! openraft's instance. The parts that openraft calls cannot refer to that instance, so they use
+//! `SharedState`.
 
 mod apply;
 mod damage;

@@ -22,7 +22,8 @@ metastore_metrics::metrics! {
 }
 
 impl GroupMetrics {
-    /// Counts and logs a slow ReadIndex request. Alert rules look for etcd's text, although nothing is retried here.
+    /// Counts and logs a slow ReadIndex request. Alert rules look for etcd's text, although nothing
+    /// is retried here.
     #[cold]
     pub(crate) fn report_slow_read_index(&self, took: Duration, limit: Duration) {
         self.slow_read_indexes.inc();
@@ -39,7 +40,8 @@ impl GroupMetrics {
         );
     }
 
-    /// Starts a proposal, which counts as failed if the guard is dropped before [`ProposalGuard::finish`].
+    /// Starts a proposal, which counts as failed if the guard is dropped before
+    /// [`ProposalGuard::finish`].
     pub(crate) fn start_proposal(&self) -> ProposalGuard<'_> {
         ProposalGuard {
             metrics: self,
@@ -55,8 +57,9 @@ pub(crate) struct ProposalGuard<'a> {
 }
 
 impl ProposalGuard<'_> {
-    /// Records the outcome of the command. A command that was never accepted, or that was pending when raft stopped,
-    /// does not count as failed (etcd: `processInternalRaftRequestOnce` in `server/etcdserver/v3_server.go`).
+    /// Records the outcome of the command. A command that was never accepted, or that was pending
+    /// when raft stopped, does not count as failed (etcd: `processInternalRaftRequestOnce` in
+    /// `server/etcdserver/v3_server.go`).
     pub(crate) fn finish<T>(mut self, outcome: &Result<T, ProposeError>) {
         self.settled = matches!(
             outcome,
@@ -73,7 +76,8 @@ impl Drop for ProposalGuard<'_> {
     }
 }
 
-/// Detects late heartbeats from one leader to one member (etcd: `TimeoutDetector` of `pkg/contention`).
+/// Detects late heartbeats from one leader to one member (etcd: `TimeoutDetector` of
+/// `pkg/contention`).
 #[derive(Debug)]
 pub(crate) struct HeartbeatTimeoutDetector {
     limit: Duration,

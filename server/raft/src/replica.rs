@@ -1,4 +1,5 @@
-//! This member's replica of the raft group: openraft's instance, the log, the peers, and what they report.
+//! This member's replica of the raft group: openraft's instance, the log, the peers, and what they
+//! report.
 
 pub(crate) mod admission;
 pub(crate) mod disk_space;
@@ -55,8 +56,8 @@ pub(crate) struct Replica {
     pub(crate) view_changed: Notify,
     /// Whether a sync of the log hangs while the other members keep up.
     pub(crate) is_log_stalled: AtomicBool,
-    /// The length that the log of this leader had `max_election_time` ago. `u64::MAX` if it is unknown, or if this
-    /// member does not lead.
+    /// The length that the log of this leader had `max_election_time` ago. `u64::MAX` if it is
+    /// unknown, or if this member does not lead.
     pub(crate) earlier_length: AtomicU64,
 }
 
@@ -133,8 +134,8 @@ impl Replica {
         }
     }
 
-    /// Sends a Hello request to another member. Returns none if it does not respond in time, or has another history. A
-    /// member that has removed this one by `--force-new-cluster` is still heard.
+    /// Sends a Hello request to another member. Returns none if it does not respond in time, or has
+    /// another history. A member that has removed this one by `--force-new-cluster` is still heard.
     pub(crate) async fn call_hello(&self, id: u64) -> Option<HelloResponse> {
         let mut links = self.links(id)?;
         let request = self.hello_request();
@@ -159,8 +160,9 @@ impl Replica {
             .collect()
     }
 
-    /// Waits for the result of a request to `leader` until `deadline`, or until this member no longer takes it for the
-    /// leader. The request gets no shorter timeout, because a repeated one would be just as slow.
+    /// Waits for the result of a request to `leader` until `deadline`, or until this member no
+    /// longer takes it for the leader. The request gets no shorter timeout, because a repeated one
+    /// would be just as slow.
     pub(crate) async fn ask_leader<T>(
         &self,
         leader: u64,

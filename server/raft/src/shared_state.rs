@@ -1,4 +1,5 @@
-//! The state that the parts of this crate share: the leader, the applied index, the waiting clients.
+//! The state that the parts of this crate share: the leader, the applied index, the waiting
+//! clients.
 
 mod arrivals;
 mod damage;
@@ -28,7 +29,8 @@ pub struct Leadership {
     /// The leader; 0 if it is unknown or has lost contact with this member.
     pub leader: u64,
     pub term: u64,
-    /// Whether this member has no vote. A member that becomes a voter after catching up already counts as one.
+    /// Whether this member has no vote. A member that becomes a voter after catching up already
+    /// counts as one.
     pub is_learner: bool,
 }
 
@@ -131,8 +133,8 @@ impl SharedState {
         self.members.subscribe()
     }
 
-    /// Publishes the members. Called before clients get their responses, so that a learner or removed member rejects
-    /// requests in time.
+    /// Publishes the members. Called before clients get their responses, so that a learner or
+    /// removed member rejects requests in time.
     pub(crate) fn set_members(&self, now: Arc<Members>) {
         if Arc::ptr_eq(&self.members.borrow(), &now) {
             return;
@@ -189,16 +191,16 @@ impl SharedState {
             .await;
     }
 
-    /// Records that an entry of `term` has been applied, and that the clients of all entries up to it have their
-    /// responses.
+    /// Records that an entry of `term` has been applied, and that the clients of all entries up to
+    /// it have their responses.
     pub(crate) fn set_settled_term(&self, term: u64) {
         if *self.settled.borrow() < term {
             self.settled.send_replace(term);
         }
     }
 
-    /// Returns whether an entry of a later term than `term` has been applied. After that no other entry of a leader of
-    /// `term` can be applied.
+    /// Returns whether an entry of a later term than `term` has been applied. After that no other
+    /// entry of a leader of `term` can be applied.
     pub(crate) fn is_settled(&self, term: u64) -> bool {
         *self.settled.borrow() > term
     }

@@ -1,8 +1,9 @@
 //! Transfers the state of a member to another one.
 //!
-//! A snapshot contains all rows of the engine at one batch boundary. They are read from a pinned engine snapshot in key
-//! order, and split into numbered chunks with checksums. The receiver writes the chunks into a staged engine as they
-//! arrive. An interrupted transfer resumes after the last received chunk. Both members keep serving requests.
+//! A snapshot contains all rows of the engine at one batch boundary. They are read from a pinned
+//! engine snapshot in key order, and split into numbered chunks with checksums. The receiver writes
+//! the chunks into a staged engine as they arrive. An interrupted transfer resumes after the last
+//! received chunk. Both members keep serving requests.
 
 mod cache;
 mod chunks;
@@ -65,7 +66,8 @@ pub(crate) async fn send(
     let log_failure = |error: &Status| {
         tracing::warn!(snapshot_index, remote_peer_id, %error, "failed to send database snapshot");
     };
-    // This is repeated ten times a second while the receiver is down or its disk is full, so that it catches up at once.
+    // This is repeated ten times a second while the receiver is down or its disk is full, so that
+    // it catches up at once.
     let progress = client.snapshot_progress(request).await;
     let progress = progress.inspect_err(|error| {
         if error.code() == Code::ResourceExhausted && rejections.record_full_disk() {
@@ -74,8 +76,9 @@ pub(crate) async fn send(
     });
     let skip = progress?.into_inner().chunks;
     rejections.record_free_space();
-    // From the receiver's first response until it has installed the state, the log after the snapshot is retained.
-    // If that response comes too late for this state, openraft tries again with a newer one.
+    // From the receiver's first response until it has installed the state, the log after the
+    // snapshot is retained. If that response comes too late for this state, openraft tries again
+    // with a newer one.
     let transfer = cache
         .begin_transfer(&pinned)
         .ok_or_else(|| Status::aborted("the snapshot has expired before its transfer"))?;

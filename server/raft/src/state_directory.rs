@@ -7,8 +7,8 @@
 //!
 //! A received state is written next to the one in use, and replaces it when `CURRENT` is renamed.
 //!
-//! Guarantees that a start deletes other states, tables and dumps only after it has read the current state and the log that
-//! continues it. Otherwise they may be the only copy of the data.
+//! Guarantees that a start deletes other states, tables and dumps only after it has read the
+//! current state and the log that continues it. Otherwise they may be the only copy of the data.
 
 use std::fs::{self, File};
 use std::io;
@@ -68,7 +68,8 @@ pub struct StateDirectory {
 }
 
 impl StateDirectory {
-    /// Opens the engine in use, or creates one. `log` is the directory of the member's log, which must not be open.
+    /// Opens the engine in use, or creates one. `log` is the directory of the member's log, which
+    /// must not be open.
     pub fn open(
         path: &Path,
         log: &Path,
@@ -100,7 +101,8 @@ impl StateDirectory {
         Ok((directory, engine))
     }
 
-    /// Returns the directories that can contain the engine in use if any file may be corrupt, the most likely one first.
+    /// Returns the directories that can contain the engine in use if any file may be corrupt, the
+    /// most likely one first.
     pub fn candidates(path: &Path) -> Vec<PathBuf> {
         let mut numbers = list_states(path).unwrap_or_default();
         let current = read_current(path, &numbers).ok().flatten();
@@ -111,7 +113,8 @@ impl StateDirectory {
             .collect()
     }
 
-    /// Verifies that a member that does not run has a state, and a log that continues it. Changes nothing.
+    /// Verifies that a member that does not run has a state, and a log that continues it. Changes
+    /// nothing.
     pub fn verify(path: &Path, log: &Path, kind: Kind) -> Result<(), StateError> {
         let numbers = list_states(path).map_err(io_error(path))?;
         let state = path.join(read_current(path, &numbers)?.unwrap_or(1).to_string());
@@ -119,7 +122,8 @@ impl StateDirectory {
         check_complete(kind, &state, log)
     }
 
-    /// Returns what can still be read of the history of a member that does not run. Changes nothing.
+    /// Returns what can still be read of the history of a member that does not run. Changes
+    /// nothing.
     pub fn read_history(path: &Path, log: &Path, kind: Kind) -> KnownHistory {
         let lost_index = marker::read_lost_index(path);
         if lost_index == Some(Some(marker::EVERYTHING)) {
@@ -177,8 +181,9 @@ impl StateDirectory {
         Ok(())
     }
 
-    /// Deletes the directories that are not in use. The replaced engine is closed when its last reader is dropped; its
-    /// open files stay readable until then, and its background work can create more while the directory is being deleted.
+    /// Deletes the directories that are not in use. The replaced engine is closed when its last
+    /// reader is dropped; its open files stay readable until then, and its background work can
+    /// create more while the directory is being deleted.
     pub(crate) fn remove_unused(&self) {
         let keep = *self.number.lock();
         let remove = || remove_others(&self.path, keep);
@@ -205,8 +210,8 @@ fn write_current(path: &Path, number: u64) -> io::Result<()> {
     replace_file(&name, &new, number.to_string().as_bytes())
 }
 
-/// Returns the number in `CURRENT`, which must be one of `states` unless the member is new. Only the first state needs no
-/// such file.
+/// Returns the number in `CURRENT`, which must be one of `states` unless the member is new. Only
+/// the first state needs no such file.
 fn read_current(path: &Path, states: &[u64]) -> Result<Option<u64>, StateError> {
     let content = match metastore_files::read_to_string(path.join(CURRENT)) {
         Ok(content) => content,
@@ -225,7 +230,8 @@ fn read_current(path: &Path, states: &[u64]) -> Result<Option<u64>, StateError> 
     }
 }
 
-/// Verifies that a state and the log together have all entries, so that they supersede any other file. Changes nothing.
+/// Verifies that a state and the log together have all entries, so that they supersede any other
+/// file. Changes nothing.
 fn check_complete(kind: Kind, state: &Path, log: &Path) -> Result<(), StateError> {
     let rows = offline::read(kind, state)?.map(Snapshot::of).transpose();
     let applied = match rows.map_err(FatalError::from)? {

@@ -20,8 +20,8 @@ pub(crate) struct Timeouts {
     pub(crate) max_election_time: Duration,
     /// Timeout for a request that another member answers without its disk.
     pub(crate) call_timeout: Duration,
-    /// How long a response or a heartbeat may be missing before another connection is used. One late heartbeat is not
-    /// enough, but it happens before an election starts.
+    /// How long a response or a heartbeat may be missing before another connection is used. One
+    /// late heartbeat is not enough, but it happens before an election starts.
     pub(crate) failover_timeout: Duration,
     /// How long a follower that lacks entries may receive no new byte before it is blocked.
     pub(crate) replication_timeout: Duration,

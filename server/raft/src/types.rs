@@ -1,7 +1,7 @@
 //! openraft's types for MetaStore, and their encoding.
 //!
-//! Guarantees one encoding of an entry for the log and the peers. openraft's own types are never serialized, because
-//! they change between its releases.
+//! Guarantees one encoding of an entry for the log and the peers. openraft's own types are never
+//! serialized, because they change between its releases.
 
 pub(crate) mod error_cause;
 mod membership;
@@ -22,7 +22,8 @@ pub use membership::{PeerNode, decode_stored_membership, encode_stored_membershi
 pub use proposal::Proposal;
 
 openraft::declare_raft_types!(
-    /// The types of MetaStore's raft group. There is one leader per term, so a log id is etcd's (term, index).
+    /// The types of MetaStore's raft group. There is one leader per term, so a log id is etcd's
+    /// (term, index).
     pub TypeConfig:
         D = Proposal,
         R = (),
@@ -37,8 +38,8 @@ openraft::declare_raft_types!(
 pub type LogId = LogIdOf<TypeConfig>;
 /// A vote: term, the member it is for, and whether a quorum granted it.
 pub type Vote = VoteOf<TypeConfig>;
-/// An entry of the log. Not defined as `EntryOf<TypeConfig>`, because implementing a trait for that would count as an
-/// implementation for every type of other crates.
+/// An entry of the log. Not defined as `EntryOf<TypeConfig>`, because implementing a trait for that
+/// would count as an implementation for every type of other crates.
 pub type Entry = openraft::Entry<CommittedLeaderId, EntryPayload<Proposal, Membership>>;
 /// The voters and the learners.
 pub type Membership = openraft::Membership<u64, PeerNode>;
@@ -77,8 +78,8 @@ pub(crate) mod kind {
     pub(crate) const MEMBERSHIP: u8 = 3;
 }
 
-/// Encodes an entry without its id, as the log stores it and peers receive it: a kind byte, then the content. A
-/// proposal is not copied.
+/// Encodes an entry without its id, as the log stores it and peers receive it: a kind byte, then
+/// the content. A proposal is not copied.
 #[must_use]
 pub fn encode_entry(entry: &Entry) -> Bytes {
     match &entry.payload {
@@ -110,7 +111,8 @@ pub(crate) fn stored_membership_of(bytes: Option<&[u8]>) -> io::Result<StoredMem
     }
 }
 
-/// Decodes the result of [`encode_entry`]. A proposal keeps `data` and is decoded when it is first needed.
+/// Decodes the result of [`encode_entry`]. A proposal keeps `data` and is decoded when it is first
+/// needed.
 ///
 /// # Errors
 /// `data` is malformed, or of a kind that this version does not know.

@@ -62,7 +62,8 @@ pub(crate) fn append_request(
     }
 }
 
-/// Rejects entries that do not follow each other. The log would reject them, too, but then this member stops.
+/// Rejects entries that do not follow each other. The log would reject them, too, but then this
+/// member stops.
 fn check_log_ids(request: &peerpb::AppendRequest) -> Result<(), Malformed> {
     let previous = request.prev.as_ref();
     let first = previous.map_or(0, |id| id.index.saturating_add(1));

@@ -7,7 +7,8 @@ use metastore_node::DataState;
 pub enum Cause {
     /// Its files are damaged, rolled back or gone.
     Files,
-    /// The cluster does not accept its id or its flags. It needs a repair only if the cluster still lists its peer URLs.
+    /// The cluster does not accept its id or its flags. It needs a repair only if the cluster still
+    /// lists its peer URLs.
     Rejected,
 }
 

@@ -13,11 +13,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Each attempt reads all data of all members, so the pause doubles from this one on.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// `is_new`: whether this process has set files aside. Otherwise an earlier one may have left this work undone.
+/// `is_new`: whether this process has set files aside. Otherwise an earlier one may have left this
+/// work undone.
 pub(crate) async fn run(node: Node, service: Arc<Service>, is_new: bool) -> anyhow::Result<()> {
     let list = move |location: &Location| {
         let repairs = replacement::list_repairs(location);
-        // A member without a directory sets nothing aside, so the last files may be those of an earlier repair.
+        // A member without a directory sets nothing aside, so the last files may be those of an
+        // earlier repair.
         let kept = repairs
             .iter()
             .rposition(|repair| repair.has_files(location));

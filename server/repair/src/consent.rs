@@ -65,8 +65,8 @@ impl Receiver<'_> {
         }
     }
 
-    /// Returns whether an offer is a reason to keep waiting once the cluster has rejected the member. A sender that calls a stopped
-    /// member by its old id does not know of its removal.
+    /// Returns whether an offer is a reason to keep waiting once the cluster has rejected the
+    /// member. A sender that calls a stopped member by its old id does not know of its removal.
     pub(crate) fn is_expected(&self, offer: &OfferRequest) -> bool {
         let has_old_id = self.old.ids.is_some_and(|(_, id)| id == offer.receiver);
         self.find_refusal(offer).is_none() && (self.old.is_running || !has_old_id)

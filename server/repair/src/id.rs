@@ -1,5 +1,5 @@
-//! The ids of repaired members. They end with a checksum, by which any leader tells an interrupted repair from a member that an
-//! administrator has added and is about to start.
+//! The ids of repaired members. They end with a checksum, by which any leader tells an interrupted
+//! repair from a member that an administrator has added and is about to start.
 
 const CHECKSUM_BITS: u32 = 24;
 

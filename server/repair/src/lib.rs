@@ -7,8 +7,8 @@
 //! authentication, each side requires a certificate of the other (`auth_record`).
 //! [`Repairer`] runs both sides around a member.
 //!
-//! Guarantees: no id votes with files that it did not begin with, and old files are moved only after a quorum without them has
-//! taken their vote away.
+//! Guarantees: no id votes with files that it did not begin with, and old files are moved only
+//! after a quorum without them has taken their vote away.
 
 mod adoption;
 mod auth_record;

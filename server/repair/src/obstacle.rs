@@ -3,8 +3,8 @@
 use metastore_proto::etcdserverpb::Member;
 use metastore_raft::Survey;
 
-/// Maximum number of replacements of one member by one leader in a day. It holds even if the member's disk forgets its own
-/// count, and leaves room for interrupted repairs.
+/// Maximum number of replacements of one member by one leader in a day. It holds even if the
+/// member's disk forgets its own count, and leaves room for interrupted repairs.
 const MAX_REPLACEMENTS: usize = 6;
 
 /// The receiver of an offer logs the text.
@@ -46,7 +46,8 @@ pub(crate) fn has_started(member: &Member) -> bool {
 }
 
 impl Situation<'_> {
-    /// Returns the term in which `target` may be replaced, after its `replacements` of the last day.
+    /// Returns the term in which `target` may be replaced, after its `replacements` of the last
+    /// day.
     pub(crate) fn check(&self, target: &Member, replacements: usize) -> Result<u64, Obstacle> {
         let survey = self.survey;
         if survey.intact.contains(&target.id) {
@@ -80,7 +81,8 @@ impl Situation<'_> {
         }
     }
 
-    /// A quorum of all voters that lacks the target shares another member with each quorum that has included it.
+    /// A quorum of all voters that lacks the target shares another member with each quorum that has
+    /// included it.
     fn check_quorum(&self, target: u64) -> Result<(), Obstacle> {
         let Survey {
             voters, current, ..
@@ -111,7 +113,8 @@ impl Situation<'_> {
 mod tests {
     use super::*;
 
-    /// Member 1 leads and wants to replace member 2. Each letter is a voter: intact, damaged, lagging, joining, or `-` for down.
+    /// Member 1 leads and wants to replace member 2. Each letter is a voter: intact, damaged,
+    /// lagging, joining, or `-` for down.
     fn check(
         voters: &str,
         replacements: usize,

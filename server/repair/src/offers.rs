@@ -1,4 +1,5 @@
-//! Calls the members that may need a repair. The leader replaces one that consents; the others only tell it what it waits for.
+//! Calls the members that may need a repair. The leader replaces one that consents; the others only
+//! tell it what it waits for.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -84,7 +85,8 @@ impl Sender {
     async fn call(self: Arc<Self>, member: Member) -> Option<()> {
         let node = &self.node;
         let replacer = self.node.replacer();
-        // Most suspects are down, and need no survey. An emptied founder must hear of its cluster at once.
+        // Most suspects are down, and need no survey. An emptied founder must hear of its cluster
+        // at once.
         node.peer_query()
             .offer_repair(&member, self.describe(member.id))
             .await?;

@@ -41,7 +41,8 @@ pub struct Options {
 pub enum Outcome<T> {
     /// The result of the member, or of its peer port.
     Ended(T),
-    /// The data directory has other files. A new process must open them, because threads of this one may use the old paths.
+    /// The data directory has other files. A new process must open them, because threads of this
+    /// one may use the old paths.
     Restart,
 }
 
@@ -93,8 +94,8 @@ impl Repairer {
         Router::new().route_service(&format!("/{SERVICE_NAME}/Offer"), server)
     }
 
-    /// Runs `member`, which must have stopped its node and closed its ports when it ends. While no node runs, `serve` has the
-    /// peer port; it returns only if the process must end.
+    /// Runs `member`, which must have stopped its node and closed its ports when it ends. While no
+    /// node runs, `serve` has the peer port; it returns only if the process must end.
     pub async fn run<T, F: Future<Output = T>>(
         &self,
         member: impl Future<Output = T>,
@@ -199,7 +200,8 @@ impl Repairer {
         }
     }
 
-    /// Takes the peer port of a node whose files are gone. Its process may have the last copy, so no error ends it.
+    /// Takes the peer port of a node whose files are gone. Its process may have the last copy, so
+    /// no error ends it.
     async fn serve_without_files<T, F: Future<Output = T>>(
         &self,
         serve: &impl Fn(Router) -> F,
@@ -290,7 +292,8 @@ impl Repairer {
     }
 }
 
-/// Returns whether a stopped member had founded its cluster a second time, and no client has changed it.
+/// Returns whether a stopped member had founded its cluster a second time, and no client has
+/// changed it.
 fn is_unused_founder(node: &Node) -> bool {
     let view = node.view();
     node.replacer().has_other_history()

@@ -21,7 +21,8 @@ use crate::{id, is_recent};
 
 /// The same reason is logged at most once in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
-/// Followers cannot know why the leader waits, so their reasons are not logged for this long after its call.
+/// Followers cannot know why the leader waits, so their reasons are not logged for this long after
+/// its call.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_LOGGED_REASONS: usize = 16;
 
@@ -140,7 +141,8 @@ impl Service {
                     node.replacer()
                         .report_replaced(offer.sender, offer.history.clone()?);
                 }
-                // If the files are gone, others may have taken their place, which must be inspected first.
+                // If the files are gone, others may have taken their place, which must be inspected
+                // first.
                 (node.damage()?.severity < Severity::Gone).then(|| describe(&node))
             }
         }

@@ -1,4 +1,5 @@
-//! Reads what a database of etcd contains about its cluster: the members, the versions, and the position in the raft log.
+//! Reads what a database of etcd contains about its cluster: the members, the versions, and the
+//! position in the raft log.
 
 use metastore_proto::etcdserverpb::Member;
 use serde::Deserialize;
@@ -16,7 +17,8 @@ pub struct EtcdCluster {
     pub cluster_version: Option<String>,
     /// The target version of an enabled downgrade, in the same format.
     pub downgrade_target: Option<String>,
-    /// The index of the last log entry that the database includes, counted from 1; 0 if there is none.
+    /// The index of the last log entry that the database includes, counted from 1; 0 if there is
+    /// none.
     pub consistent_index: u64,
     /// The term of this entry; 0 if etcd was older than version 3.5.
     pub term: u64,

@@ -1,7 +1,8 @@
 //! Writes a snapshot of the engine to a file of etcd.
 //!
-//! The first page of the file contains the position of all others, so the data is read twice: first to count the pages,
-//! then to write them. This needs no temporary file, and memory for only one page.
+//! The first page of the file contains the position of all others, so the data is read twice: first
+//! to count the pages, then to write them. This needs no temporary file, and memory for only one
+//! page.
 
 use std::io::{self, Write};
 use std::ops::ControlFlow;
@@ -81,8 +82,9 @@ impl Export {
     }
 }
 
-/// Returns the hash that etcd computes for the same file (`Hash` in `server/storage/backend/backend.go`). It includes
-/// all buckets except the position in the log. Can block on the disk.
+/// Returns the hash that etcd computes for the same file (`Hash` in
+/// `server/storage/backend/backend.go`). It includes all buckets except the position in the log.
+/// Can block on the disk.
 pub fn hash(snapshot: &Snapshot) -> Result<u32, Error> {
     let ignored = [schema::CONSISTENT_INDEX, schema::TERM];
     let mut hash = 0;
@@ -236,7 +238,8 @@ fn meta_rows(
     Ok(rows)
 }
 
-/// During a downgrade, the file gets the previous version, as in etcd. That version has the same schema.
+/// During a downgrade, the file gets the previous version, as in etcd. That version has the same
+/// schema.
 fn storage_version(cluster: &ClusterState) -> String {
     let (major, minor) = STORAGE_VERSION;
     let previous = format!("{major}.{}.0", minor - 1);

@@ -22,9 +22,9 @@ pub struct HashKv {
     pub compact_revision: i64,
 }
 
-/// Computes the hash at a revision; 0 stands for the newest. Every member with this state returns the same hash. Reads
-/// the file twice, or three times if no key exists at the revision, and restarts `progress` each time. Keeps all keys in
-/// memory.
+/// Computes the hash at a revision; 0 stands for the newest. Every member with this state returns
+/// the same hash. Reads the file twice, or three times if no key exists at the revision, and
+/// restarts `progress` each time. Keeps all keys in memory.
 ///
 /// # Errors
 /// Fails if the file is corrupt, or if the revision is compacted or does not exist yet.
@@ -77,7 +77,8 @@ fn hash_records<E: From<Error>>(
     compact_revision: i64,
 ) -> Result<HashKv, E> {
     let mut newest = NewestVersions::default();
-    // The keys that the last main revision has deleted. etcd ignores whether the same revision also put them again.
+    // The keys that the last main revision has deleted. etcd ignores whether the same revision also
+    // put them again.
     let mut last = 0;
     let mut deleted = HashSet::<Box<[u8]>>::new();
     let mut current = compact_revision.max(1);
@@ -107,7 +108,8 @@ fn hash_records<E: From<Error>>(
         newest.0.retain(|key, _| !deleted.contains(key));
     }
     if newest.0.is_empty() {
-        // etcd then includes all that the compaction keeps. The file may have more, if the compaction was not finished.
+        // etcd then includes all that the compaction keeps. The file may have more, if the
+        // compaction was not finished.
         read(&mut |at, deletion, _, record_key, _| {
             if at.main <= compact_revision {
                 newest.add(at, deletion, record_key);
@@ -146,8 +148,8 @@ impl NewestVersions {
     }
 }
 
-/// Called with the revision of each record, whether it is a deletion, its key in the bucket, the key in the store, and
-/// the value.
+/// Called with the revision of each record, whether it is a deletion, its key in the bucket, the
+/// key in the store, and the value.
 type Visit<'v> = dyn FnMut(Revision, bool, &[u8], &[u8], &[u8]) + 'v;
 
 fn for_each_record(

@@ -15,12 +15,13 @@ use crate::{Error, SnapshotFile};
 
 const BATCH_BYTES: usize = 1 << 20;
 
-/// By how much to raise the newest revision. All revisions up to the new one count as compacted, so that watchers must
-/// start again.
+/// By how much to raise the newest revision. All revisions up to the new one count as compacted, so
+/// that watchers must start again.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RevisionBump {
     pub by: u64,
-    /// The newest revision that clients have seen. It is used instead of the state's own revision if it is greater.
+    /// The newest revision that clients have seen. It is used instead of the state's own revision
+    /// if it is greater.
     pub seen: i64,
 }
 
@@ -45,12 +46,13 @@ pub struct Imported {
     pub records: u64,
     /// Total size of the values so far.
     pub bytes: u64,
-    /// The newest revision without a key. Raising a revision includes a compaction, which removes all earlier ones.
+    /// The newest revision without a key. Raising a revision includes a compaction, which removes
+    /// all earlier ones.
     pub raised: Option<Revision>,
 }
 
-/// Reads the keys, leases, alarms, users and roles of a snapshot file into an empty engine. Calls `progress` regularly,
-/// which can cancel the import.
+/// Reads the keys, leases, alarms, users and roles of a snapshot file into an empty engine. Calls
+/// `progress` regularly, which can cancel the import.
 ///
 /// Does not flush the engine. The caller must define the members.
 ///
@@ -86,8 +88,8 @@ pub fn import(
     import.finish(compactions, revision_bump)
 }
 
-/// Raises the newest revision like [`import`], for a state that was changed after it was `imported`. `newest` is its
-/// current revision. Returns the new revision.
+/// Raises the newest revision like [`import`], for a state that was changed after it was
+/// `imported`. `newest` is its current revision. Returns the new revision.
 ///
 /// # Errors
 /// Fails if the engine fails, or if the new revision exceeds the maximum.

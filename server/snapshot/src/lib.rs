@@ -1,12 +1,12 @@
 //! Reads and writes etcd's snapshot files.
 //!
-//! Guarantees: etcd's tools and servers accept the written files, with all revisions, leases, users and roles. A file
-//! of etcd 3.5 to 3.7 results in the same state, including `HashKV`. Corrupt, truncated and unknown files are rejected.
-//! Memory usage does not depend on the size of the file, except for [`Status`], [`hash_kv`] and [`usage`], which keep
-//! all keys in memory.
+//! Guarantees: etcd's tools and servers accept the written files, with all revisions, leases, users
+//! and roles. A file of etcd 3.5 to 3.7 results in the same state, including `HashKV`. Corrupt,
+//! truncated and unknown files are rejected. Memory usage does not depend on the size of the file,
+//! except for [`Status`], [`hash_kv`] and [`usage`], which keep all keys in memory.
 //!
-//! A snapshot is a bbolt file with the buckets of etcd's backend (`server/storage/schema`), followed by the SHA-256
-//! checksum of the file (`server/etcdserver/api/v3rpc/maintenance.go`).
+//! A snapshot is a bbolt file with the buckets of etcd's backend (`server/storage/schema`),
+//! followed by the SHA-256 checksum of the file (`server/etcdserver/api/v3rpc/maintenance.go`).
 
 mod cluster;
 mod error;

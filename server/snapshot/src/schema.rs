@@ -1,4 +1,5 @@
-//! The buckets of etcd's backend and their encoding (`server/storage/schema`, `server/storage/mvcc/revision.go`).
+//! The buckets of etcd's backend and their encoding (`server/storage/schema`,
+//! `server/storage/mvcc/revision.go`).
 
 use metastore_mvcc::Revision;
 use metastore_proto::etcdserverpb::Member;

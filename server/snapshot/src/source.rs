@@ -14,10 +14,11 @@ use crate::{Error, STORAGE_VERSION};
 
 /// Length of the checksum after the database.
 const CHECKSUM_BYTES: u64 = 32;
-/// The size of a database is a multiple of this number. If the size of the file is not, the file ends with a checksum,
-/// like in etcd.
+/// The size of a database is a multiple of this number. If the size of the file is not, the file
+/// ends with a checksum, like in etcd.
 const SECTOR_BYTES: u64 = 512;
-/// The first bytes of compressed files, with the program that unpacks them. A database begins with zeros.
+/// The first bytes of compressed files, with the program that unpacks them. A database begins with
+/// zeros.
 const COMPRESSIONS: [(&[u8], &str); 4] = [
     (b"\x1f\x8b", "gzip"),
     (b"\x28\xb5\x2f\xfd", "zstd"),
@@ -30,7 +31,8 @@ const STEP_BYTES: usize = 1 << 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Integrity {
     Required,
-    /// The checksum must match if it exists. A database that was copied from a data directory has none.
+    /// The checksum must match if it exists. A database that was copied from a data directory has
+    /// none.
     IfPresent,
     Ignored,
 }
@@ -78,7 +80,8 @@ impl<'p> ReadProgress<'p> {
 type EntryVisitor<'v> = &'v mut dyn FnMut(&[u8], &[u8]) -> Result<(), Error>;
 
 impl SnapshotFile {
-    /// Opens a file. Reads it completely if its checksum must be checked, and reports the `progress`.
+    /// Opens a file. Reads it completely if its checksum must be checked, and reports the
+    /// `progress`.
     ///
     /// # Errors
     /// Fails if the file cannot be read, is corrupt, or is not a snapshot of a supported version.
@@ -138,7 +141,8 @@ impl SnapshotFile {
         self.has_checksum
     }
 
-    /// Returns the version of etcd's storage format as `major.minor.patch`; none before version 3.6.
+    /// Returns the version of etcd's storage format as `major.minor.patch`; none before version
+    /// 3.6.
     pub fn storage_version(&self) -> Option<&str> {
         self.storage_version.as_deref()
     }
@@ -179,7 +183,8 @@ fn compression(file: &File) -> Option<&'static str> {
     compression.map(|(_, tool)| *tool)
 }
 
-/// Returns whether a version is newer than the newest supported one. Invalid versions are accepted, as in etcd.
+/// Returns whether a version is newer than the newest supported one. Invalid versions are accepted,
+/// as in etcd.
 fn is_unsupported(version: &str) -> bool {
     let mut numbers = version.split('.').map(str::parse::<u32>);
     match (numbers.next(), numbers.next()) {

@@ -1,7 +1,8 @@
-//! Computes what fills the store in a snapshot file, with the figures of a member that has the same revisions.
+//! Computes what fills the store in a snapshot file, with the figures of a member that has the same
+//! revisions.
 //!
-//! Guarantees: the memory does not depend on the size of the file. The file is ordered by revision, so it is read once for
-//! each range of keys that fits into the memory.
+//! Guarantees: the memory does not depend on the size of the file. The file is ordered by revision,
+//! so it is read once for each range of keys that fits into the memory.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +22,9 @@ const MAX_PASS_BYTES: usize = 128 << 20;
 /// Memory for an entry in a half-full node of the map, without its key.
 const ENTRY_BYTES: usize = 112;
 
-/// Returns the size, the groups, and up to `key_count` of the largest and of the most rewritten keys. The `writes` of a
-/// group are its revisions. Reports the `progress` of each pass over the file.
+/// Returns the size, the groups, and up to `key_count` of the largest and of the most rewritten
+/// keys. The `writes` of a group are its revisions. Reports the `progress` of each pass over the
+/// file.
 ///
 /// # Errors
 /// Fails if the file is corrupt, or if `progress` cancels.
@@ -150,7 +152,8 @@ fn describe(Group { prefix, usage }: Group) -> GroupUsage {
     }
 }
 
-/// Keeps the `count` keys with the highest positive scores, highest first. Keys with the same score stay in their order.
+/// Keeps the `count` keys with the highest positive scores, highest first. Keys with the same score
+/// stay in their order.
 fn rank(ranking: &mut Vec<KeyUsage>, count: usize, key: &KeyUsage, score: fn(&KeyUsage) -> u64) {
     let rank = ranking.partition_point(|other| score(other) >= score(key));
     if rank < count && score(key) > 0 {

@@ -1,7 +1,7 @@
 //! The active alarms (etcd: `server/etcdserver/api/v3alarm`).
 //!
-//! Guarantees: a member has at most one alarm of each kind; alarms are listed by kind and member. Their effect is
-//! defined in `apply/admission.rs`.
+//! Guarantees: a member has at most one alarm of each kind; alarms are listed by kind and member.
+//! Their effect is defined in `apply/admission.rs`.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,8 @@
 //! Applies entries of the raft log: their commands in order, each after its admission checks.
 //!
-//! Guarantees: every command has an outcome, unless the member stops with a [`FatalError`]. A rejected command has
-//! changed nothing. The new state does not depend on whether a client waits for the responses. Each kind of command has
-//! a separate module.
+//! Guarantees: every command has an outcome, unless the member stops with a [`FatalError`]. A
+//! rejected command has changed nothing. The new state does not depend on whether a client waits
+//! for the responses. Each kind of command has a separate module.
 
 mod admission;
 mod alarm;
@@ -31,13 +31,14 @@ use crate::{
 type ApplyResult = Result<AppliedCommand, ApplyError>;
 
 impl StateMachine {
-    /// Applies an entry. Returns one outcome for each command if `with_outcomes` is true, that is, clients of this
-    /// member may wait for them; otherwise none.
+    /// Applies an entry. Returns one outcome for each command if `with_outcomes` is true, that is,
+    /// clients of this member may wait for them; otherwise none.
     ///
     /// An entry at or below [`StateMachine::applied`] is skipped and has no outcomes.
     ///
     /// # Errors
-    /// The member must stop: the store failed, or a newer version wrote the entry. All later calls fail too.
+    /// The member must stop: the store failed, or a newer version wrote the entry. All later calls
+    /// fail too.
     pub fn apply(
         &mut self,
         position: LogPosition,
@@ -91,7 +92,8 @@ impl StateMachine {
             check(self, command)?;
         }
         let Some(request) = &command.request else {
-            // The other members may support this command. If this member continued, its state would differ from theirs.
+            // The other members may support this command. If this member continued, its state would
+            // differ from theirs.
             let index = position.index;
             return Err(ApplyError::Fatal(FatalError::UnknownCommand { index }));
         };

@@ -1,7 +1,9 @@
-//! A bounded queue of events for the leader's background tasks. Applying the log fills it; the node reads it.
+//! A bounded queue of events for the leader's background tasks. Applying the log fills it; the node
+//! reads it.
 //!
-//! Guarantees: events are in the order of the log, and the state that they describe is already visible. If the reader
-//! is too slow, the queue is cleared, and the reader is notified that it must read the [`crate::StateView`] instead.
+//! Guarantees: events are in the order of the log, and the state that they describe is already
+//! visible. If the reader is too slow, the queue is cleared, and the reader is notified that it
+//! must read the [`crate::StateView`] instead.
 
 use std::sync::Arc;
 
@@ -57,8 +59,8 @@ impl ApplyEvents {
         std::mem::take(&mut self.queue.lock().waiting)
     }
 
-    /// Sets the function that is called when the queue becomes non-empty, and calls it immediately if there are events.
-    /// It replaces the previous one and must not block.
+    /// Sets the function that is called when the queue becomes non-empty, and calls it immediately
+    /// if there are events. It replaces the previous one and must not block.
     pub fn set_waker(&self, waker: Arc<dyn Fn() + Send + Sync>) {
         let waiting = {
             let mut queue = self.queue.lock();

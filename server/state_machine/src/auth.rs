@@ -1,8 +1,9 @@
 //! Users, roles and their permissions (etcd: `server/auth/store.go`).
 //!
-//! Guarantees: the state depends only on the log. A change creates a new state with a higher revision; existing
-//! references to the old state stay valid. The two states share all users and roles that are equal, so a change takes
-//! O(log n). The permissions of a user are computed at the first request after a change.
+//! Guarantees: the state depends only on the log. A change creates a new state with a higher
+//! revision; existing references to the old state stay valid. The two states share all users and
+//! roles that are equal, so a change takes O(log n). The permissions of a user are computed at the
+//! first request after a change.
 
 mod permission;
 mod range_permissions;
@@ -38,7 +39,8 @@ pub struct Auth {
 #[derive(Debug)]
 pub(crate) struct AuthUser {
     pub(crate) user: User,
-    /// Whether the user has the role root. It is stored because it is checked before each operation.
+    /// Whether the user has the role root. It is stored because it is checked before each
+    /// operation.
     is_root: bool,
     permissions: OnceLock<RangePermissions>,
 }
@@ -54,7 +56,8 @@ impl AuthUser {
 }
 
 impl Default for Auth {
-    /// Creates the state of a new cluster. Like in etcd, revisions start at 1, and 0 stands for none.
+    /// Creates the state of a new cluster. Like in etcd, revisions start at 1, and 0 stands for
+    /// none.
     fn default() -> Self {
         Self {
             enabled: false,
@@ -96,8 +99,8 @@ impl Auth {
         roles.map(|(name, role)| (name.as_str(), &**role))
     }
 
-    /// Returns the caller for requests that a member creates itself, for example to revoke expired leases (etcd:
-    /// `WithRoot`).
+    /// Returns the caller for requests that a member creates itself, for example to revoke expired
+    /// leases (etcd: `WithRoot`).
     pub fn root(&self) -> Caller {
         Caller {
             user: ROOT_USER.to_owned(),
@@ -105,7 +108,8 @@ impl Auth {
         }
     }
 
-    /// Rejects a caller without the role root, and requests without a user (etcd: `IsAdminPermitted`).
+    /// Rejects a caller without the role root, and requests without a user (etcd:
+    /// `IsAdminPermitted`).
     ///
     /// # Errors
     /// [`Error::UserEmpty`], [`Error::UserNotFound`] or [`Error::PermissionDenied`].
@@ -339,8 +343,8 @@ mod tests {
             .map(|at| prefix(at / RANGES, at % RANGES) + "status")
             .collect();
         assert_eq!(check(&prefix(ROLES, 0)), Err(Error::PermissionDenied));
-        // Measures in portions that are shorter than a time slice and uses the median, because other processes may be
-        // running.
+        // Measures in portions that are shorter than a time slice and uses the median, because
+        // other processes may be running.
         let mut durations: Vec<_> = keys
             .chunks(500)
             .map(|chunk| {

@@ -1,7 +1,7 @@
 //! The reasons why commands are rejected.
 
-/// The reason why a command was rejected. A rejected command has changed nothing. The `api` crate translates it to
-/// etcd's messages and codes.
+/// The reason why a command was rejected. A rejected command has changed nothing. The `api` crate
+/// translates it to etcd's messages and codes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error("required revision has been compacted")]
@@ -59,7 +59,8 @@ pub enum Error {
     /// Tokens are only available while authentication is enabled.
     #[error("authentication is not enabled")]
     AuthNotEnabled,
-    /// The user root and its role cannot be removed while authentication is enabled; a range must not be empty.
+    /// The user root and its role cannot be removed while authentication is enabled; a range must
+    /// not be empty.
     #[error("invalid auth management")]
     InvalidAuthManagement,
     /// Users or roles have changed since the caller authenticated.

@@ -1,5 +1,5 @@
-//! Exports all state except the keys from a snapshot, and imports it into an engine that no store uses yet. Backups and
-//! etcd's database format are built on it.
+//! Exports all state except the keys from a snapshot, and imports it into an engine that no store
+//! uses yet. Backups and etcd's database format are built on it.
 //!
 //! Guarantees: a state machine can start with the imported state.
 
@@ -44,8 +44,8 @@ impl ClusterState {
     }
 }
 
-/// Users, roles, and whether authentication is enabled. A user or role consists of its name and etcd's encoding
-/// (`authpb.User`, `authpb.Role`).
+/// Users, roles, and whether authentication is enabled. A user or role consists of its name and
+/// etcd's encoding (`authpb.User`, `authpb.Role`).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AuthState {
     pub enabled: bool,
@@ -75,8 +75,8 @@ impl AuthState {
         })
     }
 
-    /// Adds a user with the role root and without a password, which can authenticate only with a certificate. Replaces
-    /// a user with the same name.
+    /// Adds a user with the role root and without a password, which can authenticate only with a
+    /// certificate. Replaces a user with the same name.
     pub fn add_root(&mut self, name: &str) {
         let user = User {
             name: name.to_owned().into(),

@@ -4,8 +4,8 @@ use metastore_mvcc as mvcc;
 
 use crate::Error;
 
-/// An error of this member, not of a command. The member must stop immediately, because its state would differ from
-/// that of the others. No entry is applied after it.
+/// An error of this member, not of a command. The member must stop immediately, because its state
+/// would differ from that of the others. No entry is applied after it.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum FatalError {
     #[error(transparent)]
@@ -28,8 +28,8 @@ pub enum FatalError {
 }
 
 impl FatalError {
-    /// Returns whether the stored data is corrupt, so that a restart does not help. Data of a newer version is not
-    /// corrupt.
+    /// Returns whether the stored data is corrupt, so that a restart does not help. Data of a newer
+    /// version is not corrupt.
     pub fn is_corruption(&self) -> bool {
         match self {
             Self::Store(error) => error.is_corruption(),

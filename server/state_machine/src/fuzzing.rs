@@ -36,7 +36,8 @@ pub const COMMANDS: Decoder = Decoder {
     memory_factor: MEMORY_FACTOR,
 };
 
-/// Loads the rows of the keyspace `System`. The parts of the input are their names and values in turn.
+/// Loads the rows of the keyspace `System`. The parts of the input are their names and values in
+/// turn.
 pub const ROWS: Decoder = Decoder {
     name: "state-rows",
     generate: || vec![join_parts(&rows())],

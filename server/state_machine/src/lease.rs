@@ -1,7 +1,8 @@
 //! The leases: their TTLs, checkpoints and keys (etcd: `server/lease`).
 //!
-//! Guarantees: the state depends only on the log. Leases and keys are listed in ascending order, also if they are read
-//! in steps. The leader decides when a lease expires, so there is no clock here.
+//! Guarantees: the state depends only on the log. Leases and keys are listed in ascending order,
+//! also if they are read in steps. The leader decides when a lease expires, so there is no clock
+//! here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -104,8 +105,8 @@ impl Leases {
         }
     }
 
-    /// Appends at most `limit` keys of the lease that are greater than the last element of `keys`, in ascending order.
-    /// Returns false if the lease does not exist.
+    /// Appends at most `limit` keys of the lease that are greater than the last element of `keys`,
+    /// in ascending order. Returns false if the lease does not exist.
     pub(crate) fn list_keys(&self, id: i64, limit: usize, keys: &mut Vec<Box<[u8]>>) -> bool {
         let Some(granted) = self.by_id.get(&id) else {
             return false;

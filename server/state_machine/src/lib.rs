@@ -1,8 +1,10 @@
-//! The state machine that executes the raft log: commands, admission checks, leases, alarms, users, members.
+//! The state machine that executes the raft log: commands, admission checks, leases, alarms, users,
+//! members.
 //!
-//! Guarantees: the same log creates the same state on every member, whether or not a client there waits for responses.
-//! Each command of an entry has an outcome. Each entry is executed once, even if it is read from the log again. Does
-//! not depend on: clocks, random numbers, the network, tokio, raft.
+//! Guarantees: the same log creates the same state on every member, whether or not a client there
+//! waits for responses. Each command of an entry has an outcome. Each entry is executed once, even
+//! if it is read from the log again. Does not depend on: clocks, random numbers, the network,
+//! tokio, raft.
 
 mod alarm;
 mod applied_state;

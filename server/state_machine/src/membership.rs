@@ -1,8 +1,9 @@
 //! The members of the cluster according to the log (etcd: `server/etcdserver/api/membership`).
 //!
-//! Guarantees: members are identified and ordered by id, and the ids of removed members are never reused. The table
-//! defines the desired members and voters; the `raft` crate changes raft's membership accordingly. Only the initial
-//! members come from raft's first entry, through [`crate::StateMachine::apply_membership`].
+//! Guarantees: members are identified and ordered by id, and the ids of removed members are never
+//! reused. The table defines the desired members and voters; the `raft` crate changes raft's
+//! membership accordingly. Only the initial members come from raft's first entry, through
+//! [`crate::StateMachine::apply_membership`].
 
 mod change;
 pub mod identity;
@@ -39,7 +40,8 @@ impl Members {
         self.by_id.is_empty()
     }
 
-    /// Returns the checksum of the restored data with which the cluster began; 0 if it began otherwise.
+    /// Returns the checksum of the restored data with which the cluster began; 0 if it began
+    /// otherwise.
     pub fn origin(&self) -> u64 {
         self.origin
     }
@@ -79,7 +81,8 @@ impl Members {
         self.cluster_id
     }
 
-    /// Returns the version that all members support as `major.minor.patch`, or None before the first leader has set it.
+    /// Returns the version that all members support as `major.minor.patch`, or None before the
+    /// first leader has set it.
     pub fn cluster_version(&self) -> Option<&str> {
         self.cluster_version.as_deref()
     }
@@ -93,7 +96,8 @@ impl Members {
         self.by_id.is_empty() && self.removed.is_empty()
     }
 
-    /// Returns the member with its new attributes, or None if they are unchanged or the member is unknown.
+    /// Returns the member with its new attributes, or None if they are unchanged or the member is
+    /// unknown.
     pub(crate) fn with_attributes(&self, attributes: &MemberAttributes) -> Option<Member> {
         let member = self.by_id.get(&attributes.member_id)?;
         let updated = Member {
@@ -114,8 +118,8 @@ impl FromIterator<Member> for Members {
     }
 }
 
-/// Returns whether `text` is a semantic version: three numbers, optionally followed by `-` and a pre-release, and by
-/// `+` and build metadata.
+/// Returns whether `text` is a semantic version: three numbers, optionally followed by `-` and a
+/// pre-release, and by `+` and build metadata.
 pub(crate) fn is_version(text: &str) -> bool {
     let release = text.split('+').next().unwrap_or(text);
     let numbers = release.split('-').next().unwrap_or(release);

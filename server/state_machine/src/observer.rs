@@ -1,4 +1,5 @@
-//! Observes applied commands, for metrics and for measuring durations: this crate must not use clocks.
+//! Observes applied commands, for metrics and for measuring durations: this crate must not use
+//! clocks.
 
 use metastore_proto::commandpb::Command;
 

@@ -26,7 +26,8 @@ pub enum Response {
     },
     DeleteRange {
         deleted: i64,
-        /// The deleted key-values, if requested: encoded as field 3 of `DeleteRangeResponse`, in several buffers.
+        /// The deleted key-values, if requested: encoded as field 3 of `DeleteRangeResponse`, in
+        /// several buffers.
         prev_kvs: Vec<Vec<u8>>,
     },
     Txn {
@@ -75,7 +76,8 @@ impl CompactionHandle {
         self.store.compaction_done(self.revision)
     }
 
-    /// Calls `done` on a thread of the store when the disk space is released; immediately if it already is.
+    /// Calls `done` on a thread of the store when the disk space is released; immediately if it
+    /// already is.
     pub fn on_done(&self, done: Box<dyn FnOnce() + Send>) {
         self.store.on_compacted(self.revision, done);
     }

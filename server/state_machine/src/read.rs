@@ -1,7 +1,7 @@
 //! Executes read-only transactions on the store, without the log.
 //!
-//! Guarantees: the response is the same as that of an applied transaction. All reads have the same revision and block
-//! no writer.
+//! Guarantees: the response is the same as that of an applied transaction. All reads have the same
+//! revision and block no writer.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -25,8 +25,8 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// Maximum number of attempts, if compactions remove the revision during the read.
 const MAX_ATTEMPTS: usize = 8;
 
-/// Returns whether [`read_txn`] can execute the transaction: it has only ranges, and no nested transactions (etcd:
-/// `IsTxnReadonly`).
+/// Returns whether [`read_txn`] can execute the transaction: it has only ranges, and no nested
+/// transactions (etcd: `IsTxnReadonly`).
 pub fn is_read_only(request: &TxnRequest) -> bool {
     let reads =
         |operation: &RequestOp| matches!(operation.request, Some(Operation::RequestRange(_)));

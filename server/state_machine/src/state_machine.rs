@@ -16,11 +16,12 @@ use crate::observer::Observer;
 use crate::view::{StateTables, StateView};
 use crate::{FatalError, system_rows};
 
-/// The newest supported format of [`metastore_proto::commandpb::Entry`], which is also the one for new entries.
+/// The newest supported format of [`metastore_proto::commandpb::Entry`], which is also the one for
+/// new entries.
 pub const ENTRY_FORMAT: u32 = 1;
 
-/// Maximum number of events that are collected before they are published. Normally they are published after a run of
-/// entries.
+/// Maximum number of events that are collected before they are published. Normally they are
+/// published after a run of entries.
 const MAX_UNPUBLISHED_EVENTS: usize = 4096;
 
 #[derive(Debug, Clone, Default)]
@@ -30,8 +31,8 @@ pub struct Options {
     pub cluster_id: u64,
 }
 
-/// Applies the log. There is only one, and one thread owns it. Others use the [`StateView`], the store and the
-/// [`ApplyEvents`].
+/// Applies the log. There is only one, and one thread owns it. Others use the [`StateView`], the
+/// store and the [`ApplyEvents`].
 pub struct StateMachine {
     pub(crate) store: Store,
     pub(crate) writer: Writer,
@@ -45,7 +46,8 @@ pub struct StateMachine {
     events: ApplyEvents,
     applied: Option<LogPosition>,
     raft_membership: Option<Vec<u8>>,
-    /// The first fatal error. The store may contain a part of an entry, which must not be written to the engine.
+    /// The first fatal error. The store may contain a part of an entry, which must not be written
+    /// to the engine.
     fatal_error: Option<FatalError>,
 }
 
@@ -73,8 +75,8 @@ impl StateMachine {
         Ok(machine)
     }
 
-    /// Replaces the store, for example by a snapshot from the leader. All existing [`StateView`]s and [`ApplyEvents`]
-    /// stay valid and use the new state. Pending events count as lost.
+    /// Replaces the store, for example by a snapshot from the leader. All existing [`StateView`]s
+    /// and [`ApplyEvents`] stay valid and use the new state. Pending events count as lost.
     ///
     /// # Errors
     /// Fails if the store cannot be read or belongs to another cluster. The member must stop then.
@@ -96,8 +98,8 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Raises the revision to `revision` and marks it compacted. No entry does this, so the caller must ensure that other
-    /// members get the state by a snapshot.
+    /// Raises the revision to `revision` and marks it compacted. No entry does this, so the caller
+    /// must ensure that other members get the state by a snapshot.
     pub fn bump_revision(&mut self, revision: i64) -> Result<(), FatalError> {
         let (store, writer) = self.writer.bump_revision(revision)?;
         self.replace_store(store, writer)
@@ -140,7 +142,8 @@ impl StateMachine {
         ])
     }
 
-    /// Stores two values for raft with the next entry. `current` changes with each entry, and `earlier` rarely.
+    /// Stores two values for raft with the next entry. `current` changes with each entry, and
+    /// `earlier` rarely.
     pub fn set_raft_history(&mut self, earlier: Option<&[u8]>, current: &[u8]) {
         if let Some(earlier) = earlier {
             let mut txn = self.writer.begin();
@@ -158,9 +161,9 @@ impl StateMachine {
         }
     }
 
-    /// Applies a log entry that changes raft's membership. `raft` is stored for raft without being interpreted. The
-    /// first such entry creates the cluster with `members`; later, only commands change the members. Does nothing after
-    /// a [`FatalError`].
+    /// Applies a log entry that changes raft's membership. `raft` is stored for raft without being
+    /// interpreted. The first such entry creates the cluster with `members`; later, only commands
+    /// change the members. Does nothing after a [`FatalError`].
     pub fn apply_membership(&mut self, position: LogPosition, raft: &[u8], members: &[Member]) {
         if self.fatal_error.is_some() || self.is_applied(position) {
             return;
@@ -222,8 +225,8 @@ impl StateMachine {
         fatal_error
     }
 
-    /// Returns whether the entry at `position` was already applied. After a restart, the log is read from an earlier
-    /// position than that of the store.
+    /// Returns whether the entry at `position` was already applied. After a restart, the log is
+    /// read from an earlier position than that of the store.
     pub(crate) fn is_applied(&self, position: LogPosition) -> bool {
         self.applied
             .is_some_and(|applied| position.index <= applied.index)

@@ -17,8 +17,8 @@
 //! | `auth/user/` name | encoded `authpb.User`, as in etcd | while the user exists |
 //! | `auth/role/` name | encoded `authpb.Role`, as in etcd | while the role exists |
 //!
-//! Numbers in names are big-endian: 8 bytes for ids, 4 for the kind of an alarm. The applied position is passed to
-//! mvcc, which stores it in a separate row: term, then index (u64 BE each).
+//! Numbers in names are big-endian: 8 bytes for ids, 4 for the kind of an alarm. The applied
+//! position is passed to mvcc, which stores it in a separate row: term, then index (u64 BE each).
 
 use std::ops::ControlFlow;
 
@@ -47,7 +47,8 @@ pub(crate) const AUTH_REVISION: &[u8] = b"auth/revision";
 pub(crate) const AUTH_USER: &[u8] = b"auth/user/";
 pub(crate) const AUTH_ROLE: &[u8] = b"auth/role/";
 
-/// A greater auth revision is corrupt. No number of further changes can make a smaller one overflow.
+/// A greater auth revision is corrupt. No number of further changes can make a smaller one
+/// overflow.
 const MAX_AUTH_REVISION: u64 = u64::MAX / 2;
 
 /// Returns the name of a row that contains an id.
@@ -177,7 +178,8 @@ pub(crate) fn read_auth(store: &dyn ReadSystemRows) -> Result<Auth, FatalError> 
     Ok(auth)
 }
 
-/// Reads the rows whose name starts with `prefix`. Calls `read` with the rest of the name and the value.
+/// Reads the rows whose name starts with `prefix`. Calls `read` with the rest of the name and the
+/// value.
 fn read_rows<T>(
     store: &dyn ReadSystemRows,
     prefix: &[u8],

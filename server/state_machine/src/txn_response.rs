@@ -1,8 +1,8 @@
 //! Encodes the response of a transaction: appends one `ResponseOp` after the other.
 //!
-//! Guarantees: the same bytes as etcd, including which headers are set. The header of a response in a transaction
-//! contains only the revision; the header of a nested transaction's response is present, but empty
-//! (`server/etcdserver/txn/txn.go`).
+//! Guarantees: the same bytes as etcd, including which headers are set. The header of a response in
+//! a transaction contains only the revision; the header of a nested transaction's response is
+//! present, but empty (`server/etcdserver/txn/txn.go`).
 
 use metastore_mvcc::RangeResult;
 use prost::encoding::{encode_varint, encoded_len_varint};
@@ -51,7 +51,8 @@ pub(crate) fn encode_put(out: &mut Vec<u8>, revision: i64, prev: Option<&[u8]>) 
     }
 }
 
-/// Encodes the response of a range deletion. `prev_kvs` contains field 3 of `DeleteRangeResponse` in several buffers.
+/// Encodes the response of a range deletion. `prev_kvs` contains field 3 of `DeleteRangeResponse`
+/// in several buffers.
 pub(crate) fn encode_delete_range(
     out: &mut Vec<u8>,
     revision: i64,

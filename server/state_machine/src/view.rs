@@ -1,7 +1,8 @@
 //! Read access to all state except the keys.
 //!
-//! Guarantees: cheap to clone, and usable from any thread. A table is locked only for one small step at a time, so
-//! readers do not delay the apply thread. Therefore a list of many leases or keys is not from a single point in time.
+//! Guarantees: cheap to clone, and usable from any thread. A table is locked only for one small
+//! step at a time, so readers do not delay the apply thread. Therefore a list of many leases or
+//! keys is not from a single point in time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -45,8 +45,8 @@ struct Client {
 }
 
 impl WaitingMember {
-    /// Serves a port until the future is dropped, which closes its connections. Until there is an etcd to forward to, clients
-    /// wait in the listener's queue, as at any start.
+    /// Serves a port until the future is dropped, which closes its connections. Until there is an
+    /// etcd to forward to, clients wait in the listener's queue, as at any start.
     pub async fn serve(self: &Arc<Self>, port: Acceptor<'_>, role: PortRole) -> Infallible {
         if role == PortRole::Clients {
             self.wait_for_view(|view| view.accepts_clients).await;
@@ -88,8 +88,9 @@ impl WaitingMember {
         self.serve_http(stream, client).await
     }
 
-    /// Serves a connection until it ends. One that is forwarded with this member's certificate also ends when authentication
-    /// is enabled, so that its client connects again, with its own identity.
+    /// Serves a connection until it ends. One that is forwarded with this member's certificate also
+    /// ends when authentication is enabled, so that its client connects again, with its own
+    /// identity.
     async fn serve_http(self: &Arc<Self>, stream: ServerStream, client: Client) -> io::Result<()> {
         let uses_own_certificate =
             client.role == PortRole::Clients && client.transport == Transport::OwnTls;

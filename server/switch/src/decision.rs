@@ -17,7 +17,8 @@ pub enum Peer {
         /// The members that it knows to have started, too.
         switched: Vec<u64>,
     },
-    /// MetaStore, which began with an empty directory. It has joined after the switch, or founded a cluster with the same ids.
+    /// MetaStore, which began with an empty directory. It has joined after the switch, or founded a
+    /// cluster with the same ids.
     WithoutImport {
         members: Vec<Member>,
         switched: Vec<u64>,
@@ -36,7 +37,8 @@ pub enum Outcome {
     Start,
     /// etcd has removed this member from the cluster.
     Removed,
-    /// etcd may change the voters again while this member waits, and it could then campaign with voters that are two changes old.
+    /// etcd may change the voters again while this member waits, and it could then campaign with
+    /// voters that are two changes old.
     PendingChange,
     /// This member has started before, and has forgotten its votes and entries since.
     Returned(PartialReturn),
@@ -44,7 +46,8 @@ pub enum Outcome {
     OtherEngine(EngineMismatch),
 }
 
-/// Members with different storage engines cannot exchange snapshots, so they would form a majority that never serves.
+/// Members with different storage engines cannot exchange snapshots, so they would form a majority
+/// that never serves.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{member} has switched with --storage-engine={engine}, and all members need the same engine"
@@ -54,7 +57,8 @@ pub struct EngineMismatch {
     engine: String,
 }
 
-/// A member has returned to the data of etcd, and another one has not. Raft would keep the writes of only one of them.
+/// A member has returned to the data of etcd, and another one has not. Raft would keep the writes
+/// of only one of them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "only some members have returned to etcd: {returned} has, but {witness} still has the data from when both ran \
@@ -77,7 +81,8 @@ pub fn decide(own: &WaitRecord, peers: &Peers) -> Option<Outcome> {
     } else if has_etcd_quorum && !etcd_lists(peers).any(is_listed) {
         Some(Outcome::Removed)
     } else if let Some(found) = find_partial_return(own, peers) {
-        // Another member may have started between its own answer and that of the witness, which the next round shows.
+        // Another member may have started between its own answer and that of the witness, which the
+        // next round shows.
         (found.returned_id == own.member_id).then_some(Outcome::Returned(found))
     } else {
         let can_start = has_majority(own, peers) && find_engine_mismatch(own, peers).is_none();
@@ -95,7 +100,8 @@ pub(crate) fn find_engine_mismatch(own: &WaitRecord, peers: &Peers) -> Option<En
     })
 }
 
-/// Finds a member that runs etcd or waits, although a peer knows that it has started. This member comes first.
+/// Finds a member that runs etcd or waits, although a peer knows that it has started. This member
+/// comes first.
 pub(crate) fn find_partial_return(own: &WaitRecord, peers: &Peers) -> Option<PartialReturn> {
     let others = peers.iter().filter_map(|(id, peer)| {
         matches!(peer, Peer::Etcd { .. } | Peer::Waiting(_)).then_some(*id)
@@ -105,14 +111,15 @@ pub(crate) fn find_partial_return(own: &WaitRecord, peers: &Peers) -> Option<Par
         Some(PartialReturn {
             returned_id: id,
             returned: own.name_of(id),
-            // The witness may be a replacement, which answers at the URL of the member with this id.
+            // The witness may be a replacement, which answers at the URL of the member with this
+            // id.
             witness: own.name_of(witness),
         })
     })
 }
 
-/// Returns whether a majority of the voters runs MetaStore: of those in the newest import, or of those that a member knows
-/// that has started.
+/// Returns whether a majority of the voters runs MetaStore: of those in the newest import, or of
+/// those that a member knows that has started.
 pub fn has_majority(own: &WaitRecord, peers: &Peers) -> bool {
     // A member that is alone was forced to be a new cluster.
     let has_started =
@@ -137,7 +144,8 @@ pub fn has_majority(own: &WaitRecord, peers: &Peers) -> bool {
     is_majority(&newest.voters)
 }
 
-/// Returns the record with what the peers have reported. No member is forgotten, because any peer may be outdated.
+/// Returns the record with what the peers have reported. No member is forgotten, because any peer
+/// may be outdated.
 pub fn updated_record(own: &WaitRecord, peers: &Peers) -> WaitRecord {
     let by_id = |member: &Member| (member.id, member.clone());
     let mut members: BTreeMap<u64, Member> = own.members.iter().map(by_id).collect();
@@ -190,7 +198,8 @@ impl Peer {
         match self {
             Self::Etcd { members } | Self::Started { members, .. } => members,
             Self::Waiting(record) => &record.members,
-            // The members of one without an import may be those of another cluster with the same ids.
+            // The members of one without an import may be those of another cluster with the same
+            // ids.
             Self::WithoutImport { .. } | Self::OtherEngine(_) => &[],
         }
     }
@@ -206,7 +215,8 @@ impl Peer {
     }
 
     /// Returns whether the peer knows that a member has run as etcd (`isMemberBootstrapped` in
-    /// `server/etcdserver/cluster_util.go`). A member that was once replaced has another id than its flags yield.
+    /// `server/etcdserver/cluster_util.go`). A member that was once replaced has another id than
+    /// its flags yield.
     pub(crate) fn knows_as_etcd(&self, founder: &Member, is_same_cluster: bool) -> bool {
         let is_founder = |member: &&Member| {
             member.id == founder.id || (is_same_cluster && member.peer_urls == founder.peer_urls)

@@ -1,6 +1,7 @@
 //! Forwards a request of a client to etcd.
 //!
-//! Guarantees that etcd, while authentication is enabled, accepts no request under the certificate of this member.
+//! Guarantees that etcd, while authentication is enabled, accepts no request under the certificate
+//! of this member.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -32,12 +33,14 @@ use crate::state::{AnonymousAccess, WaitingMember};
 use crate::upstream::{NoUpstream, Transport};
 
 const TOKEN_HEADER: HeaderName = HeaderName::from_static("token");
-/// etcd ignores this token while authentication is off, and rejects the request while it is on (`AuthInfoFromCtx` in
-/// `server/auth/store.go`). Early versions of 3.5 always reject it, as if authentication were on.
+/// etcd ignores this token while authentication is off, and rejects the request while it is on
+/// (`AuthInfoFromCtx` in `server/auth/store.go`). Early versions of 3.5 always reject it, as if
+/// authentication were on.
 const INVALID_TOKEN: HeaderValue = HeaderValue::from_static("forwarded");
 const ACCESS_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Defragmentation would block another member, while etcd tolerates no fault. These are its paths in gRPC and in the gateway.
+/// Defragmentation would block another member, while etcd tolerates no fault. These are its paths
+/// in gRPC and in the gateway.
 const DEFRAGMENT_PATHS: [&str; 3] = [
     "/etcdserverpb.Maintenance/Defragment",
     "/v3/maintenance/defragment",
@@ -118,7 +121,8 @@ fn reject_defragmentation(request: &Request<Incoming>) -> Response<axum::body::B
     response
 }
 
-/// Gives a request a token unless it has one, because etcd uses the certificate only for requests without a token.
+/// Gives a request a token unless it has one, because etcd uses the certificate only for requests
+/// without a token.
 fn hide_own_identity(headers: &mut HeaderMap) {
     // This header could name the token as one that is not to be forwarded.
     headers.remove(CONNECTION);
@@ -133,7 +137,8 @@ async fn forward_http(
     transport: Transport,
     mut request: Request<Incoming>,
 ) -> Result<Response<Incoming>, ForwardError> {
-    // With HTTP/1.1 a client has one request at a time, whose connection has been counted with the client's.
+    // With HTTP/1.1 a client has one request at a time, whose connection has been counted with the
+    // client's.
     let reserve = || member.options.client_limit.try_reserve().ok_or(NO_FILES);
     let slot = (request.version() == Version::HTTP_2)
         .then(reserve)
@@ -170,7 +175,8 @@ fn unavailable(error: &(dyn Error + 'static)) -> Status {
     Status::unavailable(format!("the connection to etcd has failed: {error}"))
 }
 
-/// Ends a response with a status if its connection fails. A client would not retry after a reset of the stream.
+/// Ends a response with a status if its connection fails. A client would not retry after a reset of
+/// the stream.
 fn end_with_status(body: Body) -> Body {
     let frames = BodyStream::new(body).map(|frame| {
         Ok::<_, Infallible>(frame.unwrap_or_else(|error| {
@@ -183,7 +189,8 @@ fn end_with_status(body: Body) -> Body {
     Body::new(StreamBody::new(frames))
 }
 
-/// Returns the encoded fields of a response that describe this member. The header is the first field of every response.
+/// Returns the encoded fields of a response that describe this member. The header is the first
+/// field of every response.
 fn own_fields(member: &WaitingMember, is_status: bool) -> Vec<u8> {
     let record = member.record();
     let mut fields = StatusResponse {

@@ -10,8 +10,8 @@ use crate::state::WaitingMember;
 
 const NOT_READY: &str = "the member waits for a majority, and reaches no quorum of etcd";
 
-/// Responds if the endpoint is a local one. The member is alive while it runs, and ready while it can forward the clients
-/// of all ports to a quorum.
+/// Responds if the endpoint is a local one. The member is alive while it runs, and ready while it
+/// can forward the clients of all ports to a quorum.
 pub(crate) fn respond(member: &WaitingMember, uri: &Uri) -> Option<Response<Body>> {
     let view = member.view.borrow();
     let readiness = || {

@@ -1,8 +1,9 @@
-//! Lets a member that has imported the data of etcd wait until a majority runs MetaStore, and forwards its clients to
-//! etcd meanwhile (`docs/decisions/0069-members-switch-one-at-a-time.md`).
+//! Lets a member that has imported the data of etcd wait until a majority runs MetaStore, and
+//! forwards its clients to etcd meanwhile (`docs/decisions/0069-members-switch-one-at-a-time.md`).
 //!
-//! Guarantees: a waiting member takes no part in raft and serves nothing from its import; this crate depends on neither.
-//! It forwards only to etcd, and no request gets the permissions of the member's own certificate.
+//! Guarantees: a waiting member takes no part in raft and serves nothing from its import; this
+//! crate depends on neither. It forwards only to etcd, and no request gets the permissions of the
+//! member's own certificate.
 //!
 //! ```text
 //! wait ─► probe ─► the peer ports of the others (`peer_routes` on a member of MetaStore)

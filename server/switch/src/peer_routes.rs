@@ -15,20 +15,24 @@ use crate::state::WaitingMember;
 
 /// A waiting member responds with its record.
 pub(crate) const SWITCH_PATH: &str = "/metastore/switch";
-/// A member that has imported names its storage engine in this header of that response. Earlier versions do not.
+/// A member that has imported names its storage engine in this header of that response. Earlier
+/// versions do not.
 pub(crate) const ENGINE_HEADER: &str = "x-metastore-engine";
 /// A member that takes part in raft responds with the ids of those that it knows to have switched.
 pub(crate) const SWITCHED_MEMBERS_PATH: &str = "/metastore/switched-members";
-/// A member that has imported responds with "unavailable", and other members of MetaStore with "not found".
+/// A member that has imported responds with "unavailable", and other members of MetaStore with "not
+/// found".
 pub(crate) const LEASES_PATH: &str = "/leases";
 
-/// Returns the routes of a member that has started with an import. "Gone" lets an earlier version create its fence, too.
+/// Returns the routes of a member that has started with an import. "Gone" lets an earlier version
+/// create its fence, too.
 pub fn started_routes(engine: &'static str) -> Router {
     let gone = async move || (StatusCode::GONE, [(ENGINE_HEADER, engine)]);
     former_leader_routes().route(SWITCH_PATH, get(gone))
 }
 
-/// Returns a route for every member that takes part in raft, because one without an import may have joined after a switch.
+/// Returns a route for every member that takes part in raft, because one without an import may have
+/// joined after a switch.
 pub fn switched_members_route(
     ids: impl Fn() -> Vec<u64> + Clone + Send + Sync + 'static,
 ) -> Router {
@@ -36,8 +40,9 @@ pub fn switched_members_route(
     Router::new().route(SWITCHED_MEMBERS_PATH, get(respond))
 }
 
-/// Returns the routes for an etcd that still takes this member for its leader. It retries after "unavailable", but after "not
-/// found" it would tell its client that the lease has expired (`server/lease/leasehttp/http.go`).
+/// Returns the routes for an etcd that still takes this member for its leader. It retries after
+/// "unavailable", but after "not found" it would tell its client that the lease has expired
+/// (`server/lease/leasehttp/http.go`).
 fn former_leader_routes() -> Router {
     let paths = [LEASES_PATH, "/leases/internal", "/members/promote/{id}"];
     let unavailable = any(async || StatusCode::SERVICE_UNAVAILABLE);
@@ -64,8 +69,9 @@ impl WaitingMember {
             .route("/peerpb.Peer/Hello", post(hello))
     }
 
-    /// Tells a member that starts without data whether the cluster knows it, so that it does not vote a second time. A
-    /// member that has started names itself in a header, and would take an answer for a pre-vote.
+    /// Tells a member that starts without data whether the cluster knows it, so that it does not
+    /// vote a second time. A member that has started names itself in a header, and would take an
+    /// answer for a pre-vote.
     fn hello(
         &self,
         request: &tonic::Request<HelloRequest>,

@@ -1,4 +1,5 @@
-//! Finds out what runs at the peer port of another member, with HTTP requests that etcd answers, too.
+//! Finds out what runs at the peer port of another member, with HTTP requests that etcd answers,
+//! too.
 
 use std::error::Error;
 use std::time::Duration;
@@ -18,7 +19,8 @@ use crate::peer_routes::{ENGINE_HEADER, LEASES_PATH, SWITCH_PATH, SWITCHED_MEMBE
 use crate::record::{Member, WaitRecord};
 use crate::state::Options;
 
-/// Timeout for all requests to one URL. A member that imports its data accepts connections, but does not answer.
+/// Timeout for all requests to one URL. A member that imports its data accepts connections, but
+/// does not answer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 /// Only etcd has this endpoint (`ProbingPrefix` in `server/etcdserver/api/rafthttp/http.go`).
@@ -62,7 +64,8 @@ pub(crate) async fn probe(options: &Options, cluster_id: u64, member: &Member) -
     None
 }
 
-/// Returns a peer URL of another founder at which etcd, or a waiting member, knows that this member has run.
+/// Returns a peer URL of another founder at which etcd, or a waiting member, knows that this member
+/// has run.
 pub async fn find_former_cluster<'f>(
     dialer: &Dialer,
     cluster_id: u64,

@@ -43,9 +43,11 @@ pub struct WaitRecord {
     pub voters: BTreeSet<u64>,
     /// Whether the imported log has a change of the voters that the database lacks.
     pub has_pending_change: bool,
-    /// All members that this one has heard of, by ascending id, including those that have been removed.
+    /// All members that this one has heard of, by ascending id, including those that have been
+    /// removed.
     pub members: Vec<Member>,
-    /// Whether this member has seen a running etcd in this cluster, which may have acknowledged writes that the import lacks.
+    /// Whether this member has seen a running etcd in this cluster, which may have acknowledged
+    /// writes that the import lacks.
     pub has_seen_etcd: bool,
 }
 
@@ -56,8 +58,8 @@ impl WaitRecord {
         member.map_or_else(|| format!("{id:x}"), |member| member.name.clone())
     }
 
-    /// Returns whether only other members have this name and one of these peer URLs. A member can share both with the
-    /// one that it has replaced.
+    /// Returns whether only other members have this name and one of these peer URLs. A member can
+    /// share both with the one that it has replaced.
     pub fn is_other_member(&self, name: &str, is_peer_url: impl Fn(&str) -> bool) -> bool {
         let is_match = |member: &&Member| {
             member.name == name && member.peer_urls.iter().any(|url| is_peer_url(url))

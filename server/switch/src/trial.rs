@@ -1,4 +1,5 @@
-//! Tries, beside the running etcd of a member, what that member would do during its wait. Sends only reads.
+//! Tries, beside the running etcd of a member, what that member would do during its wait. Sends
+//! only reads.
 
 use std::io;
 use std::path::PathBuf;

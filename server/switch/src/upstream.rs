@@ -1,6 +1,7 @@
 //! Connects to the client port of an etcd member.
 //!
-//! Guarantees that the other end is etcd, and that what a client has sent with TLS does not travel without it.
+//! Guarantees that the other end is etcd, and that what a client has sent with TLS does not travel
+//! without it.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -34,7 +35,8 @@ pub(crate) enum Transport {
     ClientTls,
 }
 
-/// The client of etcd repeats even a write after an error with this text (`isSafeRetryMutableRPC` in `client/v3/retry.go`).
+/// The client of etcd repeats even a write after an error with this text (`isSafeRetryMutableRPC`
+/// in `client/v3/retry.go`).
 #[derive(Debug, thiserror::Error)]
 #[error("there is no connection available")]
 pub(crate) struct NoUpstream;
@@ -101,8 +103,9 @@ impl ClusterView {
     }
 }
 
-/// Returns the client URLs that lead to `member` and to no other. A URL that several members advertise belongs to a load
-/// balancer, and a loopback address of another machine leads to this one.
+/// Returns the client URLs that lead to `member` and to no other. A URL that several members
+/// advertise belongs to a load balancer, and a loopback address of another machine leads to this
+/// one.
 fn client_urls<'m>(members: &'m [Member], member: &'m Member) -> impl Iterator<Item = Url> + 'm {
     let mut peer_urls = member.peer_urls.iter().flat_map(|url| Url::parse(url));
     let is_on_this_machine = peer_urls.any(|url| is_local(&url));
@@ -142,7 +145,8 @@ impl WaitingMember {
                     continue;
                 }
             };
-            // MetaStore may have replaced etcd since the last probe. If etcd answers now, the connection is its own, or dead.
+            // MetaStore may have replaced etcd since the last probe. If etcd answers now, the
+            // connection is its own, or dead.
             let peer = probe(&self.options, cluster_id, &member).await;
             if matches!(peer, Some(Peer::Etcd { .. })) {
                 return Ok(stream);

@@ -1,6 +1,8 @@
-//! Accepts the connections of a listener, for the peer port, the gRPC proxy and a member that waits for its switch.
+//! Accepts the connections of a listener, for the peer port, the gRPC proxy and a member that waits
+//! for its switch.
 //!
-//! Guarantees: each connection counts towards a limit, its handshake has a timeout, and a rejected certificate is logged.
+//! Guarantees: each connection counts towards a limit, its handshake has a timeout, and a rejected
+//! certificate is logged.
 
 use std::convert::Infallible;
 use std::io;

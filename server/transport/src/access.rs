@@ -1,6 +1,6 @@
-//! Access control of the HTTP endpoints: the host names of `--host-whitelist` and the origins of `--cors`
-//! (`accessController` in `server/embed/serve.go`). A member applies it to its client ports, also
-//! while it waits in a switch.
+//! Access control of the HTTP endpoints: the host names of `--host-whitelist` and the origins of
+//! `--cors` (`accessController` in `server/embed/serve.go`). A member applies it to its client
+//! ports, also while it waits in a switch.
 
 use std::collections::HashSet;
 

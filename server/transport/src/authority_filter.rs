@@ -1,9 +1,10 @@
 //! Replaces an invalid `:authority` of HTTP/2 requests before they are parsed.
 //!
-//! Some gRPC clients send a value that is no authority: several endpoints with commas between them, the path of a socket,
-//! or a name with a `#`. etcd ignores the value, but the HTTP/2 library would reset such a request. Guarantees: the new
-//! value has the length of the old one, so that the header tables of client and server stay equal. If the first request of
-//! a connection has a valid value, as nearly always, the filter does nothing more.
+//! Some gRPC clients send a value that is no authority: several endpoints with commas between them,
+//! the path of a socket, or a name with a `#`. etcd ignores the value, but the HTTP/2 library would
+//! reset such a request. Guarantees: the new value has the length of the old one, so that the
+//! header tables of client and server stay equal. If the first request of a connection has a valid
+//! value, as nearly always, the filter does nothing more.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
@@ -155,8 +156,8 @@ fn replace_authority(frame: &[u8]) -> Option<Vec<u8>> {
     Some(new)
 }
 
-/// Returns the position of the encoded value of `:authority` in compressed headers (RFC 7541); `None` if they only refer to
-/// a value in the header table.
+/// Returns the position of the encoded value of `:authority` in compressed headers (RFC 7541);
+/// `None` if they only refer to a value in the header table.
 fn find_authority(headers: &[u8]) -> Option<Range<usize>> {
     let mut position = 0;
     while let Some(first) = headers.get(position) {
@@ -306,7 +307,8 @@ mod tests {
         [&header[..], payload].concat()
     }
 
-    /// Returns the first frame of a request: `:method: POST`, the encoded authority, and `te: trailers`.
+    /// Returns the first frame of a request: `:method: POST`, the encoded authority, and
+    /// `te: trailers`.
     fn request(authority: &[u8]) -> Vec<u8> {
         let te = [&[0x40, 2][..], b"te", &[8], b"trailers"].concat();
         frame(HEADERS, 4, &[&[0x83][..], authority, &te].concat())

@@ -1,12 +1,13 @@
-//! Redirects requests to the clean form of their path, as Go's `http.ServeMux` does. If the address of a cluster ends in a
-//! slash, the paths that a client appends begin with two.
+//! Redirects requests to the clean form of their path, as Go's `http.ServeMux` does. If the address
+//! of a cluster ends in a slash, the paths that a client appends begin with two.
 
 use std::fmt::Write as _;
 
 use http::header::{CONTENT_TYPE, LOCATION};
 use http::{Method, Request, Response, StatusCode};
 
-/// Returns the redirect for a request whose path is not clean. A path in `directories` lacks the slash at its end.
+/// Returns the redirect for a request whose path is not clean. A path in `directories` lacks the
+/// slash at its end.
 pub fn redirect_to_clean_path<B>(
     request: &Request<B>,
     directories: &[&str],

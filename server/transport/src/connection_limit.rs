@@ -1,7 +1,8 @@
 //! A limit on the open connections of a kind, which all listeners of that kind share.
 //!
-//! Guarantees: at the limit, new connections wait in the kernel's queue until others are closed, as with etcd's `LimitListener`;
-//! those that are open are not affected. Each change of state is logged once, however many clients try to connect.
+//! Guarantees: at the limit, new connections wait in the kernel's queue until others are closed, as
+//! with etcd's `LimitListener`; those that are open are not affected. Each change of state is
+//! logged once, however many clients try to connect.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -18,9 +19,9 @@ use tokio::time::{Instant, sleep};
 
 /// Pause after a failed accept.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// The limit counts as reached until more than a tenth of it (1 / `FREE_SHARE`) is free, and no new connection has waited for
-/// [`RECOVERY_TIME`]. Without these two conditions the state would change, and be logged, with each client that connects or
-/// disconnects at the limit.
+/// The limit counts as reached until more than a tenth of it (1 / `FREE_SHARE`) is free, and no new
+/// connection has waited for [`RECOVERY_TIME`]. Without these two conditions the state would
+/// change, and be logged, with each client that connects or disconnects at the limit.
 const FREE_SHARE: usize = 10;
 /// See [`FREE_SHARE`].
 const RECOVERY_TIME: Duration = Duration::from_secs(1);
@@ -81,8 +82,8 @@ impl ConnectionLimit {
         }
     }
 
-    /// Waits until another connection is allowed, then for one from `poll_accept`, which is called again when it fails. May be
-    /// dropped at any time.
+    /// Waits until another connection is allowed, then for one from `poll_accept`, which is called
+    /// again when it fails. May be dropped at any time.
     pub async fn accept<T>(
         self: &Arc<Self>,
         mut poll_accept: impl FnMut(&mut Context<'_>) -> Poll<io::Result<T>>,
@@ -140,7 +141,8 @@ impl ConnectionLimit {
     }
 }
 
-/// Returns whether an error has another cause than a client that disconnected before its connection was accepted.
+/// Returns whether an error has another cause than a client that disconnected before its connection
+/// was accepted.
 fn is_lasting(error: &io::Error) -> bool {
     !matches!(
         error.kind(),

@@ -1,6 +1,7 @@
 //! Opens connections to the peer URLs of other members.
 //!
-//! Supports TCP and Unix sockets, with TLS if the URL's scheme requires it, and a configured local address.
+//! Supports TCP and Unix sockets, with TLS if the URL's scheme requires it, and a configured local
+//! address.
 
 mod fallback;
 mod known_addresses;
@@ -52,8 +53,9 @@ impl Dialer {
         }
     }
 
-    /// Dials the last address of a name without waiting for its lookup, and gives the first lookup a timeout of its own.
-    /// That address may be outdated, so the caller must check which server responds, and repeat a failed dial.
+    /// Dials the last address of a name without waiting for its lookup, and gives the first lookup
+    /// a timeout of its own. That address may be outdated, so the caller must check which server
+    /// responds, and repeat a failed dial.
     #[must_use]
     pub fn with_known_addresses(mut self) -> Self {
         self.known_addresses = Some(Arc::new(KnownAddresses::new()));

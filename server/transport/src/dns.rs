@@ -1,7 +1,8 @@
-//! Looks up SRV records and the names of addresses as Go's resolver does for etcd (`net/dnsclient_unix.go`).
+//! Looks up SRV records and the names of addresses as Go's resolver does for etcd
+//! (`net/dnsclient_unix.go`).
 //!
-//! Uses the same order: the name itself and with the search domains of `/etc/resolv.conf`, each sent to every name
-//! server in turn, and over TCP if the response does not fit in a datagram.
+//! Uses the same order: the name itself and with the search domains of `/etc/resolv.conf`, each
+//! sent to every name server in turn, and over TCP if the response does not fit in a datagram.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
@@ -69,7 +70,8 @@ pub struct Resolver {
 }
 
 impl Resolver {
-    /// Creates the resolver of this host from `/etc/resolv.conf`. Without that file, uses a name server on loopback.
+    /// Creates the resolver of this host from `/etc/resolv.conf`. Without that file, uses a name
+    /// server on loopback.
     pub fn from_system_config() -> Self {
         Self::read(&metastore_files::read(CONFIGURATION).unwrap_or_default())
     }
@@ -108,8 +110,8 @@ impl Resolver {
     /// Returns the records of `_<service>._tcp.<domain>`, ordered by priority.
     ///
     /// # Errors
-    /// There are no records, or no name server responds. This can take the timeout of `/etc/resolv.conf` (5 s) for each
-    /// server, attempt (2) and search domain.
+    /// There are no records, or no name server responds. This can take the timeout of
+    /// `/etc/resolv.conf` (5 s) for each server, attempt (2) and search domain.
     pub async fn srv(&self, service: &str, domain: &str) -> Result<Vec<Srv>, Error> {
         let name = format!("_{service}._tcp.{domain}");
         let mut failure = Failure::no_such_host(None);
@@ -125,7 +127,8 @@ impl Resolver {
         Err(Error { name, failure })
     }
 
-    /// Returns all names of an address, without their trailing dots; none if it has no name or the lookup fails.
+    /// Returns all names of an address, without their trailing dots; none if it has no name or the
+    /// lookup fails.
     pub async fn names_of(&self, address: IpAddr) -> Vec<String> {
         let result = self.query_servers(&reverse(address)).await;
         result.unwrap_or_default()

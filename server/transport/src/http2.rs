@@ -1,7 +1,7 @@
 //! The settings of HTTP/2 for all listeners, and for clients of other clusters.
 //!
-//! Guarantees: flow control applies backpressure to a busy client before it reaches a limit at which h2 closes the connection,
-//! and the memory for unread data of a connection is limited.
+//! Guarantees: flow control applies backpressure to a busy client before it reaches a limit at
+//! which h2 closes the connection, and the memory for unread data of a connection is limited.
 //! `docs/decisions/0004-grpc-on-hyper.md` compares each limit with grpc-go's.
 
 use std::time::Duration;
@@ -21,8 +21,9 @@ const MAX_HEADER_LIST_BYTES: u32 = 256 << 10;
 /// Number of calls that a client can cancel before the listener has seen them.
 const MAX_PENDING_RESET_STREAMS: usize = 50_000;
 
-/// Number of streams that a listener refuses or resets for errors of the protocol, in the whole life of a connection.
-/// Without a limit, the resets for a client that does not read would accumulate.
+/// Number of streams that a listener refuses or resets for errors of the protocol, in the whole
+/// life of a connection. Without a limit, the resets for a client that does not read would
+/// accumulate.
 const MAX_ERROR_RESET_STREAMS: usize = 50_000;
 
 /// What h2 counts for an unread DATA frame that is smaller than this.
@@ -36,8 +37,8 @@ pub struct FlowControl {
 }
 
 impl FlowControl {
-    /// For requests of clients. Go sends each renewal of a lease in a frame of 8 to 16 bytes, and the shortest message
-    /// of gRPC has five.
+    /// For requests of clients. Go sends each renewal of a lease in a frame of 8 to 16 bytes, and
+    /// the shortest message of gRPC has five.
     pub const CLIENT_REQUESTS: Self = Self::for_small_frames(256 << 10, 4);
 
     /// For requests of other members: single messages, and the large chunks of snapshots.
@@ -51,8 +52,9 @@ impl FlowControl {
     /// For responses of etcd's services, each of which has a header.
     const RESPONSES: Self = Self::for_small_frames(4 << 20, 16);
 
-    /// Returns windows with which a stream can wait with a full window of frames of `frame_bytes`. h2 closes the
-    /// connection if unread frames cost more than half of its window, and hyper has no other setting for this limit.
+    /// Returns windows with which a stream can wait with a full window of frames of `frame_bytes`.
+    /// h2 closes the connection if unread frames cost more than half of its window, and hyper has
+    /// no other setting for this limit.
     const fn for_small_frames(stream_window: u32, frame_bytes: u32) -> Self {
         Self {
             stream_window,
@@ -110,7 +112,8 @@ pub fn is_grpc<B>(request: &Request<B>) -> bool {
         && content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Configures HTTP/2 for a client of etcd's services, which may read a stream slowly and cancel many calls.
+/// Configures HTTP/2 for a client of etcd's services, which may read a stream slowly and cancel
+/// many calls.
 pub fn configure_client(endpoint: Endpoint) -> Endpoint {
     endpoint
         .initial_stream_window_size(FlowControl::RESPONSES.stream_window)

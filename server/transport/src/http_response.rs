@@ -17,7 +17,8 @@ pub fn document<B: From<Bytes>>(
     response
 }
 
-/// Does the same as [`document`], with a header that prevents browsers from guessing the content type.
+/// Does the same as [`document`], with a header that prevents browsers from guessing the content
+/// type.
 pub fn plain<B: From<Bytes>>(content: String) -> Response<B> {
     let mut response = document(PLAIN, content);
     response

@@ -1,7 +1,8 @@
 //! Listeners for etcd's listen URLs.
 //!
-//! They behave as Go's listeners in etcd: 0.0.0.0 accepts IPv6 too, `localhost` is its IPv4 address, the socket file of
-//! an exited process is replaced, and connections send keepalives every 30 s.
+//! They behave as Go's listeners in etcd: 0.0.0.0 accepts IPv6 too, `localhost` is its IPv4
+//! address, the socket file of an exited process is replaced, and connections send keepalives every
+//! 30 s.
 
 use std::fs;
 use std::io;
@@ -34,8 +35,8 @@ pub enum BoundSocket {
     Unix(UnixListener, SocketFileGuard),
 }
 
-/// An open listener with its URLs. A URL with TLS and one without may have the same address. Then the port accepts
-/// both, as etcd's client port does.
+/// An open listener with its URLs. A URL with TLS and one without may have the same address. Then
+/// the port accepts both, as etcd's client port does.
 pub struct BoundListener {
     pub bound: BoundSocket,
     /// Its URLs, one for each scheme.
@@ -52,7 +53,8 @@ impl BoundListener {
         !self.urls.iter().all(Url::is_secure)
     }
 
-    /// Accepts a connection. Returns it with the address of its client, which is a local one for a Unix socket.
+    /// Accepts a connection. Returns it with the address of its client, which is a local one for a
+    /// Unix socket.
     pub fn poll_accept(&self, context: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr)>> {
         match &self.bound {
             BoundSocket::Tcp(listener) => listener
@@ -93,7 +95,8 @@ pub struct Error {
     reason: String,
 }
 
-/// Opens the listener of a URL; `reuse_port` is --socket-reuse-port. To be called inside a tokio runtime.
+/// Opens the listener of a URL; `reuse_port` is --socket-reuse-port. To be called inside a tokio
+/// runtime.
 ///
 /// # Errors
 /// The address is in use, or does not belong to this host.
@@ -148,7 +151,8 @@ fn bind_unix(path: &Path) -> io::Result<BoundSocket> {
     ))
 }
 
-/// Returns the addresses to try, in order: both families for all addresses, the IPv4 address first for a name.
+/// Returns the addresses to try, in order: both families for all addresses, the IPv4 address first
+/// for a name.
 fn addresses(url: &Url) -> io::Result<Vec<SocketAddr>> {
     let port = match url.port() {
         "" => 0,

@@ -1,8 +1,10 @@
-//! Runs lookups of the system's resolver, which block and cannot be cancelled, and keeps the last answer to each.
+//! Runs lookups of the system's resolver, which block and cannot be cancelled, and keeps the last
+//! answer to each.
 //!
-//! Guarantees: a failed lookup does not replace an answer, and a lookup continues when its caller gives up. Each key has
-//! at most one thread, and the numbers of threads and answers are bounded. The threads do not belong to a runtime, so they
-//! delay neither its blocking calls nor its shutdown.
+//! Guarantees: a failed lookup does not replace an answer, and a lookup continues when its caller
+//! gives up. Each key has at most one thread, and the numbers of threads and answers are bounded.
+//! The threads do not belong to a runtime, so they delay neither its blocking calls nor its
+//! shutdown.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -42,7 +44,8 @@ impl<K, V> Default for LookupCache<K, V> {
 }
 
 impl<K: Clone + Eq + Hash, V: Clone + Send + Sync + 'static> LookupCache<K, V> {
-    /// Calls `look_up` with the previous state on a new thread, or joins the running lookup of `key`.
+    /// Calls `look_up` with the previous state on a new thread, or joins the running lookup of
+    /// `key`.
     pub(crate) fn refresh(
         &self,
         key: K,
@@ -116,7 +119,8 @@ impl<V> LookupState<V> {
 }
 
 impl<V: Clone> Lookup<V> {
-    /// Waits for the end of the lookup, and returns the last answer. Fails if no lookup has ever succeeded.
+    /// Waits for the end of the lookup, and returns the last answer. Fails if no lookup has ever
+    /// succeeded.
     pub(crate) async fn wait_answer(mut self) -> Result<V, String> {
         let finished = self.previous.finished;
         let state = self.state.wait_for(|state| state.finished > finished).await;

@@ -1,6 +1,8 @@
-//! `/debug/pprof/`: profiles of the process for `go tool pprof`, with the URLs of Go's `net/http/pprof`.
+//! `/debug/pprof/`: profiles of the process for `go tool pprof`, with the URLs of Go's
+//! `net/http/pprof`.
 //!
-//! Guarantees: CPU and memory profiles have pprof's format. Endpoints that only apply to Go's runtime say so in plain text.
+//! Guarantees: CPU and memory profiles have pprof's format. Endpoints that only apply to Go's
+//! runtime say so in plain text.
 
 use std::fs;
 use std::future::Future;

@@ -1,7 +1,7 @@
 //! A value that is loaded from files and reloaded when one of them changes.
 //!
-//! The files are checked at each access, which needs only a few `stat` calls. After a failed reload, the last valid
-//! value stays in use.
+//! The files are checked at each access, which needs only a few `stat` calls. After a failed
+//! reload, the last valid value stays in use.
 
 use std::fmt::{self, Debug, Display, Formatter};
 use std::fs;
@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Interval of retries after a failure, even if the files look unchanged, because one of them may have been partially
-/// written.
+/// Interval of retries after a failure, even if the files look unchanged, because one of them may
+/// have been partially written.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Identifies a version of a file. Links are followed, so that a replaced link is detected.

@@ -14,8 +14,8 @@ use crate::tls;
 /// The first byte of a TLS handshake. No HTTP version starts with it.
 const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 
-/// Waits for the first byte of a connection and returns whether it starts a TLS handshake. The byte stays in the
-/// stream.
+/// Waits for the first byte of a connection and returns whether it starts a TLS handshake. The byte
+/// stays in the stream.
 ///
 /// # Errors
 /// Fails if the connection is broken.

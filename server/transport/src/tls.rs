@@ -1,9 +1,10 @@
 //! TLS of the client port and the peer port, in both directions, from etcd's flags.
 //!
-//! Follows etcd's rules: a CA alone makes client certificates mandatory, and revoked certificates, names and hosts are
-//! checked as in `client/pkg/transport`. Unlike in etcd, outgoing connections consult the revocation list, too.
-//! All files, certificates **and CAs**, are reloaded when they change, and the next handshake uses them.
-//! If the new files are invalid, the old ones stay in use and a warning is logged.
+//! Follows etcd's rules: a CA alone makes client certificates mandatory, and revoked certificates,
+//! names and hosts are checked as in `client/pkg/transport`. Unlike in etcd, outgoing connections
+//! consult the revocation list, too. All files, certificates **and CAs**, are reloaded when they
+//! change, and the next handshake uses them. If the new files are invalid, the old ones stay in use
+//! and a warning is logged.
 
 mod alert;
 pub mod cipher;

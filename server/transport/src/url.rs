@@ -1,6 +1,7 @@
 //! The URLs of etcd's flags: `http://host:port`, `https://…`, `unix:/path` and `unixs:/path`.
 //!
-//! Follows etcd's rules and messages (`client/pkg/types/urls.go`) on top of Go's `url.Parse`. Resolves no names.
+//! Follows etcd's rules and messages (`client/pkg/types/urls.go`) on top of Go's `url.Parse`.
+//! Resolves no names.
 
 mod password;
 

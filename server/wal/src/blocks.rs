@@ -1,19 +1,21 @@
 //! Fits small records to the blocks of the file system, so that the disk writes less.
 //!
-//! A sync writes whole blocks. If one of them has never been written, it also commits the file system's journal. Nothing here
-//! affects what a log contains, or when it is durable.
+//! A sync writes whole blocks. If one of them has never been written, it also commits the file
+//! system's journal. Nothing here affects what a log contains, or when it is durable.
 
 use std::ops::Range;
 
 const BLOCK_BYTES: u64 = 4 << 10;
-/// About the size of a commit of ext4's journal. For a longer record, that commit and one more block matter little.
+/// About the size of a commit of ext4's journal. For a longer record, that commit and one more
+/// block matter little.
 const MAX_SMALL_RECORD_BYTES: u64 = 16 << 10;
 const ZERO_AHEAD_BYTES: u64 = 128 << 10;
 
 /// Returns where a record should end in a segment of `capacity` bytes.
 ///
-/// The next record would write the last block again. Skipping the rest of that block costs the zeros that were written there,
-/// so on average it pays if less than half is left, and a record of the same length would not fit.
+/// The next record would write the last block again. Skipping the rest of that block costs the
+/// zeros that were written there, so on average it pays if less than half is left, and a record of
+/// the same length would not fit.
 pub(super) fn padded_end(record: Range<u64>, capacity: u64) -> u64 {
     let bytes = record.end - record.start;
     let block_end = record.end.next_multiple_of(BLOCK_BYTES);
@@ -25,8 +27,8 @@ pub(super) fn padded_end(record: Range<u64>, capacity: u64) -> u64 {
     }
 }
 
-/// Returns where zeros should be written together with a record, in a segment that is only allocated from `due` on. Moves `due`
-/// to where the next zeros are due.
+/// Returns where zeros should be written together with a record, in a segment that is only
+/// allocated from `due` on. Moves `due` to where the next zeros are due.
 pub(super) fn zeros_ahead(record: Range<u64>, due: &mut u64, capacity: u64) -> Option<Range<u64>> {
     if record.end - record.start > MAX_SMALL_RECORD_BYTES {
         // A burst has small records, too, and needs the disk for itself.
@@ -43,7 +45,8 @@ mod tests {
     use super::*;
     use crate::format::SECTOR;
 
-    /// Returns the bytes that the disk writes for records: their blocks, and the zeros that they replace.
+    /// Returns the bytes that the disk writes for records: their blocks, and the zeros that they
+    /// replace.
     fn written(lengths: &[u64], end_of: fn(Range<u64>) -> u64) -> u64 {
         let (mut offset, mut blocks) = (0, 0);
         for bytes in lengths.iter().cycle().take(2400) {

@@ -1,6 +1,7 @@
 //! The log's directory and files, with all of its I/O.
 //!
-//! Guarantees that a segment file has its full length on disk, and reads as zeros, before it gets its final name.
+//! Guarantees that a segment file has its full length on disk, and reads as zeros, before it gets
+//! its final name.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io;
@@ -19,7 +20,8 @@ use super::error::{Error, IoContext};
 const SUFFIX: &str = ".wal";
 const UNFINISHED_SUFFIX: &str = ".tmp";
 const MARK_SUFFIX: &str = ".newest";
-/// Bytes of zeros written between two syncs. More would delay the log's own syncs; less would take longer.
+/// Bytes of zeros written between two syncs. More would delay the log's own syncs; less would take
+/// longer.
 const ZERO_FILL_SYNC_BYTES: usize = 256 << 10;
 
 /// The directory of a log, locked for this process.
@@ -65,8 +67,9 @@ impl Listing {
     }
 }
 
-/// Records that a segment has a durable record, so that it is not mistaken for a prepared one if it is lost. The mark is the
-/// name of an empty file: moving it needs no file descriptor, and it has no content that could be corrupt.
+/// Records that a segment has a durable record, so that it is not mistaken for a prepared one if it
+/// is lost. The mark is the name of an empty file: moving it needs no file descriptor, and it has
+/// no content that could be corrupt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct SegmentMark {
     pub(super) log: u64,
@@ -192,8 +195,9 @@ impl Directory {
         })
     }
 
-    /// Creates a segment of `bytes` zeros that begins with `header`, in steps. Calls `step` before each; it may wait. If
-    /// it cancels the creation, the result is none. A file that remains after a failure has another suffix.
+    /// Creates a segment of `bytes` zeros that begins with `header`, in steps. Calls `step` before
+    /// each; it may wait. If it cancels the creation, the result is none. A file that remains after
+    /// a failure has another suffix.
     pub(super) fn create_segment(
         &self,
         id: u64,
@@ -266,7 +270,8 @@ impl Directory {
     }
 }
 
-/// Parses the name that [`Directory::path_of`] creates. Others, such as one with capitals, belong to other files.
+/// Parses the name that [`Directory::path_of`] creates. Others, such as one with capitals, belong
+/// to other files.
 fn parse_id(name: &str) -> Option<u64> {
     let id = u64::from_str_radix(name, 16).ok()?;
     (format!("{id:016x}") == name).then_some(id)
@@ -282,7 +287,8 @@ pub(super) struct SegmentFile {
     inode: OnceLock<(u32, u32, u64)>,
     /// Its length, which never changes.
     pub(super) bytes: u64,
-    /// Where the missing zeros are to be written next. For a file of an earlier process that is unknown, and this is its length.
+    /// Where the missing zeros are to be written next. For a file of an earlier process that is
+    /// unknown, and this is its length.
     zeros_due: Mutex<u64>,
 }
 
@@ -293,7 +299,8 @@ impl SegmentFile {
 
     /// Returns whether the path no longer leads to this file. An error of the disk proves nothing.
     ///
-    /// Usually this is one system call. It asks for no timestamps, because Linux would then update them at the next write.
+    /// Usually this is one system call. It asks for no timestamps, because Linux would then update
+    /// them at the next write.
     pub(super) fn is_gone(&self) -> bool {
         let named = statx(CWD, &self.path, AtFlags::STATX_DONT_SYNC, StatxFlags::INO).ok();
         let named = named.map(|file| (file.stx_dev_major, file.stx_dev_minor, file.stx_ino));
@@ -333,7 +340,8 @@ impl SegmentFile {
             .context("write", &self.path)
     }
 
-    /// Writes some of the zeros that [`FillStep::Finish`] has left out, after the last `record` of the log.
+    /// Writes some of the zeros that [`FillStep::Finish`] has left out, after the last `record` of
+    /// the log.
     pub(super) fn zero_ahead(&self, record: Range<u64>) {
         let zeros = blocks::zeros_ahead(record, &mut self.zeros_due.lock(), self.bytes);
         if let Some(zeros) = zeros {

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use super::Entry;
 
-/// The cache keeps this many entries, and more only up to this size. Readers that are further behind read many entries
-/// at once from the files, which is cheap.
+/// The cache keeps this many entries, and more only up to this size. Readers that are further
+/// behind read many entries at once from the files, which is cheap.
 const USUAL_ENTRIES: usize = 32;
 const USUAL_BYTES: usize = 1 << 20;
 /// A small entry holds more memory than its bytes. On a follower it shares the buffer of 16 KiB in
@@ -77,7 +77,8 @@ impl<E: Entry> EntryCache<E> {
         }
     }
 
-    /// Evicts the oldest entries until the cache is within its limits, but none from `unwritten` on.
+    /// Evicts the oldest entries until the cache is within its limits, but none from `unwritten`
+    /// on.
     pub(super) fn evict(&mut self, unwritten: u64) {
         while self.is_too_large() && self.first < unwritten && self.drop_first() {}
     }
@@ -97,8 +98,8 @@ impl<E: Entry> EntryCache<E> {
         true
     }
 
-    /// Copies the cached entries of `from..to`; `from` must be cached. Stops after `max_bytes`, but not before the
-    /// first entry.
+    /// Copies the cached entries of `from..to`; `from` must be cached. Stops after `max_bytes`, but
+    /// not before the first entry.
     pub(super) fn copy(&self, from: u64, to: u64, max_bytes: usize, out: &mut Vec<E>) {
         let to = to.min(self.next());
         if from < self.first || from >= to {

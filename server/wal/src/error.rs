@@ -4,7 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Why an operation of the log failed. Cheap to clone, because one failure is reported to all waiting callers.
+/// Why an operation of the log failed. Cheap to clone, because one failure is reported to all
+/// waiting callers.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     /// A file is corrupt other than by a partially written last record. Nothing was changed.
@@ -24,7 +25,8 @@ pub enum Error {
     /// Another process has the log open.
     #[error("raft log {} is in use by another process", .0.display())]
     Locked(PathBuf),
-    /// An operation of the operating system failed. After a failed write or sync the log writes nothing more.
+    /// An operation of the operating system failed. After a failed write or sync the log writes
+    /// nothing more.
     #[error("{what} {}: {source}", path.display())]
     Io {
         what: &'static str,
@@ -67,7 +69,8 @@ impl Error {
         matches!(self, Self::Corrupt { .. })
     }
 
-    /// Returns whether a read has met a bad block: its content is corrupt, or the disk cannot read it (EIO).
+    /// Returns whether a read has met a bad block: its content is corrupt, or the disk cannot read
+    /// it (EIO).
     #[must_use]
     pub fn is_bad_block(&self) -> bool {
         let unreadable = Some(rustix::io::Errno::IO.raw_os_error());

@@ -1,11 +1,13 @@
 //! The format of the log's records.
 //!
-//! A segment consists of *records*, each starting at a sector. A record contains everything that was queued when it was
-//! written. It is synced before the next one is started, so only the last record of a log can be incomplete. Its header
-//! contains the numbers of the log, the segment and the record, so that no other data can be mistaken for it.
+//! A segment consists of *records*, each starting at a sector. A record contains everything that
+//! was queued when it was written. It is synced before the next one is started, so only the last
+//! record of a log can be incomplete. Its header contains the numbers of the log, the segment and
+//! the record, so that no other data can be mistaken for it.
 //!
-//! Every sector of a record has several non-zero bytes, whatever its content (see [`finish_record`]). So a sector of
-//! zeros means that a write did not reach the disk, and no flipped byte can look like that.
+//! Every sector of a record has several non-zero bytes, whatever its content (see
+//! [`finish_record`]). So a sector of zeros means that a write did not reach the disk, and no
+//! flipped byte can look like that.
 
 use std::path::Path;
 
@@ -27,8 +29,8 @@ const PADDING: u8 = 0xa5;
 /// A sector with fewer non-zero bytes could be mistaken for one that was never written.
 const MIN_NON_ZERO_BYTES: usize = 8;
 
-/// The header of a record: magic 8, CRC of what follows 4, format 4, log 8, segment 8, sequence 8, body length 4, body
-/// CRC 4, mask 4, zeros; all little endian.
+/// The header of a record: magic 8, CRC of what follows 4, format 4, log 8, segment 8, sequence 8,
+/// body length 4, body CRC 4, mask 4, zeros; all little endian.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct RecordHeader {
     /// Random number of the log.
@@ -138,15 +140,16 @@ pub(super) struct RecordPlace {
     pub(super) offset: u64,
 }
 
-/// Turns `buffer`, which contains space for the header followed by the body, into a record. Returns the header.
+/// Turns `buffer`, which contains space for the header followed by the body, into a record. Returns
+/// the header.
 ///
 /// A body with a sector of almost only zeros is masked until it has none.
 pub(super) fn finish_record(buffer: &mut Vec<u8>, place: RecordPlace) -> RecordHeader {
     let body = buffer.len() - HEADER_BYTES;
     buffer.resize(record_bytes(body), PADDING);
     let at = place.offset + HEADER_BYTES as u64;
-    // Odd, so it is never 0, which stands for no mask. Clients do not know the number, so they cannot craft entries
-    // that defeat the mask.
+    // Odd, so it is never 0, which stands for no mask. Clients do not know the number, so they
+    // cannot craft entries that defeat the mask.
     let mut next = place.log as u32 | 1;
     let mut mask = 0;
     while buffer.chunks(SECTOR).skip(1).any(is_sparse) {

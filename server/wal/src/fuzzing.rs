@@ -13,7 +13,8 @@ use super::reader::DiskRead;
 use super::recovery::{DirectoryState, recover_read_only};
 use super::{DurableCallback, Entry, Error, Options, Position, Vote, Wal, clamp_range};
 
-/// Recovers a log and reads its entries. The parts of the input are the segments, without the zeros at their end.
+/// Recovers a log and reads its entries. The parts of the input are the segments, without the zeros
+/// at their end.
 pub const LOG: Decoder = Decoder {
     name: "log",
     generate,
@@ -81,7 +82,8 @@ fn read_log(segments: &[Vec<u8>]) -> Result<Vec<RawEntry>, Error> {
     read.ok_or_else(missing)?.read(usize::MAX)
 }
 
-/// Corrects the checksums and the log's number in all records, so that changes of their content are decoded.
+/// Corrects the checksums and the log's number in all records, so that changes of their content are
+/// decoded.
 fn correct_records(segment: &mut [u8]) {
     let mut at = 0;
     while let Some(header) = segment.get(at..at + HEADER_BYTES) {

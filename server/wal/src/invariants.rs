@@ -13,7 +13,8 @@ impl LogSummary {
         );
     }
 
-    /// A member that has voted for one candidate can still follow another one that has won the term.
+    /// A member that has voted for one candidate can still follow another one that has won the
+    /// term.
     pub(super) fn assert_can_vote(&self, vote: Vote) {
         let Some(saved) = self.vote else { return };
         assert!(

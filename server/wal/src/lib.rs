@@ -1,19 +1,20 @@
 //! The write-ahead log: the only file that a write has to sync.
 //!
 //! Guarantees:
-//! - An entry can be read as soon as [`Wal::append`] returns, and is durable when its callback reports success.
-//!   Callbacks are called in the order of the appends.
+//! - An entry can be read as soon as [`Wal::append`] returns, and is durable when its callback
+//!   reports success. Callbacks are called in the order of the appends.
 //! - Everything that is queued while the disk is busy is written with one write and one sync.
-//! - After a crash the log contains everything that was reported durable. Recovery removes only a partially written
-//!   last record; any other corruption is an error, and the files stay unchanged.
-//! - A disk that is almost full is reported ([`LogSpace::Full`]) while there is still space for some entries. After a
-//!   failed write or sync the log stops and does not retry.
-//! - Nothing is reported durable in a segment that was deleted, moved or replaced before the end of its sync.
-//! - A change that raft forbids panics before it is written: a lower term, a second vote in a term, the loss of a
-//!   committed entry.
+//! - After a crash the log contains everything that was reported durable. Recovery removes only a
+//!   partially written last record; any other corruption is an error, and the files stay unchanged.
+//! - A disk that is almost full is reported ([`LogSpace::Full`]) while there is still space for
+//!   some entries. After a failed write or sync the log stops and does not retry.
+//! - Nothing is reported durable in a segment that was deleted, moved or replaced before the end of
+//!   its sync.
+//! - A change that raft forbids panics before it is written: a lower term, a second vote in a term,
+//!   the loss of a committed entry.
 //!
-//! The log consists of segment files, which contain only zeros before use and are never reused. The crate does not depend
-//! on openraft, and entries are opaque to it.
+//! The log consists of segment files, which contain only zeros before use and are never reused. The
+//! crate does not depend on openraft, and entries are opaque to it.
 
 mod blocks;
 mod disk;
@@ -62,7 +63,8 @@ use shared::{LogView, Op, Queue, Segment, WalInner};
 use sparse_index::SparseIndex;
 use writer::{Cursor, Writer};
 
-/// Called once, when an operation is durable or has failed. It runs on the log's thread, so it must not block.
+/// Called once, when an operation is durable or has failed. It runs on the log's thread, so it must
+/// not block.
 pub type DurableCallback = Box<dyn FnOnce(Result<(), Error>) + Send>;
 /// Receives the duration of each sync of a record; must not block.
 pub type SyncCallback = Arc<dyn Fn(Duration) + Send + Sync>;
@@ -93,8 +95,8 @@ const MAX_SEGMENT_BYTES: u64 = 1 << 30;
 pub struct Options {
     /// Directory of the segments; created if it is missing, locked while the log is open.
     pub directory: PathBuf,
-    /// Length of a segment, at most 1 GiB. The first segment is shorter, and each next one is longer, up to this
-    /// length.
+    /// Length of a segment, at most 1 GiB. The first segment is shorter, and each next one is
+    /// longer, up to this length.
     pub segment_bytes: u64,
     /// Length of the first segment of a new log; short, so that the first start is quick.
     pub first_segment_bytes: u64,
@@ -102,13 +104,14 @@ pub struct Options {
     pub cache_bytes: usize,
     /// Maximum size of the entries in one record. It limits the duration of a sync.
     pub record_bytes: usize,
-    /// Bytes that are left free on the file system. With fewer free bytes the log is [`LogSpace::Full`].
+    /// Bytes that are left free on the file system. With fewer free bytes the log is
+    /// [`LogSpace::Full`].
     pub reserve_bytes: u64,
-    /// Maximum delay of an operation that no caller waits for (committed, purged). Until then it waits for a record to
-    /// share.
+    /// Maximum delay of an operation that no caller waits for (committed, purged). Until then it
+    /// waits for a record to share.
     pub lazy_delay: Duration,
-    /// Whether the disk is synced before anything counts as durable. Without it a power failure loses acknowledged
-    /// writes.
+    /// Whether the disk is synced before anything counts as durable. Without it a power failure
+    /// loses acknowledged writes.
     pub fsync: bool,
     pub on_sync: Option<SyncCallback>,
     pub on_space: Option<SpaceCallback>,
@@ -132,9 +135,11 @@ impl Options {
     }
 }
 
-/// A handle of an open log. Clones refer to the same log, which is closed when the last one is dropped.
+/// A handle of an open log. Clones refer to the same log, which is closed when the last one is
+/// dropped.
 ///
-/// After a failed write or sync the log has stopped, and every method that changes it returns an error.
+/// After a failed write or sync the log has stopped, and every method that changes it returns an
+/// error.
 #[derive(Clone)]
 pub struct Wal<E: Entry> {
     shared: Arc<WalInner<E>>,
@@ -159,8 +164,8 @@ impl<E: Entry> Wal<E> {
     /// Opens the log of a directory, or creates one in an empty directory.
     ///
     /// # Errors
-    /// The log is corrupt ([`Error::Corrupt`]), has a later format ([`Error::NewerFormat`]) or is in use; then no file
-    /// has been changed. Or an operation of the operating system failed.
+    /// The log is corrupt ([`Error::Corrupt`]), has a later format ([`Error::NewerFormat`]) or is
+    /// in use; then no file has been changed. Or an operation of the operating system failed.
     pub fn open(options: Options) -> Result<Self, Error> {
         Self::open_checked(options, |_| Ok(()))
     }
@@ -195,7 +200,8 @@ impl<E: Entry> Wal<E> {
         Ok(Self::run(options, directory, cursor, view)?)
     }
 
-    /// Reads the entries of a log that is not open, from index `from` on, and returns its summary. Changes nothing.
+    /// Reads the entries of a log that is not open, from index `from` on, and returns its summary.
+    /// Changes nothing.
     ///
     /// # Errors
     /// As for [`Self::open`] and [`Self::read`].
@@ -264,12 +270,12 @@ impl<E: Entry> Wal<E> {
         })
     }
 
-    /// Appends entries, which must follow the last one. They can be read when this returns; `on_durable` is called when
-    /// they are durable.
+    /// Appends entries, which must follow the last one. They can be read when this returns;
+    /// `on_durable` is called when they are durable.
     ///
     /// # Errors
-    /// The entries do not follow the last one, or the log has stopped. Then nothing was appended, and `on_durable` is
-    /// dropped.
+    /// The entries do not follow the last one, or the log has stopped. Then nothing was appended,
+    /// and `on_durable` is dropped.
     pub fn append(&self, entries: Vec<E>, on_durable: DurableCallback) -> Result<(), Error> {
         let bytes = writer::encoded_len(&entries)?;
         let mut view = self.shared.view.write();
@@ -305,8 +311,8 @@ impl<E: Entry> Wal<E> {
         self.shared.queue_urgent(Op::Vote(vote), 0, on_durable)
     }
 
-    /// Records that a quorum has granted the vote that is already durable. This is written with the next record, or alone
-    /// after [`Options::lazy_delay`].
+    /// Records that a quorum has granted the vote that is already durable. This is written with the
+    /// next record, or alone after [`Options::lazy_delay`].
     pub fn save_granted_vote(&self, vote: Vote) -> Result<(), Error> {
         let mut view = self.shared.view.write();
         self.shared.check_not_failed()?;
@@ -328,7 +334,8 @@ impl<E: Entry> Wal<E> {
         self.shared.queue_lazy(Op::Committed(at))
     }
 
-    /// Removes the entries after `after`, or all. Durable at the latest when the next appended entry is.
+    /// Removes the entries after `after`, or all. Durable at the latest when the next appended
+    /// entry is.
     pub fn truncate_after(&self, after: Option<Position>) -> Result<(), Error> {
         let mut view = self.shared.view.write();
         self.shared.check_not_failed()?;
@@ -344,8 +351,8 @@ impl<E: Entry> Wal<E> {
         self.shared.queue_lazy(Op::TruncateAfter(after))
     }
 
-    /// Removes the entries up to `at`, which may lie beyond the last. Segments without any other entry are deleted in
-    /// the background.
+    /// Removes the entries up to `at`, which may lie beyond the last. Segments without any other
+    /// entry are deleted in the background.
     pub fn purge(&self, at: Position) -> Result<(), Error> {
         let mut view = self.shared.view.write();
         self.shared.check_not_failed()?;
@@ -391,7 +398,8 @@ impl<E: Entry> Wal<E> {
         Ok(entries)
     }
 
-    /// Returns the first entries of `range`: at least one, if the first exists, and at most about `max_bytes`.
+    /// Returns the first entries of `range`: at least one, if the first exists, and at most about
+    /// `max_bytes`.
     ///
     /// # Errors
     /// As for [`Self::read`].
@@ -474,8 +482,8 @@ impl<E: Entry> Wal<E> {
         view.segments.iter().map(|segment| segment.end).sum()
     }
 
-    /// Returns the index up to which the log can be purged so that about `bytes` of it are retained, counted in whole
-    /// segments; none if the log is not longer.
+    /// Returns the index up to which the log can be purged so that about `bytes` of it are
+    /// retained, counted in whole segments; none if the log is not longer.
     #[must_use]
     pub fn purge_index_for(&self, bytes: u64) -> Option<u64> {
         let view = self.shared.view.read();

@@ -1,5 +1,5 @@
-//! The state of the log besides its entries: the vote, the purged, committed and last positions, and the term of each
-//! index.
+//! The state of the log besides its entries: the vote, the purged, committed and last positions,
+//! and the term of each index.
 
 use super::Error;
 

@@ -45,7 +45,8 @@ impl Metrics {
         *self.last_sync_time.lock()
     }
 
-    /// Returns how long the current record has been waiting for its write and its sync; zero if there is none.
+    /// Returns how long the current record has been waiting for its write and its sync; zero if
+    /// there is none.
     pub fn running_sync_time(&self) -> Duration {
         let since = *self.writing_since.lock();
         since.map_or(Duration::ZERO, |since| since.elapsed())

@@ -182,7 +182,8 @@ fn decode_entry(mut content: ByteReader<'_>) -> Result<Op<'_>, &'static str> {
     Ok(Op::Entry(at, payload))
 }
 
-/// Returns, from an op's first bytes alone, whether it is an entry, its total length, and the index of an entry.
+/// Returns, from an op's first bytes alone, whether it is an entry, its total length, and the index
+/// of an entry.
 pub(super) fn peek(header: &[u8]) -> Option<(bool, usize, u64)> {
     let mut input = ByteReader::new(header);
     let is_entry = input.u8()? == kind::ENTRY;

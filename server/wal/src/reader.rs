@@ -1,7 +1,7 @@
 //! Reads entries from the segments.
 //!
-//! The log is locked only while the read is planned. That is safe because files only grow, and a deleted file stays
-//! readable while it is open here.
+//! The log is locked only while the read is planned. That is safe because files only grow, and a
+//! deleted file stays readable while it is open here.
 
 use std::sync::Arc;
 
@@ -32,7 +32,8 @@ struct SegmentRegion {
 }
 
 impl DiskRead {
-    /// Plans to read the entries `from..to`, which are in the files, from at most `max_regions` regions.
+    /// Plans to read the entries `from..to`, which are in the files, from at most `max_regions`
+    /// regions.
     pub(super) fn plan<E>(
         view: &LogView<E>,
         from: u64,

@@ -1,8 +1,9 @@
 //! Reads a log when it is opened, also after a crash.
 //!
-//! Recovery removes only the last record, and only if that record has a sector that was never written and nothing valid
-//! follows. A power failure can leave such a record if its write was not synced. The write was never acknowledged then.
-//! Any other corruption is an error, and nothing is changed.
+//! Recovery removes only the last record, and only if that record has a sector that was never
+//! written and nothing valid follows. A power failure can leave such a record if its write was not
+//! synced. The write was never acknowledged then. Any other corruption is an error, and nothing is
+//! changed.
 
 mod salvage;
 
@@ -51,14 +52,15 @@ pub(super) enum DirectoryState {
 /// Maximum number of segments without a record: one that was just started, and a prepared one.
 const MAX_UNUSED_SEGMENTS: usize = 2;
 
-/// Returns whether a directory, which must exist, has no log, or a log without any entry or vote. Changes nothing.
+/// Returns whether a directory, which must exist, has no log, or a log without any entry or vote.
+/// Changes nothing.
 ///
 /// # Errors
 /// As for [`super::Wal::open`].
 pub fn is_blank(path: &Path) -> Result<bool, Error> {
     let directory = Directory::open(path)?;
-    // An empty log has its first segment, and perhaps a prepared one. With more segments it is not empty, so it need
-    // not be read.
+    // An empty log has its first segment, and perhaps a prepared one. With more segments it is not
+    // empty, so it need not be read.
     if !matches!(directory.list()?.segments.as_slice(), [] | [1] | [1, 2]) {
         return Ok(false);
     }
@@ -70,7 +72,8 @@ pub fn is_blank(path: &Path) -> Result<bool, Error> {
     })
 }
 
-/// Returns the random number that a log has had since its creation; none if no log can be read there. The log may be open.
+/// Returns the random number that a log has had since its creation; none if no log can be read
+/// there. The log may be open.
 pub fn log_id(path: &Path) -> Option<u64> {
     let files = fs::read_dir(path).ok()?.flatten().map(|entry| entry.path());
     let mut segments = files.filter(|file| file.extension().is_some_and(|suffix| suffix == "wal"));
@@ -178,7 +181,8 @@ impl SegmentScan {
         }
     }
 
-    /// Returns the record at `offset`; none at the end of the log, which may be a partially written record.
+    /// Returns the record at `offset`; none at the end of the log, which may be a partially written
+    /// record.
     fn next_record(&mut self) -> Result<Option<VerifiedRecord>, Error> {
         let remaining = self.reader.bytes_after(self.offset);
         let header = match self.reader.classify_sector(self.offset)? {
@@ -350,8 +354,8 @@ impl SegmentScan {
     }
 }
 
-/// Sets the purged position to where the existing segments start. Segments are deleted before the record of the purge
-/// is written, so missing ones have been purged.
+/// Sets the purged position to where the existing segments start. Segments are deleted before the
+/// record of the purge is written, so missing ones have been purged.
 fn advance_purged(log_summary: &mut LogSummary, locations: &SparseIndex) {
     let first_index = locations
         .first_index()
@@ -369,7 +373,8 @@ fn advance_purged(log_summary: &mut LogSummary, locations: &SparseIndex) {
     log_summary.committed = log_summary.committed.min(log_summary.last);
 }
 
-/// Returns a finished segment and the locations of its entries, from the state at the start of the next segment.
+/// Returns a finished segment and the locations of its entries, from the state at the start of the
+/// next segment.
 fn finished_segment(
     directory: &Directory,
     id: u64,
@@ -445,8 +450,8 @@ fn to_u32(offset: u64) -> u32 {
 impl RecoveredLog {
     /// Removes incomplete data that a crash has left, and makes the recovered records durable.
     ///
-    /// The last record is written again. Even after a failed sync it can be read from the operating system's cache
-    /// without being on the disk.
+    /// The last record is written again. Even after a failed sync it can be read from the operating
+    /// system's cache without being on the disk.
     pub(super) fn repair(&self, directory: &Directory) -> Result<(), Error> {
         for id in &self.repair.unused {
             directory.remove(*id)?;

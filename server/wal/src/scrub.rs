@@ -29,11 +29,12 @@ impl ScrubPosition {
 }
 
 impl<E: Entry> Wal<E> {
-    /// Verifies about `max_bytes` of the records of one segment, and advances `position`. Returns whether it has reached the
-    /// end of the log.
+    /// Verifies about `max_bytes` of the records of one segment, and advances `position`. Returns
+    /// whether it has reached the end of the log.
     ///
     /// # Errors
-    /// After [`Error::Corrupt`], the same call fails as long as the log retains the damaged segment.
+    /// After [`Error::Corrupt`], the same call fails as long as the log retains the damaged
+    /// segment.
     pub fn scrub(&self, position: &mut ScrubPosition, max_bytes: u64) -> Result<bool, Error> {
         let (file, end) = {
             let view = self.shared.view.read();
@@ -89,8 +90,8 @@ impl<E: Entry> Wal<E> {
             .map(ScrubPosition::start_of)
     }
 
-    /// Lets the log continue in another segment. Once it does, returns the index up to which it must be purged so that this
-    /// segment is deleted. To be called until the segment is gone.
+    /// Lets the log continue in another segment. Once it does, returns the index up to which it
+    /// must be purged so that this segment is deleted. To be called until the segment is gone.
     #[must_use]
     pub fn retire_segment(&self, id: u64) -> Option<u64> {
         let has_space = self.space() == LogSpace::Available;
@@ -128,7 +129,8 @@ impl<E: Entry> Wal<E> {
             .is_some_and(|segment| segment.file.is_gone())
     }
 
-    /// Stops creating and deleting segments, because the directory may belong to another log by now.
+    /// Stops creating and deleting segments, because the directory may belong to another log by
+    /// now.
     pub fn abandon_directory(&self) {
         self.shared.segment_manager.stop();
     }

@@ -1,9 +1,11 @@
-//! Prepares the next segment before it is needed, deletes purged ones, and monitors the free disk space.
+//! Prepares the next segment before it is needed, deletes purged ones, and monitors the free disk
+//! space.
 //!
-//! Guarantees that a log without a prepared segment reports [`LogSpace::Full`] while a whole segment is still free.
+//! Guarantees that a log without a prepared segment reports [`LogSpace::Full`] while a whole
+//! segment is still free.
 //!
-//! A file system that copies on write, such as btrfs or ZFS, needs free space even to overwrite a segment. There the prepared
-//! segment is the reserve: it is deleted when a write finds no space.
+//! A file system that copies on write, such as btrfs or ZFS, needs free space even to overwrite a
+//! segment. There the prepared segment is the reserve: it is deleted when a write finds no space.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,8 +19,8 @@ use super::{Error, Options};
 
 /// Interval between two checks of the disk, and between retries.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a write waits for a file descriptor for the next segment. Other processes may have used up those of the
-/// host.
+/// How long a write waits for a file descriptor for the next segment. Other processes may have used
+/// up those of the host.
 const DESCRIPTOR_WAIT: Duration = Duration::from_secs(5);
 /// Each segment is this many times as long as the previous one, up to the configured length.
 const SEGMENT_GROWTH_FACTOR: u64 = 4;
@@ -28,8 +30,8 @@ const SEGMENT_GROWTH_FACTOR: u64 = 4;
 pub enum LogSpace {
     /// A segment is prepared, and the disk has free space.
     Available,
-    /// Only the rest of the current segment and the prepared one, if there is one, are left. No entry is lost, but new
-    /// commands should be rejected.
+    /// Only the rest of the current segment and the prepared one, if there is one, are left. No
+    /// entry is lost, but new commands should be rejected.
     Full,
 }
 
@@ -85,8 +87,8 @@ impl SegmentManager {
         self.state.lock().space
     }
 
-    /// Returns the next segment, of at least `bytes`. Waits while the disk is full, and up to [`DESCRIPTOR_WAIT`] for a
-    /// file descriptor.
+    /// Returns the next segment, of at least `bytes`. Waits while the disk is full, and up to
+    /// [`DESCRIPTOR_WAIT`] for a file descriptor.
     pub(super) fn next_segment(&self, bytes: u64) -> Result<SegmentFile, Error> {
         let since = Instant::now();
         let mut state = self.state.lock();
@@ -113,7 +115,8 @@ impl SegmentManager {
         }
     }
 
-    /// Repeats `write` while it finds no disk space. Such a write has left at most a part of its bytes, like a crash.
+    /// Repeats `write` while it finds no disk space. Such a write has left at most a part of its
+    /// bytes, like a crash.
     pub(super) fn write_when_space(
         &self,
         write: impl Fn() -> Result<(), Error>,
@@ -186,8 +189,8 @@ impl SegmentManager {
         }
     }
 
-    /// Deletes the scheduled segments. Stops at the first failure, because deleting newer ones would leave a gap in the
-    /// log.
+    /// Deletes the scheduled segments. Stops at the first failure, because deleting newer ones
+    /// would leave a gap in the log.
     fn remove_next(&self, directory: &Directory) -> Result<(), Error> {
         loop {
             let Some(file) = self.state.lock().removals.front().cloned() else {
@@ -253,7 +256,8 @@ impl SegmentManager {
             if state.stopping {
                 FillStep::Cancel
             } else if state.needed_bytes.is_some() || state.space == LogSpace::Full {
-                // Writes wait or are rejected until this segment exists. Slower syncs delay them less than the remaining zeros.
+                // Writes wait or are rejected until this segment exists. Slower syncs delay them
+                // less than the remaining zeros.
                 FillStep::Finish
             } else {
                 FillStep::Continue
@@ -266,7 +270,8 @@ impl SegmentManager {
         Ok(state.prepared.is_some())
     }
 
-    /// Records why there is no next segment. Disk space is not the reason, so the current segment can still be filled.
+    /// Records why there is no next segment. Disk space is not the reason, so the current segment
+    /// can still be filled.
     fn fail(&self, error: Error) {
         let mut state = self.state.lock();
         if state.failed.is_none() {

@@ -50,7 +50,8 @@ pub(super) struct Segment {
     pub(super) file: Arc<SegmentFile>,
     /// The offset of the next record.
     pub(super) end: u64,
-    /// Set when the segment is finished, to the last index of the log at that time, if there was an entry.
+    /// Set when the segment is finished, to the last index of the log at that time, if there was an
+    /// entry.
     pub(super) finished: Option<Option<u64>>,
 }
 
@@ -80,7 +81,8 @@ impl<E> LogView<E> {
 
 fn count_purged(segments: &VecDeque<Segment>, index: u64) -> usize {
     let is_purged = |last: Option<u64>| last.is_none_or(|last| last <= index);
-    // Until the next segment has its first record, only this one has the vote and the end of the log.
+    // Until the next segment has its first record, only this one has the vote and the end of the
+    // log.
     let pairs = segments.iter().zip(segments.iter().skip(1));
     let finished = pairs.map_while(|(segment, next)| segment.finished.filter(|_| next.end > 0));
     finished.take_while(|last| is_purged(*last)).count()
@@ -111,7 +113,8 @@ pub(super) struct Queue<E> {
     pub(super) urgent: bool,
     /// When the oldest operation that no caller waits for was queued.
     pub(super) lazy_since: Option<Instant>,
-    /// Whether the writer must be woken for an operation that no caller waits for. Otherwise it wakes in time by itself.
+    /// Whether the writer must be woken for an operation that no caller waits for. Otherwise it
+    /// wakes in time by itself.
     pub(super) is_asleep: bool,
     pub(super) closing: bool,
     /// Why the log has stopped.
@@ -165,7 +168,8 @@ impl<E> WalInner<E> {
         Ok(())
     }
 
-    /// Queues an operation that is written with the next record, or alone after [`Options::lazy_delay`].
+    /// Queues an operation that is written with the next record, or alone after
+    /// [`Options::lazy_delay`].
     pub(super) fn queue_lazy(&self, op: Op<E>) -> Result<(), Error> {
         let mut queue = self.queue.lock();
         queue.check_not_failed()?;

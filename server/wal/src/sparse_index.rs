@@ -1,9 +1,10 @@
 //! A sparse index from an entry's index to its location in a segment.
 //!
-//! It has one location for about every 16 KiB of log, so that a gibibyte of log needs less than two mebibytes of
-//! memory. Entries between two locations are found by reading on from the first. Where the next entry in the files is
-//! not the next entry of the log (after a truncation, at the start of a segment), the index has an additional location,
-//! so reading on never returns a truncated entry.
+//! It has one location for about every 16 KiB of log, so that a gibibyte of log needs less than two
+//! mebibytes of memory. Entries between two locations are found by reading on from the first. Where
+//! the next entry in the files is not the next entry of the log (after a truncation, at the start
+//! of a segment), the index has an additional location, so reading on never returns a truncated
+//! entry.
 
 use std::collections::VecDeque;
 
@@ -26,8 +27,8 @@ pub(super) struct EntryLocation {
 #[derive(Debug, Default)]
 pub(super) struct SparseIndex {
     list: VecDeque<EntryLocation>,
-    /// The index that reading on from the last location would reach; none if the next entry needs a location of its
-    /// own.
+    /// The index that reading on from the last location would reach; none if the next entry needs a
+    /// location of its own.
     next: Option<u64>,
 }
 
@@ -94,8 +95,8 @@ impl SparseIndex {
             .collect()
     }
 
-    /// Returns the locations from which to read the entries `from..to`, each with the index at which to stop; none if
-    /// `from` cannot be found. Returns at most `limit` of them.
+    /// Returns the locations from which to read the entries `from..to`, each with the index at
+    /// which to stop; none if `from` cannot be found. Returns at most `limit` of them.
     pub(super) fn locations_for(
         &self,
         from: u64,

@@ -1,8 +1,8 @@
 //! The thread that writes the log.
 //!
-//! Guarantees: operations that are queued together are written in order with one write and one sync, and a success is
-//! reported only after the sync. After a failed write or sync nothing more is written, and every caller gets the error.
-//! Only a write that finds no disk space is repeated.
+//! Guarantees: operations that are queued together are written in order with one write and one
+//! sync, and a success is reported only after the sync. After a failed write or sync nothing more
+//! is written, and every caller gets the error. Only a write that finds no disk space is repeated.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -36,8 +36,8 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    /// Marks the current segment, whose first record must be durable. The log also works without the mark, for example on a
-    /// full disk.
+    /// Marks the current segment, whose first record must be durable. The log also works without
+    /// the mark, for example on a full disk.
     pub(super) fn mark_segment(&mut self, directory: &Directory) {
         let log = self.log;
         let segment = self.segment.id;
@@ -119,7 +119,8 @@ impl<E: Entry> Writer<E> {
                 Some(deadline) => {
                     self.shared.wakeup.wait_until(&mut queue, deadline);
                 }
-                // After each entry raft saves the committed position, which must not wake this thread a second time.
+                // After each entry raft saves the committed position, which must not wake this
+                // thread a second time.
                 None if !was_idle => {
                     was_idle = self
                         .shared
@@ -269,8 +270,8 @@ impl<E: Entry> Writer<E> {
         Ok(())
     }
 
-    /// Extends the record to the end of a block if that pays. The format has no op for padding, but repeating the committed
-    /// position changes nothing.
+    /// Extends the record to the end of a block if that pays. The format has no op for padding, but
+    /// repeating the committed position changes nothing.
     fn pad_record(&mut self) {
         let Some(committed) = self.cursor.log_summary.committed else {
             return;
@@ -330,7 +331,8 @@ impl<E: Entry> Writer<E> {
         if let Some(segment) = view.segments.back_mut() {
             segment.end = self.cursor.offset;
         }
-        // While a truncation is queued, the last written index may be one that the view has replaced.
+        // While a truncation is queued, the last written index may be one that the view has
+        // replaced.
         if self.truncations == view.truncations {
             view.written_end = self.cursor.log_summary.next_index().unwrap_or(0);
         }
@@ -360,7 +362,8 @@ fn to_u32(offset: u64) -> u32 {
     u32::try_from(offset).expect("a segment is shorter than 4 GiB")
 }
 
-/// Takes the entries that fit into `free_bytes` out of `queued`, at least one if `force`. The part has no callback.
+/// Takes the entries that fit into `free_bytes` out of `queued`, at least one if `force`. The part
+/// has no callback.
 fn split_entries<E: Entry>(
     queued: &mut QueuedOp<E>,
     free_bytes: usize,
@@ -384,7 +387,8 @@ fn split_entries<E: Entry>(
     let remaining = entries.split_off(count);
     let part = std::mem::replace(entries, remaining);
     queued.bytes -= bytes;
-    // The callback stays with the rest, even if the rest is empty, and is called when all parts are durable.
+    // The callback stays with the rest, even if the rest is empty, and is called when all parts are
+    // durable.
     Some(QueuedOp {
         op: Op::Entries(part),
         bytes,

@@ -1,8 +1,9 @@
-//! A bounded number of commits whose events are assigned to the watches of one stream, while they are delivered.
+//! A bounded number of commits whose events are assigned to the watches of one stream, while they
+//! are delivered.
 //!
-//! Guarantees: each watch is delivered once, with all of its events in the batch. While the dispatcher's ring contains the
-//! commits, the batch has no reference to them, so a stream that is not read uses no memory. It keeps at most one
-//! event list, which several watches share.
+//! Guarantees: each watch is delivered once, with all of its events in the batch. While the
+//! dispatcher's ring contains the commits, the batch has no reference to them, so a stream that is
+//! not read uses no memory. It keeps at most one event list, which several watches share.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -149,8 +150,9 @@ impl EventBatch {
         }
     }
 
-    /// Completes the batch, which covers all revisions up to `through`. `from` returns the first revision that a
-    /// watch receives, or None if it does not take part. Returns the number of events for all watches, before filters.
+    /// Completes the batch, which covers all revisions up to `through`. `from` returns the first
+    /// revision that a watch receives, or None if it does not take part. Returns the number of
+    /// events for all watches, before filters.
     pub(crate) fn seal(
         &mut self,
         through: i64,
@@ -185,7 +187,8 @@ impl EventBatch {
         self.ready.front().copied()
     }
 
-    /// Removes the next watch after it was delivered or cancelled. Returns the number of its events.
+    /// Removes the next watch after it was delivered or cancelled. Returns the number of its
+    /// events.
     pub(crate) fn finish_watch(&mut self) -> usize {
         let Some(finished) = self.ready.pop_front() else {
             return 0;
@@ -204,8 +207,8 @@ impl EventBatch {
         self.lists[finished.list as usize].len()
     }
 
-    /// Returns the event list if another watch of the watcher set with the same options has already received it. `Some(None)`
-    /// means that the filters exclude all events.
+    /// Returns the event list if another watch of the watcher set with the same options has already
+    /// received it. `Some(None)` means that the filters exclude all events.
     pub(crate) fn shared_event_list(
         &self,
         ready: NextWatch,
@@ -217,8 +220,8 @@ impl EventBatch {
         self.shared.event_lists[watch.event_list_variant()].clone()
     }
 
-    /// Creates the event list of a watch. Returns `None` if its filters exclude all events. Previous key-values are
-    /// omitted for revisions up to `compact_revision`.
+    /// Creates the event list of a watch. Returns `None` if its filters exclude all events.
+    /// Previous key-values are omitted for revisions up to `compact_revision`.
     pub(crate) fn make_event_list(
         &mut self,
         ready: NextWatch,

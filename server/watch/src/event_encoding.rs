@@ -1,7 +1,8 @@
 //! Encodes the events of a watch response without copying them first.
 //!
-//! Guarantees: `encode` writes field 11 (`events`) of `etcdserverpb.WatchResponse`, and `encoded_len` returns its
-//! length. The key-values are buffers of the store, shared by all watches that receive them.
+//! Guarantees: `encode` writes field 11 (`events`) of `etcdserverpb.WatchResponse`, and
+//! `encoded_len` returns its length. The key-values are buffers of the store, shared by all watches
+//! that receive them.
 
 use std::sync::Arc;
 
@@ -11,8 +12,8 @@ use prost::encoding::{encode_varint, encoded_len_varint};
 
 use crate::event_source::{Change, Commit};
 
-/// Minimum size of a key-value that is sent from the store's buffer. Copying a smaller one costs less than another frame of
-/// HTTP/2.
+/// Minimum size of a key-value that is sent from the store's buffer. Copying a smaller one costs
+/// less than another frame of HTTP/2.
 pub const MIN_SHARED_BYTES: usize = 16 << 10;
 
 /// `WatchResponse.events`, length-delimited.
@@ -80,8 +81,8 @@ impl EventList {
         }
     }
 
-    /// Returns the encoded events in one or more buffers. Large key-values are not copied, so that many slow clients do not
-    /// need memory for each of them.
+    /// Returns the encoded events in one or more buffers. Large key-values are not copied, so that
+    /// many slow clients do not need memory for each of them.
     pub fn to_pieces(&self) -> Vec<Bytes> {
         // A vector that has grown has spare capacity, which a slow client must not need either.
         let piece = |grown: Vec<u8>| Bytes::from(grown.into_boxed_slice());
@@ -108,8 +109,8 @@ impl EventList {
         out
     }
 
-    /// Splits off as many events as fit into `limit` bytes, but at least one. Returns them and the rest, like
-    /// `sendFragments` in etcd's `v3rpc/watch.go`.
+    /// Splits off as many events as fit into `limit` bytes, but at least one. Returns them and the
+    /// rest, like `sendFragments` in etcd's `v3rpc/watch.go`.
     pub(crate) fn split(self, limit: usize) -> (Self, Option<Self>) {
         let WatchEvents::Some(all, from, to) = &self.items else {
             return (self, None);

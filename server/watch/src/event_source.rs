@@ -1,7 +1,7 @@
 //! The interface between watches and the store.
 //!
-//! Guarantees: commits are complete, in the order of their revisions, and shared by all readers. In a member, the only
-//! `EventSource` is `mvcc::Store`; tests have their own.
+//! Guarantees: commits are complete, in the order of their revisions, and shared by all readers. In
+//! a member, the only `EventSource` is `mvcc::Store`; tests have their own.
 
 use std::fmt;
 use std::ops::Range;
@@ -47,14 +47,16 @@ pub(crate) struct CommitPart {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum HistoryError {
-    /// The first commit has more than [`EventLimits::revision_events`] changes, and must be read in parts.
+    /// The first commit has more than [`EventLimits::revision_events`] changes, and must be read in
+    /// parts.
     LargeCommit,
     /// Some of them are compacted, at this revision.
     Compacted(i64),
     Failed(String),
 }
 
-/// Delays the removal of compacted commits until it is dropped, or until the compaction has waited long enough.
+/// Delays the removal of compacted commits until it is dropped, or until the compaction has waited
+/// long enough.
 pub(crate) type CommitPin = Arc<dyn fmt::Debug + Send + Sync>;
 
 /// The functions of the store that watches need.
@@ -64,7 +66,8 @@ pub(crate) trait EventSource: Send + Sync + 'static {
     fn compact_revision(&self) -> i64;
     /// Returns commits from revision `from` on: at least one, if it exists.
     fn history(&self, from: i64, limits: &EventLimits) -> Result<History, HistoryError>;
-    /// Returns only the changes of some ranges from revision `from` on; `None` if [`EventSource::history`] must be used.
+    /// Returns only the changes of some ranges from revision `from` on; `None` if
+    /// [`EventSource::history`] must be used.
     fn key_history(
         &self,
         ranges: &[KeyRange],
@@ -74,7 +77,8 @@ pub(crate) trait EventSource: Send + Sync + 'static {
     /// Returns changes of the commit `from.main`, from `from` on: at least one, if it exists.
     fn commit_part(&self, from: Revision, limits: &EventLimits)
     -> Result<CommitPart, HistoryError>;
-    /// Keeps the commits from revision `from` on available for reads with [`EventLimits::compacted`].
+    /// Keeps the commits from revision `from` on available for reads with
+    /// [`EventLimits::compacted`].
     fn pin(&self, from: i64) -> CommitPin;
     /// Returns the encoded key-value that was written at a revision.
     fn kv_at(&self, revision: Revision) -> Result<Option<Arc<[u8]>>, HistoryError>;
@@ -148,8 +152,9 @@ impl Commit {
     }
 }
 
-/// Returns an error if a compaction has started during a read from revision `from` on, so that the result may be
-/// incomplete. If the caller accepts compacted commits, the source itself has checked that none is removed.
+/// Returns an error if a compaction has started during a read from revision `from` on, so that the
+/// result may be incomplete. If the caller accepts compacted commits, the source itself has checked
+/// that none is removed.
 pub(crate) fn check_compaction(
     source: &dyn EventSource,
     from: i64,

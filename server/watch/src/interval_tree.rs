@@ -1,7 +1,8 @@
 //! An ordered set of ranges that can find all ranges that contain a key.
 //!
-//! It is a balanced (AVL) tree, ordered by start and end. Each node stores the furthest end in its subtree. Guarantees:
-//! `insert`, `remove` and `find` take O(log n), `stab` takes O(log n) for each range in its result.
+//! It is a balanced (AVL) tree, ordered by start and end. Each node stores the furthest end in its
+//! subtree. Guarantees: `insert`, `remove` and `find` take O(log n), `stab` takes O(log n) for each
+//! range in its result.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -9,7 +10,8 @@ use std::sync::Arc;
 /// The index that stands for no node.
 const NONE: u32 = u32::MAX;
 
-/// A tree of ranges `[from, to)`, each with a number. If `to` is `None`, the range has no upper bound.
+/// A tree of ranges `[from, to)`, each with a number. If `to` is `None`, the range has no upper
+/// bound.
 #[derive(Debug)]
 pub(crate) struct IntervalTree {
     nodes: Vec<Node>,

@@ -9,9 +9,9 @@ use metastore_proto::RangeEnd;
 /// The keys of a watch. Cheap to clone.
 pub(crate) type KeyRange = metastore_proto::KeyRange<Arc<[u8]>>;
 
-/// Decodes `key` and `range_end` of a create request like `v3rpc/watch.go` and `mvcc/watcher.go`: an empty key stands for the
-/// smallest one, an empty end for a single key, and an end of one zero byte for all keys from `key` on. Returns `None` if the
-/// range is empty.
+/// Decodes `key` and `range_end` of a create request like `v3rpc/watch.go` and `mvcc/watcher.go`:
+/// an empty key stands for the smallest one, an empty end for a single key, and an end of one zero
+/// byte for all keys from `key` on. Returns `None` if the range is empty.
 pub(crate) fn decode_key_range(key: &[u8], end: &[u8]) -> Option<KeyRange> {
     let key = if key.is_empty() { b"\0" } else { key };
     let to = match metastore_proto::KeyRange::decode(key, end).to {

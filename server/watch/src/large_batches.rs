@@ -1,7 +1,8 @@
 //! Decides which streams get large batches while they are behind.
 //!
-//! Guarantees: a limited number of streams have a permit. A stream whose client has stopped reading loses its permit when
-//! another one needs it, and keeps only the batch that it already has. The number of such streams is limited, too.
+//! Guarantees: a limited number of streams have a permit. A stream whose client has stopped reading
+//! loses its permit when another one needs it, and keeps only the batch that it already has. The
+//! number of such streams is limited, too.
 
 use std::time::Duration;
 
@@ -10,8 +11,8 @@ use tokio::time::Instant;
 
 use crate::registry::StreamId;
 
-/// Time without a new batch after which a stream can lose its permit. A busy kube-apiserver needs a tenth of a second for
-/// a response.
+/// Time without a new batch after which a stream can lose its permit. A busy kube-apiserver needs a
+/// tenth of a second for a response.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_millis(250);
 /// Maximum number of streams with a large batch, as a multiple of the permits.
 const IDLE_FACTOR: usize = 8;

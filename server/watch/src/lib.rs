@@ -1,8 +1,8 @@
 //! Watches: deliver events to clients after their commit.
 //!
-//! A [`WatchableStore`] follows the store, and each client has a [`WatchStream`]. Guarantees: each watch receives all events of
-//! its range exactly once and in order, with the semantics of etcd. A client that does not read never blocks others.
-//! Does not depend on: raft, gRPC.
+//! A [`WatchableStore`] follows the store, and each client has a [`WatchStream`]. Guarantees: each
+//! watch receives all events of its range exactly once and in order, with the semantics of etcd. A
+//! client that does not read never blocks others. Does not depend on: raft, gRPC.
 
 mod event_batch;
 mod event_encoding;

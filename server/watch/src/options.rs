@@ -2,19 +2,22 @@
 
 use std::time::Duration;
 
-/// Maximum size of a watch response without its events: the header with four numbers, the watch id and a flag.
+/// Maximum size of a watch response without its events: the header with four numbers, the watch id
+/// and a flag.
 const RESPONSE_OVERHEAD: usize = 64;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Options {
-    /// Size of the newest commits that are cached for the streams. The memory is shared with the store's recent events.
+    /// Size of the newest commits that are cached for the streams. The memory is shared with the
+    /// store's recent events.
     pub(crate) ring_bytes: usize,
     /// Maximum number of streams that read from the store at the same time. Others wait.
     pub(crate) history_readers: usize,
-    /// Maximum number of streams that are behind and get larger responses to catch up. Others get the usual size.
+    /// Maximum number of streams that are behind and get larger responses to catch up. Others get
+    /// the usual size.
     pub(crate) large_batch_streams: usize,
-    /// A commit with more events, usually a deletion of many keys, is matched in parts and not cached. Each stream reads
-    /// only the events that it needs.
+    /// A commit with more events, usually a deletion of many keys, is matched in parts and not
+    /// cached. Each stream reads only the events that it needs.
     pub(crate) commit_events: usize,
 }
 
@@ -31,13 +34,14 @@ impl Default for Options {
 
 #[derive(Debug, Clone)]
 pub struct StreamOptions {
-    /// Size at which a response is sent, unless the stream is behind. A revision with more events is not split.
+    /// Size at which a response is sent, unless the stream is behind. A revision with more events
+    /// is not split.
     pub response_bytes: usize,
-    /// Size from which a response is split into fragments, if the watch allows it: etcd's `--max-request-bytes` plus
-    /// 512 KiB.
+    /// Size from which a response is split into fragments, if the watch allows it: etcd's
+    /// `--max-request-bytes` plus 512 KiB.
     pub fragment_bytes: usize,
-    /// Interval of progress notifications (`--watch-progress-notify-interval`). Up to a tenth is added at random. The minimum
-    /// is 100 ms.
+    /// Interval of progress notifications (`--watch-progress-notify-interval`). Up to a tenth is
+    /// added at random. The minimum is 100 ms.
     pub progress_interval: Duration,
 }
 

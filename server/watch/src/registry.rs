@@ -1,7 +1,7 @@
 //! The ranges that the streams watch, with which commits are matched.
 //!
-//! Guarantees: each change is matched once, independent of the number of streams and watches. A stream is notified once
-//! of each revision. A stream assigns the changes to its watches itself.
+//! Guarantees: each change is matched once, independent of the number of streams and watches. A
+//! stream is notified once of each revision. A stream assigns the changes to its watches itself.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -26,14 +26,16 @@ pub(crate) struct Registry {
     waiting: Vec<(i64, Arc<RevisionQueue>)>,
     /// The revision of a large commit of which only some changes are matched.
     partial: Option<i64>,
-    /// Keeps the commits that are not matched yet, and their previous key-values. `None` if there are no watches.
+    /// Keeps the commits that are not matched yet, and their previous key-values. `None` if there
+    /// are no watches.
     pub(crate) unmatched: Option<CommitPin>,
 }
 
 #[derive(Debug, Default)]
 struct StreamSet {
     streams: Vec<StreamId>,
-    /// The last revision with a change for them. It is recorded once, however many of its changes match.
+    /// The last revision with a change for them. It is recorded once, however many of its changes
+    /// match.
     marked: i64,
 }
 
@@ -114,7 +116,8 @@ impl Registry {
         self.match_changes(commit.revision, &commit.changes);
     }
 
-    /// Records which streams need some changes of a large commit. Call [`Registry::deliver`] after the last ones.
+    /// Records which streams need some changes of a large commit. Call [`Registry::deliver`] after
+    /// the last ones.
     pub(crate) fn match_part(&mut self, revision: i64, changes: &[Change]) {
         self.partial = Some(revision);
         self.match_changes(revision, changes);
@@ -152,8 +155,8 @@ impl Registry {
         }
     }
 
-    /// Adds the recorded revisions to the queues, and the streams to wake to `wakers`. The streams read a large commit and
-    /// previous key-values from the store, so they keep these until then.
+    /// Adds the recorded revisions to the queues, and the streams to wake to `wakers`. The streams
+    /// read a large commit and previous key-values from the store, so they keep these until then.
     pub(crate) fn deliver(&mut self, wakers: &mut Vec<Waker>) {
         let pin = self.unmatched.as_ref();
         let is_large = self.partial.take().is_some();

@@ -6,12 +6,14 @@ use crate::event_encoding::EventList;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Created {
     pub watch_id: i64,
-    /// The newest revision, for the header. A watch without a start revision receives all events after it.
+    /// The newest revision, for the header. A watch without a start revision receives all events
+    /// after it.
     pub revision: i64,
 }
 
-/// The reason why a watch was not created. The response has `created` and `canceled` set, watch id -1, and the message
-/// of this error as its reason. Its header has [`crate::WatchStream::revision`].
+/// The reason why a watch was not created. The response has `created` and `canceled` set, watch id
+/// -1, and the message of this error as its reason. Its header has
+/// [`crate::WatchStream::revision`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CreateError {
     /// The start revision is negative.
@@ -40,9 +42,11 @@ pub const ALL_WATCHES: i64 = -1;
 pub enum WatchResponse {
     Events {
         watch_id: i64,
-        /// The revision for the header. With this response, the watch has received all events up to it.
+        /// The revision for the header. With this response, the watch has received all events up to
+        /// it.
         revision: i64,
-        /// The events in order. All events of a revision are in one response, unless it is split into fragments.
+        /// The events in order. All events of a revision are in one response, unless it is split
+        /// into fragments.
         events: EventList,
         /// Whether more fragments of this response follow.
         fragment: bool,
@@ -54,8 +58,9 @@ pub enum WatchResponse {
         /// The revision for the header. All events up to it were delivered.
         revision: i64,
     },
-    /// The watch cannot continue, because its next revision is compacted. The response has `canceled` set and revision
-    /// 0 in its header, as in etcd. The id stays in use until the client cancels the watch.
+    /// The watch cannot continue, because its next revision is compacted. The response has
+    /// `canceled` set and revision 0 in its header, as in etcd. The id stays in use until the
+    /// client cancels the watch.
     Compacted {
         watch_id: i64,
         compact_revision: i64,

@@ -1,8 +1,8 @@
 //! The revisions with events for a stream, as reported by the dispatcher.
 //!
-//! Guarantees: the size is bounded, even if the stream is not read. Then revisions are no longer listed, only their
-//! range is stored, and the stream later searches the whole range. Large commits are pinned until the stream has them,
-//! and so are previous key-values while it keeps up.
+//! Guarantees: the size is bounded, even if the stream is not read. Then revisions are no longer
+//! listed, only their range is stored, and the stream later searches the whole range. Large commits
+//! are pinned until the stream has them, and so are previous key-values while it keeps up.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI64, AtomicU64};
@@ -14,7 +14,8 @@ use crate::event_source::CommitPin;
 
 /// Maximum number of listed revisions, and of pinned ones.
 pub(crate) const MAX_MARKS: usize = 256;
-/// Number of pins from which small commits share the newest one. So a stream that is not read delays at most two compactions.
+/// Number of pins from which small commits share the newest one. So a stream that is not read
+/// delays at most two compactions.
 const MAX_SMALL_PINS: usize = 2;
 
 /// Shared by the dispatcher, which adds revisions, and one stream, which removes them.
@@ -73,8 +74,8 @@ impl RevisionQueue {
         self.state.lock().needs_prev_kv = true;
     }
 
-    /// Adds revisions in ascending order, all greater than the previous ones, and keeps their pin if the stream needs it.
-    /// `is_large` describes the last commit. Returns the waker to call.
+    /// Adds revisions in ascending order, all greater than the previous ones, and keeps their pin
+    /// if the stream needs it. `is_large` describes the last commit. Returns the waker to call.
     pub(crate) fn mark_and_pin(
         &self,
         revisions: &[i64],
@@ -110,7 +111,8 @@ impl RevisionQueue {
         state.waker.take()
     }
 
-    /// Adds revisions that were not matched, all greater than the previous ones. Returns the waker to call.
+    /// Adds revisions that were not matched, all greater than the previous ones. Returns the waker
+    /// to call.
     pub(crate) fn mark_unmatched(&self, span: RevisionSpan) -> Option<Waker> {
         let mut state = self.state.lock();
         match &mut state.unlisted {
@@ -134,8 +136,9 @@ impl RevisionQueue {
         self.state.lock().next()
     }
 
-    /// Releases the commits up to `through`. The stream calls it when the cache has its next commits, because until then it
-    /// may also need smaller ones from the store. Returns the pin that it needs for their previous key-values.
+    /// Releases the commits up to `through`. The stream calls it when the cache has its next
+    /// commits, because until then it may also need smaller ones from the store. Returns the pin
+    /// that it needs for their previous key-values.
     pub(crate) fn unpin(&self, through: i64) -> Option<CommitPin> {
         let mut state = self.state.lock();
         let oldest = state.pins.front()?.pin.clone();
@@ -168,8 +171,8 @@ impl RevisionQueue {
         std::mem::swap(&mut self.state.lock().marks, empty);
     }
 
-    /// Replaces `pending`, which was already removed, and the whole content by one range of revisions to search,
-    /// starting at `first`.
+    /// Replaces `pending`, which was already removed, and the whole content by one range of
+    /// revisions to search, starting at `first`.
     pub(crate) fn collapse_to_span(&self, first: i64, pending: &mut VecDeque<i64>) -> RevisionSpan {
         let mut state = self.state.lock();
         let listed = state.marks.back().or(pending.back()).copied();
@@ -188,8 +191,8 @@ impl RevisionQueue {
         span
     }
 
-    /// Records that the stream has searched all revisions up to `through`. Returns the rest of the range. If there is
-    /// none, new revisions are listed again.
+    /// Records that the stream has searched all revisions up to `through`. Returns the rest of the
+    /// range. If there is none, new revisions are listed again.
     pub(crate) fn span_scanned(&self, through: i64) -> Option<RevisionSpan> {
         let mut state = self.state.lock();
         let span = state.unlisted?;

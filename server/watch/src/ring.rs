@@ -1,7 +1,7 @@
 //! The newest commits, shared by all streams.
 //!
-//! Guarantees: contains consecutive revisions up to a maximum size, and at least the newest commit, except for commits that
-//! are too large.
+//! Guarantees: contains consecutive revisions up to a maximum size, and at least the newest commit,
+//! except for commits that are too large.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

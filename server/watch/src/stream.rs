@@ -1,12 +1,14 @@
 //! The watches of one client.
 //!
-//! Guarantees: a watch receives all events of its range exactly once and in order. A revision is never split, except
-//! into fragments. Nothing is read before the client needs it, so a client that does not read never blocks others, and
-//! has at most one bounded response in memory. A watch is only a position: it has no queue of events.
+//! Guarantees: a watch receives all events of its range exactly once and in order. A revision is
+//! never split, except into fragments. Nothing is read before the client needs it, so a client that
+//! does not read never blocks others, and has at most one bounded response in memory. A watch is
+//! only a position: it has no queue of events.
 //!
-//! A watch is synced or unsynced. The synced watches of a stream advance together: the dispatcher lists the revisions with
-//! events for the stream, and the stream assigns them to the watches. An unsynced watch reads commits from its own
-//! position, from the dispatcher's ring or from the store, until it has caught up.
+//! A watch is synced or unsynced. The synced watches of a stream advance together: the dispatcher
+//! lists the revisions with events for the stream, and the stream assigns them to the watches. An
+//! unsynced watch reads commits from its own position, from the dispatcher's ring or from the
+//! store, until it has caught up.
 
 mod batching;
 mod cache_progress;
@@ -52,7 +54,8 @@ pub struct WatchStream {
     pending_revisions: VecDeque<i64>,
     /// The synced watches have received all events up to this revision.
     consumed: i64,
-    /// The unsynced watches in the order in which they are served. It can contain watches that are no longer unsynced.
+    /// The unsynced watches in the order in which they are served. It can contain watches that are
+    /// no longer unsynced.
     unsynced: VecDeque<WatchKey>,
     /// Whether the unsynced watches were tried first the last time.
     unsynced_first: bool,
@@ -107,7 +110,8 @@ impl WatchStream {
         }
     }
 
-    /// Creates a watch. Its start revision can be in the past or in the future. Send the result before any later response.
+    /// Creates a watch. Its start revision can be in the past or in the future. Send the result
+    /// before any later response.
     ///
     /// # Errors
     /// See [`CreateError`]. The stream is unchanged.
@@ -164,7 +168,8 @@ impl WatchStream {
         })
     }
 
-    /// Cancels a watch, which has no further responses. Returns `None` if it does not exist; etcd sends no response then.
+    /// Cancels a watch, which has no further responses. Returns `None` if it does not exist; etcd
+    /// sends no response then.
     pub fn cancel(&mut self, watch_id: i64) -> Option<Cancelled> {
         let key = self.watches.find(watch_id)?;
         self.remove(key);
@@ -177,8 +182,8 @@ impl WatchStream {
         })
     }
 
-    /// Cancels all watches for which `keep` returns false. They have no further responses. `keep` receives key and end as
-    /// in a create request.
+    /// Cancels all watches for which `keep` returns false. They have no further responses. `keep`
+    /// receives key and end as in a create request.
     pub fn retain(&mut self, mut keep: impl FnMut(&[u8], &[u8]) -> bool) -> Vec<Cancelled> {
         let active = self
             .watches
@@ -195,8 +200,9 @@ impl WatchStream {
             .collect()
     }
 
-    /// Requests a progress notification for all watches. It is sent when they have received all events up to the current
-    /// revision. Pending requests get one notification. Without watches there is none.
+    /// Requests a progress notification for all watches. It is sent when they have received all
+    /// events up to the current revision. Pending requests get one notification. Without watches
+    /// there is none.
     pub fn request_progress(&mut self) {
         if self.watches.synced() + self.watches.unsynced() > 0 {
             self.progress.request(self.core.source.revision());
@@ -219,12 +225,14 @@ impl WatchStream {
             || self.batch.next_watch().is_some()
     }
 
-    /// Returns the next response. The future can be dropped without losing responses. Must be awaited in a tokio runtime.
+    /// Returns the next response. The future can be dropped without losing responses. Must be
+    /// awaited in a tokio runtime.
     pub async fn next(&mut self) -> WatchResponse {
         std::future::poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    /// Does the same as [`WatchStream::next`]. If it returns pending, the task is woken when there may be a response.
+    /// Does the same as [`WatchStream::next`]. If it returns pending, the task is woken when there
+    /// may be a response.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<WatchResponse> {
         for _ in 0..MAX_BATCHES_PER_POLL {
             if let Some(response) = self.end_responses.pop_front() {

@@ -1,8 +1,9 @@
-//! Follows the store's commits and notifies the streams with matching watches (etcd: `watchableStore`).
+//! Follows the store's commits and notifies the streams with matching watches (etcd:
+//! `watchableStore`).
 //!
-//! Guarantees: the apply path needs one atomic load per commit, and one wake-up if there are watches. Each change is
-//! matched once. The newest commits are cached for all streams. A compaction does not remove commits that are not matched
-//! yet, unless this takes too long.
+//! Guarantees: the apply path needs one atomic load per commit, and one wake-up if there are
+//! watches. Each change is matched once. The newest commits are cached for all streams. A
+//! compaction does not remove commits that are not matched yet, unless this takes too long.
 
 mod large_commit;
 
@@ -65,7 +66,8 @@ pub(crate) struct Dispatcher {
     /// The queues of all streams are complete up to this revision.
     matched: AtomicI64,
     registry: Mutex<Registry>,
-    /// Held while commits are matched. Contains the position in a large commit of which some parts are matched.
+    /// Held while commits are matched. Contains the position in a large commit of which some parts
+    /// are matched.
     match_position: Mutex<Option<Revision>>,
     /// See [`Options::commit_events`].
     pub(crate) commit_events: usize,
@@ -88,7 +90,8 @@ struct CommitNotifier {
 }
 
 impl WatchableStore {
-    /// Must be called in a tokio runtime. The dispatcher's task exits when this value and all streams are dropped.
+    /// Must be called in a tokio runtime. The dispatcher's task exits when this value and all
+    /// streams are dropped.
     pub fn new(store: Store) -> Self {
         Self::with_options(store, Options::default())
     }
@@ -126,8 +129,8 @@ impl WatchableStore {
     pub(crate) fn commit_callback(&self) -> Arc<dyn Fn(i64) + Send + Sync> {
         let notifier = self.core.notifier.clone();
         Arc::new(move |_| {
-            // This fence pairs with the one in `add_range`: either this function sees the watch, or the
-            // stream sees the new revision.
+            // This fence pairs with the one in `add_range`: either this function sees the watch, or
+            // the stream sees the new revision.
             fence(Ordering::SeqCst);
             if notifier.has_watches.load(Ordering::Relaxed) {
                 notifier.notify.notify_one();
@@ -237,8 +240,8 @@ impl Dispatcher {
         self.disable_notifier_if_idle(&mut registry);
     }
 
-    /// Registers a range of a stream. It is notified at least of all commits that are not matched when
-    /// this returns.
+    /// Registers a range of a stream. It is notified at least of all commits that are not matched
+    /// when this returns.
     pub(crate) fn add_range(&self, id: StreamId, range: KeyRange) {
         let mut wakers = Vec::new();
         let mut registry = self.registry.lock();
@@ -295,8 +298,8 @@ impl Dispatcher {
         self.matched() < self.source.revision()
     }
 
-    /// Matches commits after `matched`. If the first one is large, matches its first part and returns the position of the
-    /// next.
+    /// Matches commits after `matched`. If the first one is large, matches its first part and
+    /// returns the position of the next.
     fn match_commits(
         &self,
         matched: i64,
@@ -319,12 +322,13 @@ impl Dispatcher {
         None
     }
 
-    /// Notifies the streams of the commits after `matched`, or of the revision up to which they are not individually
-    /// available.
+    /// Notifies the streams of the commits after `matched`, or of the revision up to which they are
+    /// not individually available.
     fn publish(&self, matched: i64, result: Result<History, i64>, wakers: &mut Vec<Waker>) {
         let mut registry = self.registry.lock();
         if self.matched() != matched {
-            // Matching was skipped while there were no watches. Then a watch was created, and `matched` has changed.
+            // Matching was skipped while there were no watches. Then a watch was created, and
+            // `matched` has changed.
             return;
         }
         let through = match result {
@@ -358,7 +362,8 @@ impl Dispatcher {
             "invariant violated: revision {revision} is matched with the watches again"
         );
         self.matched.store(revision, Ordering::Release);
-        // The old pin is dropped after the new one exists, so a compaction cannot start between them.
+        // The old pin is dropped after the new one exists, so a compaction cannot start between
+        // them.
         registry.unmatched = (!registry.is_idle()).then(|| self.source.pin(revision));
         registry.take_waiters(revision, wakers);
     }
@@ -379,8 +384,8 @@ impl Dispatcher {
         }
     }
 
-    /// Reads commits for a stream that has not caught up, on a thread for blocking work. With `ranges`, the changes of other
-    /// keys may be missing.
+    /// Reads commits for a stream that has not caught up, on a thread for blocking work. With
+    /// `ranges`, the changes of other keys may be missing.
     pub(crate) fn read_history(
         &self,
         from: i64,
@@ -420,8 +425,8 @@ impl Dispatcher {
             return Box::pin(std::future::ready(read(&*source)));
         }
         let readers = self.readers.clone();
-        // The read needs a separate task. A stream may not be polled for a long time, and would then block a permit
-        // without using it.
+        // The read needs a separate task. A stream may not be polled for a long time, and would
+        // then block a permit without using it.
         let task = tokio::spawn(async move {
             let permit = readers
                 .acquire_owned()

@@ -1,7 +1,8 @@
-//! Finds the watches of a key (`watcherGroup` in etcd's `server/storage/mvcc/watcher_group.go`). Watches with the same
-//! range form a watcher set.
+//! Finds the watches of a key (`watcherGroup` in etcd's `server/storage/mvcc/watcher_group.go`).
+//! Watches with the same range form a watcher set.
 //!
-//! Guarantees: finding the sets of a key costs one hash lookup for all single keys, and a tree search for the ranges.
+//! Guarantees: finding the sets of a key costs one hash lookup for all single keys, and a tree
+//! search for the ranges.
 
 use std::collections::HashMap;
 use std::sync::Arc;

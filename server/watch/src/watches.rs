@@ -1,7 +1,7 @@
 //! The watches of one stream.
 //!
-//! Guarantees: ids are assigned like in etcd (`server/storage/mvcc/watcher.go`). The key of a removed watch stays
-//! invalid, even if its slot is reused.
+//! Guarantees: ids are assigned like in etcd (`server/storage/mvcc/watcher.go`). The key of a
+//! removed watch stays invalid, even if its slot is reused.
 
 use std::collections::HashMap;
 
@@ -18,8 +18,8 @@ pub(crate) struct Watch {
     /// Its index among the watches of the watcher set.
     pub(crate) set_index: u32,
     pub(crate) mode: Mode,
-    /// The first revision that the watch has not received. A synced watch has received all lower revisions, and also
-    /// those up to the position of its stream.
+    /// The first revision that the watch has not received. A synced watch has received all lower
+    /// revisions, and also those up to the position of its stream.
     pub(crate) next: i64,
     /// The revision up to which the client expects no more events. Only assertions read it.
     pub(crate) reported: i64,
@@ -28,7 +28,8 @@ pub(crate) struct Watch {
     pub(crate) prev_kv: bool,
     pub(crate) filters: Filters,
     pub(crate) fragment: bool,
-    /// Whether the watch gets a progress notification at the end of the interval; `None` if it did not request any.
+    /// Whether the watch gets a progress notification at the end of the interval; `None` if it did
+    /// not request any.
     pub(crate) progress_due: Option<bool>,
 }
 
@@ -56,12 +57,14 @@ pub(crate) enum Mode {
     Synced,
     /// By reading older commits until it has caught up.
     Unsynced,
-    /// Not at all, because its next revision is compacted. The id stays in use until the client cancels the watch.
+    /// Not at all, because its next revision is compacted. The id stays in use until the client
+    /// cancels the watch.
     Compacted,
 }
 
 impl Watch {
-    /// Records a response whose first event has the revision `first`, and which has all events up to `through`.
+    /// Records a response whose first event has the revision `first`, and which has all events up
+    /// to `through`.
     pub(crate) fn record_events(&mut self, first: i64, through: i64) {
         assert!(
             self.reported < first && first <= through,
@@ -75,7 +78,8 @@ impl Watch {
         self.reported = self.reported.max(revision);
     }
 
-    /// Returns a number for the options that affect the event list. Watches with the same number share event lists.
+    /// Returns a number for the options that affect the event list. Watches with the same number
+    /// share event lists.
     pub(crate) fn event_list_variant(&self) -> usize {
         usize::from(self.prev_kv) << 2
             | usize::from(self.filters.no_put) << 1

@@ -10,7 +10,8 @@ use super::{BucketArgs, connector, options};
 
 /// Region of an S3 bucket if none is configured.
 const DEFAULT_REGION: &str = "us-east-1";
-/// Domains of the partitions of AWS, by the start of their regions. All other regions belong to the public partition.
+/// Domains of the partitions of AWS, by the start of their regions. All other regions belong to the
+/// public partition.
 const AWS_DOMAINS: [(&str, &str); 7] = [
     ("cn-", "amazonaws.com.cn"),
     ("us-gov-", "amazonaws.com"),
@@ -25,8 +26,8 @@ impl BucketArgs {
     /// Returns these arguments with the region and the endpoint from variables if they have none.
     pub(super) fn or_variables(&self, variable: impl Fn(&str) -> Option<String>) -> Self {
         let first = |names: [&str; 2]| names.into_iter().find_map(&variable);
-        // In a pod with a cloud identity this is the region of its node. The bucket can be in another one, but not in
-        // another partition.
+        // In a pod with a cloud identity this is the region of its node. The bucket can be in
+        // another one, but not in another partition.
         let region = first(["AWS_REGION", "AWS_DEFAULT_REGION"])
             .filter(|region| !self.own_identity || aws_domain(region).is_some());
         let endpoint = || first(["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]);
@@ -45,7 +46,8 @@ fn aws_domain(region: &str) -> Option<&'static str> {
     partition.map(|(_, domain)| *domain)
 }
 
-/// Returns the URL of a service of AWS, unless its region is in the public partition, which `object_store` knows.
+/// Returns the URL of a service of AWS, unless its region is in the public partition, which
+/// `object_store` knows.
 fn aws_url(service: &str, region: &str) -> Option<String> {
     aws_domain(region).map(|domain| format!("https://{service}.{region}.{domain}"))
 }

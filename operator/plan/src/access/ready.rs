@@ -1,4 +1,5 @@
-//! The condition `Ready` of users and roles: whether the cluster has them as their spec requests, and if not, why.
+//! The condition `Ready` of users and roles: whether the cluster has them as their spec requests,
+//! and if not, why.
 
 use metastore_crd::{ConditionType, Permission};
 
@@ -21,8 +22,8 @@ pub fn role_condition(permissions: &[Permission], rejection: Option<&str>) -> Co
     }
 }
 
-/// Returns the condition of a user. `login` is an error if its Secret is invalid, `missing_roles` are requested roles
-/// that do not exist, and `rejection` is the error of the members, if any.
+/// Returns the condition of a user. `login` is an error if its Secret is invalid, `missing_roles`
+/// are requested roles that do not exist, and `rejection` is the error of the members, if any.
 pub fn user_condition(
     login: &Result<LoginMethod, String>,
     missing_roles: &[String],

@@ -1,5 +1,5 @@
-//! Change archives: the condition of a backup whose changes are archived, which backup succeeds it, and when a
-//! replacement is due because its archive can no longer continue. Times are Unix times.
+//! Change archives: the condition of a backup whose changes are archived, which backup succeeds it,
+//! and when a replacement is due because its archive can no longer continue. Times are Unix times.
 
 use k8s_openapi::jiff::Timestamp;
 use metastore_crd::{ConditionType, MetaStoreBackup};
@@ -10,19 +10,20 @@ use crate::{BackupJob, ConditionUpdate, Reason};
 /// Name of the container that archives changes.
 pub const ARCHIVE_CONTAINER: &str = "follow";
 
-/// Time for which an archive may be behind before its schedule is unhealthy. Its pod moves to another node in less.
+/// Time for which an archive may be behind before its schedule is unhealthy. Its pod moves to
+/// another node in less.
 const MAX_DELAY: i64 = 60;
 /// Time for which an archive may be interrupted before a later backup takes over without it.
 const GRACE_PERIOD: i64 = 5 * 60;
-/// Minimum time between two backups that replace one whose archive cannot continue. It doubles with each replacement
-/// that did not help, up to [`RECOVERABLE_BACKOFF`].
+/// Minimum time between two backups that replace one whose archive cannot continue. It doubles with
+/// each replacement that did not help, up to [`RECOVERABLE_BACKOFF`].
 const REPLACEMENT_BACKOFF: i64 = 10 * 60;
 /// Maximum number of times that [`REPLACEMENT_BACKOFF`] doubles.
 const MAX_BACKOFF_DOUBLINGS: u32 = 8;
 /// Like [`REPLACEMENT_BACKOFF`], while no backup has succeeded yet.
 const FIRST_BACKUP_RETRY: i64 = 3600;
-/// Like [`REPLACEMENT_BACKOFF`], while the archive may still recover, and the upper limit of both. If the bucket is unavailable,
-/// another backup would fail as well.
+/// Like [`REPLACEMENT_BACKOFF`], while the archive may still recover, and the upper limit of both.
+/// If the bucket is unavailable, another backup would fail as well.
 const RECOVERABLE_BACKOFF: i64 = 24 * 3600;
 /// Time without a replacement after which the pause starts from [`REPLACEMENT_BACKOFF`] again.
 const BACKOFF_RESET: i64 = 2 * RECOVERABLE_BACKOFF;
@@ -113,8 +114,9 @@ pub fn archive_condition(job: &BackupJob) -> ConditionUpdate {
     continuous_condition(status, reason, message)
 }
 
-/// Returns whether a new Job has to continue the archive. Kubernetes would wait twice as long after each pod that a Job loses.
-/// The former pod may still run: a restore accepts files that overlap, and compares them.
+/// Returns whether a new Job has to continue the archive. Kubernetes would wait twice as long after
+/// each pod that a Job loses. The former pod may still run: a restore accepts files that overlap,
+/// and compares them.
 pub fn needs_new_job(job: &BackupJob) -> bool {
     job.has_lost_pod && job.result.is_none()
 }
@@ -128,9 +130,9 @@ fn continuous_condition(status: Option<bool>, reason: Reason, message: String) -
     ConditionUpdate::new(ConditionType::Continuous, status, reason, message)
 }
 
-/// Returns the later backup of the same schedule that makes this backup's change archive unnecessary. If this archive
-/// had been interrupted for minutes when the later backup started, that one succeeds it even before its own archive
-/// works.
+/// Returns the later backup of the same schedule that makes this backup's change archive
+/// unnecessary. If this archive had been interrupted for minutes when the later backup started,
+/// that one succeeds it even before its own archive works.
 pub fn succeeding_backup<'a>(
     backups: &'a [ScheduledBackup],
     name: &str,
@@ -152,8 +154,8 @@ pub fn succeeding_backup<'a>(
         .max_by_key(|backup| backup.started_at)
 }
 
-/// Returns the time from which a schedule with change archives needs another backup, independent of its cron
-/// expression; `None` while changes are archived or a backup is running.
+/// Returns the time from which a schedule with change archives needs another backup, independent of
+/// its cron expression; `None` while changes are archived or a backup is running.
 pub fn replacement_due_at(backups: &[ScheduledBackup]) -> Option<i64> {
     let Some(last) = last_finished_at(backups) else {
         return Some(0);
@@ -171,13 +173,15 @@ pub fn replacement_due_at(backups: &[ScheduledBackup]) -> Option<i64> {
     }
 }
 
-/// Returns the value of [`ScheduledBackup::replacement`] for a backup that starts now because the archive cannot continue.
-/// Without an earlier successful backup it is no replacement but counts as scheduled.
+/// Returns the value of [`ScheduledBackup::replacement`] for a backup that starts now because the
+/// archive cannot continue. Without an earlier successful backup it is no replacement but counts as
+/// scheduled.
 pub fn next_replacement(backups: &[ScheduledBackup], now: i64) -> u32 {
     let Some(last) = last_finished_at(backups).filter(|_| newest(backups).is_some()) else {
         return 0;
     };
-    // A pause that is longer than required means that the last replacement archived changes for a while.
+    // A pause that is longer than required means that the last replacement archived changes for a
+    // while.
     let replacements = consecutive_replacements(backups);
     let has_helped = now - last >= 2 * replacement_backoff(replacements);
     if has_helped { 1 } else { replacements + 1 }
@@ -208,8 +212,8 @@ fn last_finished_at(backups: &[ScheduledBackup]) -> Option<i64> {
         .map(ScheduledBackup::finished_at)
 }
 
-/// Returns the condition of a schedule whose changes are not archived: unknown at first, and then false, with the time of the
-/// next backup.
+/// Returns the condition of a schedule whose changes are not archived: unknown at first, and then
+/// false, with the time of the next backup.
 pub fn archive_warning(backups: &[ScheduledBackup], now: i64) -> Option<ConditionUpdate> {
     let newest = newest(backups)?;
     let name = &newest.name;

@@ -6,10 +6,10 @@ pub fn copy_name(backup: &str) -> String {
     format!("{backup}{COPY_SUFFIX}")
 }
 
-/// Returns the backup to copy now: the newest successful one, unless it has a copy or a copy is running. If copying
-/// takes longer than the interval of the schedule, some backups are therefore skipped. If the newest backup was deleted
-/// while its copy remains, the backup before it is not copied: that copy would count as newer and displace the other
-/// one.
+/// Returns the backup to copy now: the newest successful one, unless it has a copy or a copy is
+/// running. If copying takes longer than the interval of the schedule, some backups are therefore
+/// skipped. If the newest backup was deleted while its copy remains, the backup before it is not
+/// copied: that copy would count as newer and displace the other one.
 pub fn next<'a>(
     backups: &'a [ScheduledBackup],
     copies: &[ScheduledBackup],

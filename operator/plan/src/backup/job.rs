@@ -1,6 +1,8 @@
-//! The operator's Jobs: their state, and when one is stopped or replaced (docs/decisions/0063-jobs-are-judged-by-their-containers.md).
+//! The operator's Jobs: their state, and when one is stopped or replaced
+//! (docs/decisions/0063-jobs-are-judged-by-their-containers.md).
 //!
-//! The state depends only on the operator's own containers, whatever an admission webhook has added to the pods.
+//! The state depends only on the operator's own containers, whatever an admission webhook has added
+//! to the pods.
 
 mod state;
 
@@ -45,7 +47,8 @@ impl JobInputs {
         }
     }
 
-    /// Returns those of the Job that writes a backup. An unchanged backup has no request, like the Jobs of earlier operators.
+    /// Returns those of the Job that writes a backup. An unchanged backup has no request, like the
+    /// Jobs of earlier operators.
     pub fn for_backup(cluster: Option<&ClusterObject>, backup: &MetaStoreBackup) -> Self {
         let generation = backup.metadata.generation;
         let changed = generation.filter(|generation| *generation > 1);
@@ -66,7 +69,8 @@ pub enum AfterFailure {
 }
 
 impl BackupJob {
-    /// Returns the change that the Job needs now. Other settings do not interrupt its work, but another request does.
+    /// Returns the change that the Job needs now. Other settings do not interrupt its work, but
+    /// another request does.
     pub fn next_change(
         &self,
         desired: &JobInputs,

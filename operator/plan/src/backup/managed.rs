@@ -1,11 +1,12 @@
-//! Which backups a schedule counts and deletes. A GitOps tool may apply a manifest again at any time: that of a backup
-//! which the schedule has deleted, or that of a cluster whose data is lost.
+//! Which backups a schedule counts and deletes. A GitOps tool may apply a manifest again at any
+//! time: that of a backup which the schedule has deleted, or that of a cluster whose data is lost.
 
 use metastore_crd::BackupRetention;
 
 use super::{COPY_SUFFIX, DAY, ScheduledBackup, expired, successful_backups};
 
-/// Time after the creation of a cluster in which its backups displace none of a former cluster with the same name.
+/// Time after the creation of a cluster in which its backups displace none of a former cluster with
+/// the same name.
 const FORMER_CLUSTER_PERIOD: i64 = 30 * DAY;
 /// Allowed difference between clocks, in seconds.
 const MAX_CLOCK_SKEW: i64 = 3600;
@@ -22,9 +23,10 @@ pub(super) fn scheduled_time(backup: &str) -> Option<i64> {
     minutes.parse::<i64>().ok()?.checked_mul(60)
 }
 
-/// Returns whether a backup was created again after its schedule had deleted it: a schedule creates its backups in the
-/// order of their times, and deletes one only after a later one has succeeded. The schedule neither counts nor deletes
-/// such a backup. Its copy would otherwise be the newest one, although its data is old, and displace the others.
+/// Returns whether a backup was created again after its schedule had deleted it: a schedule creates
+/// its backups in the order of their times, and deletes one only after a later one has succeeded.
+/// The schedule neither counts nor deletes such a backup. Its copy would otherwise be the newest
+/// one, although its data is old, and displace the others.
 pub fn is_recreated(backup: &ScheduledBackup, all: &[ScheduledBackup]) -> bool {
     let Some(time) = scheduled_time(&backup.name) else {
         return false;
@@ -37,9 +39,10 @@ pub fn is_recreated(backup: &ScheduledBackup, all: &[ScheduledBackup]) -> bool {
     })
 }
 
-/// Returns whether an expired backup must remain because it belongs to a former cluster with the same name. `created` is
-/// the time when the current cluster was created: it may be empty, and its backups must not displace the last ones with
-/// data. Those of the former cluster are retained as if there were no others.
+/// Returns whether an expired backup must remain because it belongs to a former cluster with the
+/// same name. `created` is the time when the current cluster was created: it may be empty, and its
+/// backups must not displace the last ones with data. Those of the former cluster are retained as
+/// if there were no others.
 pub fn is_needed_for_former_cluster(
     backup: &str,
     all: &[ScheduledBackup],

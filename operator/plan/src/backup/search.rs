@@ -1,4 +1,5 @@
-//! The search for the newest backup of a cluster in a directory, after all objects of Kubernetes were lost.
+//! The search for the newest backup of a cluster in a directory, after all objects of Kubernetes
+//! were lost.
 
 use metastore_crd::BackupSource;
 

@@ -1,5 +1,6 @@
-//! Backups of a schedule whose destination was changed before they had written their file. They may never succeed, so the
-//! schedule deletes them instead of waiting. There is no file to delete, and their destination may not even exist.
+//! Backups of a schedule whose destination was changed before they had written their file. They may
+//! never succeed, so the schedule deletes them instead of waiting. There is no file to delete, and
+//! their destination may not even exist.
 
 use metastore_crd::{Destination, MetaStoreBackup, MetaStoreBackupSchedule};
 
@@ -21,8 +22,8 @@ pub fn is_superseded(schedule: &MetaStoreBackupSchedule, backup: &MetaStoreBacku
         && time_of(schedule, backup).is_some()
 }
 
-/// Returns the scheduled time of the backup that is due now because the last one is superseded. It gives the backup another
-/// name, also within the same minute.
+/// Returns the scheduled time of the backup that is due now because the last one is superseded. It
+/// gives the backup another name, also within the same minute.
 pub fn retry_time(
     schedule: &MetaStoreBackupSchedule,
     backups: &[MetaStoreBackup],

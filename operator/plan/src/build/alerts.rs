@@ -1,8 +1,8 @@
-//! Alerts for the members of one cluster. Names and thresholds are those of etcd's own alerts, so that users' knowledge
-//! of them applies.
+//! Alerts for the members of one cluster. Names and thresholds are those of etcd's own alerts, so
+//! that users' knowledge of them applies.
 //!
-//! The labels `pod` and `instance` identify a member. A member without a pod has no series at all, so the number of
-//! members comes from the others.
+//! The labels `pod` and `instance` identify a member. A member without a pod has no series at all,
+//! so the number of members comes from the others.
 
 use serde_json::{Value, json};
 
@@ -135,7 +135,8 @@ const ALERTS: &[Alert] = &[
         name: "etcdDatabaseHighFragmentationRatio",
         severity: Warning,
         minutes: 10,
-        // Members of earlier versions have no metric for the history, and subtract it from the size in use.
+        // Members of earlier versions have no metric for the history, and subtract it from the size
+        // in use.
         condition: "((last_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{$job}[5m]) \
             - last_over_time(metastore_store_history_bytes{$job}[5m]) \
             or last_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{$job}[5m])) > 104857600) \
@@ -244,8 +245,8 @@ macro_rules! failed_requests_above {
 const FAILED_REQUESTS_ABOVE_1: &str = failed_requests_above!("1");
 const FAILED_REQUESTS_ABOVE_5: &str = failed_requests_above!("5");
 
-/// Returns the groups of a PrometheusRule for the members with this job label. Each alert links to its heading on the
-/// page `runbooks`, if that is not empty.
+/// Returns the groups of a PrometheusRule for the members with this job label. Each alert links to
+/// its heading on the page `runbooks`, if that is not empty.
 pub(super) fn groups(job: &str, runbooks: &str) -> Value {
     let rule = |alert| rule(alert, job, runbooks);
     let rules: Vec<_> = ALERTS.iter().map(rule).collect();

@@ -1,8 +1,9 @@
-//! Jobs that create, verify, copy, restore and delete backups. Their pods run the binary `metastore-archive` from the
-//! members' image.
+//! Jobs that create, verify, copy, restore and delete backups. Their pods run the binary
+//! `metastore-archive` from the members' image.
 //!
-//! The pods have the members' security settings and no Kubernetes token, and no service selects them. Credentials are
-//! passed by reference. A Job is tried four times and kept for a day, so that users can read its logs.
+//! The pods have the members' security settings and no Kubernetes token, and no service selects
+//! them. Credentials are passed by reference. A Job is tried four times and kept for a day, so that
+//! users can read its logs.
 
 mod access;
 mod change_archive;
@@ -46,14 +47,17 @@ const CLAIM_LABEL: &str = "metastore.io/backups";
 const OPERATOR_VOLUME: &str = "operator";
 /// Mount path of the operator's client certificate.
 const TLS_MOUNT: &str = "/etc/metastore/operator";
-/// Label that makes Azure give a pod the identity of its service account. Other clouds need no label.
+/// Label that makes Azure give a pod the identity of its service account. Other clouds need no
+/// label.
 const AZURE_IDENTITY: &str = "azure.workload.identity/use";
 /// Variables with the proxy for HTTP and its exceptions, in upper or lower case.
 const PROXY_ENV: [&str; 4] = ["HTTPS_PROXY", "HTTP_PROXY", "ALL_PROXY", "NO_PROXY"];
-/// Labels that Kubernetes gives the pods of a Job itself, and others with this prefix. It rejects a Job that sets them.
+/// Labels that Kubernetes gives the pods of a Job itself, and others with this prefix. It rejects a
+/// Job that sets them.
 const JOB_LABELS: [&str; 2] = ["job-name", "controller-uid"];
 const JOB_LABEL_PREFIX: &str = "batch.kubernetes.io/";
-/// Prefix of annotations that name a container. Kubernetes rejects them in a pod without this container.
+/// Prefix of annotations that name a container. Kubernetes rejects them in a pod without this
+/// container.
 pub(super) const APPARMOR_PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
 /// A condition that the pods of Jobs and of a recovery never have.
 pub(super) const SERVES_CONDITION: &str = "metastore.io/serves-clients";
@@ -78,7 +82,8 @@ pub fn restore_name(cluster: &ClusterObject) -> String {
     format!("{}-restore", cluster.name)
 }
 
-/// Returns the arguments with which a container connects to the members, and its access to the backup file.
+/// Returns the arguments with which a container connects to the members, and its access to the
+/// backup file.
 fn member_arguments(
     cluster: &ClusterObject,
     verb: &str,
@@ -101,8 +106,8 @@ fn member_arguments(
     (arguments, access)
 }
 
-/// Returns the volume with the operator's certificate and the CAs that it trusts: those of both issuers while members may present
-/// certificates of either.
+/// Returns the volume with the operator's certificate and the CAs that it trusts: those of both
+/// issuers while members may present certificates of either.
 fn operator_certificate(cluster: &ClusterObject) -> Value {
     let operator = secrets(cluster).operator;
     let trust = trust_secret(cluster).filter(|_| cluster.issuer_change.trusts_both());
@@ -120,8 +125,8 @@ fn operator_certificate(cluster: &ClusterObject) -> Value {
     json!({ "name": OPERATOR_VOLUME, "projected": { "sources": sources, "defaultMode": 0o440 } })
 }
 
-/// Returns the Job that creates a backup and, if requested, verifies it. `members` are the pods to request the data
-/// from.
+/// Returns the Job that creates a backup and, if requested, verifies it. `members` are the pods to
+/// request the data from.
 pub fn save(cluster: &ClusterObject, backup: &MetaStoreBackup, members: &[String]) -> Value {
     let file = backup_destination(backup);
     let verify = backup.spec.verify.then(|| {
@@ -169,8 +174,8 @@ pub fn remove(cluster: &ClusterObject, backup: &MetaStoreBackup) -> Value {
     )
 }
 
-/// Returns the claim of the first member and the Job that restores a backup into it. `operator` is the user as which
-/// members authenticate the operator.
+/// Returns the claim of the first member and the Job that restores a backup into it. `operator` is
+/// the user as which members authenticate the operator.
 pub fn restore(
     cluster: &ClusterObject,
     source: &BackupSource,
@@ -189,8 +194,8 @@ fn bootstrap_job(cluster: &ClusterObject, pod: &Value) -> Value {
     with_inputs(job, JobInputs::for_bootstrap(cluster))
 }
 
-/// Returns the argument with which that Job marks the volume. It identifies the source, too: the complete data of a former
-/// source must not count as that of the current one.
+/// Returns the argument with which that Job marks the volume. It identifies the source, too: the
+/// complete data of a former source must not count as that of the current one.
 fn marker_argument(cluster: &ClusterObject) -> String {
     let request = JobInputs::for_bootstrap(cluster).request;
     format!("--cluster={}/{}", cluster.uid, request.unwrap_or_default())
@@ -205,8 +210,8 @@ pub fn first_claim(cluster: &ClusterObject) -> Value {
     claim
 }
 
-/// Returns a pod that restores a backup into the first member's volume; `flags` are those of `metastore snapshot
-/// restore`.
+/// Returns a pod that restores a backup into the first member's volume; `flags` are those of
+/// `metastore snapshot restore`.
 fn restore_pod(
     cluster: &ClusterObject,
     arguments: &[String],
@@ -283,8 +288,8 @@ fn recovery_target_flag(until: &RecoveryTarget) -> Option<String> {
     time.or_else(|| revision.map(|revision| format!("--until-revision={revision}")))
 }
 
-/// Returns the flags of `metastore snapshot restore` for a cluster that consists of the first member. The token makes
-/// the cluster ID unique.
+/// Returns the flags of `metastore snapshot restore` for a cluster that consists of the first
+/// member. The token makes the cluster ID unique.
 fn restore_flags(
     cluster: &ClusterObject,
     token: &str,
@@ -331,13 +336,15 @@ fn container(
         "envFrom": access.env_from,
         "securityContext": restricted_security_context(),
         "resources": small_resources(cluster),
-        // The operator reads the result from the termination message. After a crash this is the end of the log.
+        // The operator reads the result from the termination message. After a crash this is the end
+        // of the log.
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "volumeMounts": access.mounts,
     })
 }
 
-/// Returns the members' environment variables that name a proxy. `metastore-archive` uses it for buckets.
+/// Returns the members' environment variables that name a proxy. `metastore-archive` uses it for
+/// buckets.
 fn proxy_env(cluster: &ClusterObject) -> impl Iterator<Item = Value> {
     let variables = cluster.spec.pod.env.iter().filter(|variable| {
         let mut names = PROXY_ENV.iter();
@@ -346,8 +353,8 @@ fn proxy_env(cluster: &ClusterObject) -> impl Iterator<Item = Value> {
     variables.map(|variable| json!(variable))
 }
 
-/// Returns a pod template with the members' scheduling rules, except that it may share a node with a member. It has the labels and
-/// annotations in the cluster's spec, which policies may require.
+/// Returns a pod template with the members' scheduling rules, except that it may share a node with
+/// a member. It has the labels and annotations in the cluster's spec, which policies may require.
 fn pod(
     cluster: &ClusterObject,
     init_containers: &[Value],
@@ -371,15 +378,16 @@ fn pod(
     });
     annotations.retain(|name, _| !name.starts_with(APPARMOR_PREFIX));
     if !labels.is_empty() {
-        // A Service may select the members by these labels. It sends no requests to a pod that is not ready.
+        // A Service may select the members by these labels. It sends no requests to a pod that is
+        // not ready.
         spec["readinessGates"] = json!([{ "conditionType": SERVES_CONDITION }]);
     }
     let mut labels = json!(labels);
     labels[NAME_LABEL] = json!(ARCHIVE_NAME);
     if let Some(claim) = &access.claim {
         labels[CLAIM_LABEL] = json!(claim);
-        // Many volumes can be attached to one node at a time, and the pod that archives changes uses its volume
-        // permanently.
+        // Many volumes can be attached to one node at a time, and the pod that archives changes
+        // uses its volume permanently.
         let selector = json!({ "matchLabels": { CLAIM_LABEL: claim } });
         let affinity_term =
             json!({ "topologyKey": "kubernetes.io/hostname", "labelSelector": selector });

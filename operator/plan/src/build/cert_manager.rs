@@ -1,5 +1,5 @@
-//! The certificates of a cluster as objects of cert-manager. It writes them into the same Secrets that the operator
-//! would use.
+//! The certificates of a cluster as objects of cert-manager. It writes them into the same Secrets
+//! that the operator would use.
 
 use std::net::IpAddr;
 
@@ -14,7 +14,8 @@ use crate::names::CLUSTER_LABEL;
 const API_VERSION: &str = "cert-manager.io/v1";
 const KIND: &str = "Certificate";
 
-/// Returns one `Certificate` for each that the cluster needs; none unless the spec requests cert-manager.
+/// Returns one `Certificate` for each that the cluster needs; none unless the spec requests
+/// cert-manager.
 pub fn certificate_objects(cluster: &ClusterObject) -> Vec<Value> {
     let object = |certificate: Certificate| {
         let mut spec = certificate_spec(certificate_issuer(cluster, &certificate)?, &certificate);
@@ -29,7 +30,8 @@ pub fn certificate_objects(cluster: &ClusterObject) -> Vec<Value> {
     certificates.filter_map(object).collect()
 }
 
-/// Returns the issuer of cert-manager that signs a certificate; `None` unless the spec requests cert-manager.
+/// Returns the issuer of cert-manager that signs a certificate; `None` unless the spec requests
+/// cert-manager.
 pub fn certificate_issuer<'a>(
     cluster: &'a ClusterObject,
     certificate: &Certificate,
@@ -42,7 +44,8 @@ pub fn certificate_issuer<'a>(
     })
 }
 
-/// Returns the objects with which cert-manager would fill the Secrets that the operator fills, without their contents.
+/// Returns the objects with which cert-manager would fill the Secrets that the operator fills,
+/// without their contents.
 pub(crate) fn competing_certificate_objects(cluster: &ClusterObject) -> Vec<Value> {
     let object = |certificate: Certificate| {
         cluster_object(cluster, API_VERSION, KIND, &certificate.secret, json!({}))
@@ -50,8 +53,8 @@ pub(crate) fn competing_certificate_objects(cluster: &ClusterObject) -> Vec<Valu
     certificates(cluster).into_iter().map(object).collect()
 }
 
-/// Returns the `Certificate` for the client certificate of a user; `None` unless the spec requests cert-manager. `metadata`
-/// contains its name and owner.
+/// Returns the `Certificate` for the client certificate of a user; `None` unless the spec requests
+/// cert-manager. `metadata` contains its name and owner.
 pub fn user_certificate_object(
     cluster: &ClusterObject,
     certificate: &Certificate,

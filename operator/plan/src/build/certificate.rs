@@ -28,8 +28,8 @@ pub fn ca_secret(cluster: &ClusterObject, peer: bool) -> String {
     issuer_secret(cluster, if peer { "peer-ca" } else { "ca" })
 }
 
-/// Returns the name of the Secret with the CAs of both issuers, which members trust while the issuer is being changed; `None` at all
-/// other times.
+/// Returns the name of the Secret with the CAs of both issuers, which members trust while the
+/// issuer is being changed; `None` at all other times.
 pub fn trust_secret(cluster: &ClusterObject) -> Option<String> {
     let other = cluster.with_other_issuer()?;
     let next = cluster.issuer_change.number.max(other.issuer_change.number);
@@ -41,8 +41,8 @@ pub fn client_secret(cluster: &ClusterObject) -> String {
     format!("{}-client-tls", cluster.name)
 }
 
-/// Returns the name of the Secret from which the operator copies that client certificate; `None` if its issuer fills the Secret
-/// itself, or if the user provides all certificates.
+/// Returns the name of the Secret from which the operator copies that client certificate; `None` if
+/// its issuer fills the Secret itself, or if the user provides all certificates.
 pub fn client_secret_source(cluster: &ClusterObject) -> Option<String> {
     let cluster = cluster.with_issuer_for_clients();
     let tls = &cluster.spec.tls;

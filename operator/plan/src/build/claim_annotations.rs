@@ -1,5 +1,5 @@
-//! Annotations of claims. A volume can outlive its cluster and the cluster's status, so what the status records about a
-//! volume is recorded on its claim as well.
+//! Annotations of claims. A volume can outlive its cluster and the cluster's status, so what the
+//! status records about a volume is recorded on its claim as well.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +12,14 @@ use crate::{Claim, ObservedCluster, Ordinal, VolumeContent};
 
 /// Annotation of a claim with data from before a recovery.
 pub const RETAINED_ANNOTATION: &str = "metastore.io/kept";
-/// Annotation of a claim that is older than its cluster: the UID of the cluster whose member uses it now.
+/// Annotation of a claim that is older than its cluster: the UID of the cluster whose member uses
+/// it now.
 pub const USED_BY_ANNOTATION: &str = "metastore.io/taken-up-by";
-/// Annotation of a claim with the size that a spec has requested for it. The operator replaces such a claim if the spec requests a
-/// smaller size later.
+/// Annotation of a claim with the size that a spec has requested for it. The operator replaces such
+/// a claim if the spec requests a smaller size later.
 pub const SIZE_ANNOTATION: &str = "metastore.io/storage-size";
-/// Annotation of a claim with the DNS name of the member for which its volume was made. A copy of the claim keeps it.
+/// Annotation of a claim with the DNS name of the member for which its volume was made. A copy of
+/// the claim keeps it.
 pub const HOST_ANNOTATION: &str = "metastore.io/host";
 
 /// Returns patches, by ordinal, for claims without the annotations that they should have.
@@ -50,20 +52,23 @@ fn patch(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Option<
     (!annotations.is_empty()).then_some(patch)
 }
 
-/// Returns the patch that marks a copied claim as the cluster's own; `None` if the ordinal has no claim.
+/// Returns the patch that marks a copied claim as the cluster's own; `None` if the ordinal has no
+/// claim.
 pub fn own_host_patch(observed: &ObservedCluster, ordinal: Ordinal) -> Option<Value> {
     let uid = &observed.claims.get(&ordinal)?.uid;
     let annotations = json!({ HOST_ANNOTATION: member_host(&observed.cluster, ordinal) });
     Some(json!({ "metadata": { "uid": uid, "annotations": annotations } }))
 }
 
-/// Returns the host with which a claim has to be annotated. What a pod has found on a copied volume must outlive the pod.
+/// Returns the host with which a claim has to be annotated. What a pod has found on a copied volume
+/// must outlive the pod.
 fn new_host(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Option<String> {
     if let Some(host) = reported_host(observed, ordinal) {
         return (claim.host.as_deref() != Some(host)).then(|| host.to_owned());
     }
     let cluster = &observed.cluster;
-    // An earlier operator may have hibernated the cluster. Then only the record shows which volumes are the members'.
+    // An earlier operator may have hibernated the cluster. Then only the record shows which volumes
+    // are the members'.
     let is_hibernated_member = cluster.spec.hibernated
         && observed.record.members.contains(&ordinal)
         && (claim.created >= cluster.created || claim.has_used_by_annotation);
@@ -71,7 +76,8 @@ fn new_host(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Opti
     (claim.host.is_none() && is_own).then(|| member_host(cluster, ordinal))
 }
 
-/// Returns whether the volume contains the data of the current member with this ordinal, not that of another cluster.
+/// Returns whether the volume contains the data of the current member with this ordinal, not that
+/// of another cluster.
 fn is_in_use(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let member = observed.member(ordinal).map(|member| member.id);
     let pod = observed.pods.get(&ordinal).filter(|_| member.is_some());

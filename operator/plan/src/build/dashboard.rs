@@ -1,4 +1,5 @@
-//! A Grafana dashboard for one cluster. Effects that clients notice come first, possible causes after them.
+//! A Grafana dashboard for one cluster. Effects that clients notice come first, possible causes
+//! after them.
 
 use serde_json::{Value, json};
 

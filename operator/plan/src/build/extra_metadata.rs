@@ -1,5 +1,6 @@
-//! The labels and annotations of `extraMetadata` on claims and Secrets. The operator does not apply these objects again, so an
-//! annotation records what it has added: only that is removed when the spec no longer has it.
+//! The labels and annotations of `extraMetadata` on claims and Secrets. The operator does not apply
+//! these objects again, so an annotation records what it has added: only that is removed when the
+//! spec no longer has it.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use metastore_crd::Metadata;
 use serde_json::{Map, Value, json};
 
-/// Annotation with the labels and annotations that the operator has added for `extraMetadata`, as JSON.
+/// Annotation with the labels and annotations that the operator has added for `extraMetadata`, as
+/// JSON.
 pub const EXTRA_METADATA_ANNOTATION: &str = "metastore.io/extra-metadata";
 
 /// Adds labels and annotations to the metadata of an object that is about to be written.
@@ -29,7 +31,8 @@ pub fn recorded_metadata(actual: &ObjectMeta) -> Metadata {
     record.unwrap_or_default()
 }
 
-/// Returns the merge patch that gives an object the `desired` labels and annotations; `None` if it has them.
+/// Returns the merge patch that gives an object the `desired` labels and annotations; `None` if it
+/// has them.
 pub(crate) fn metadata_patch(desired: &Metadata, actual: &ObjectMeta) -> Option<Value> {
     let former = recorded_metadata(actual);
     let labels = changes(&former.labels, &desired.labels, actual.labels.as_ref());

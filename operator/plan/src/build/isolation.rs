@@ -1,6 +1,7 @@
-//! The pod in which the surviving member becomes the only member. It is a member's pod that runs once with
-//! `--force-new-cluster`. No service sends it requests, so clients cannot write to it. A scheduling gate holds it back:
-//! nothing else could keep a pod that an outdated request created from running next to the member itself.
+//! The pod in which the surviving member becomes the only member. It is a member's pod that runs
+//! once with `--force-new-cluster`. No service sends it requests, so clients cannot write to it. A
+//! scheduling gate holds it back: nothing else could keep a pod that an outdated request created
+//! from running next to the member itself.
 
 use metastore_crd::{RESERVED_LABELS, RESERVED_PREFIX};
 use serde_json::{Map, Value, json};
@@ -14,8 +15,8 @@ pub fn isolation_pod_name(cluster: &ClusterObject) -> String {
     format!("{}-recovery", cluster.name)
 }
 
-/// Returns that pod for the member with this ordinal. `last` is the template that all members ran last; without it the
-/// template follows from the spec, which may never have run.
+/// Returns that pod for the member with this ordinal. `last` is the template that all members ran
+/// last; without it the template follows from the spec, which may never have run.
 pub fn isolation_pod(
     cluster: &ClusterObject,
     survivor: Ordinal,

@@ -1,5 +1,5 @@
-//! Objects for Prometheus and Grafana. The operator finds out when it applies them whether the CRDs of the Prometheus
-//! operator are installed.
+//! Objects for Prometheus and Grafana. The operator finds out when it applies them whether the CRDs
+//! of the Prometheus operator are installed.
 
 use serde_json::{Value, json};
 
@@ -10,12 +10,12 @@ use crate::ClusterObject;
 
 const MONITORING_API_VERSION: &str = "monitoring.coreos.com/v1";
 
-/// Returns, if monitoring is enabled, a ConfigMap with a dashboard, and after it a PodMonitor and a PrometheusRule,
-/// which need the CRDs of the Prometheus operator. `runbooks` is the URL of the page that explains the alerts, or
-/// empty.
+/// Returns, if monitoring is enabled, a ConfigMap with a dashboard, and after it a PodMonitor and a
+/// PrometheusRule, which need the CRDs of the Prometheus operator. `runbooks` is the URL of the
+/// page that explains the alerts, or empty.
 ///
-/// The monitor's name determines the job label, `<namespace>/<cluster>-etcd`: the alert rules and dashboards of etcd
-/// select jobs that contain `etcd`.
+/// The monitor's name determines the job label, `<namespace>/<cluster>-etcd`: the alert rules and
+/// dashboards of etcd select jobs that contain `etcd`.
 pub fn monitoring_objects(cluster: &ClusterObject, runbooks: &str) -> Vec<Value> {
     let monitoring = &cluster.spec.monitoring;
     if !monitoring.enabled {
@@ -27,7 +27,8 @@ pub fn monitoring_objects(cluster: &ClusterObject, runbooks: &str) -> Vec<Value>
         "selector": { "matchLabels": selector(cluster) },
         "podMetricsEndpoints": [{
             "port": "metrics",
-            // A restarted member has another address. With its pod's name as the instance its series continue.
+            // A restarted member has another address. With its pod's name as the instance its
+            // series continue.
             "relabelings": [{ "sourceLabels": ["__meta_kubernetes_pod_name"], "targetLabel": "instance" }],
         }],
     }});

@@ -1,5 +1,5 @@
-//! Checks to which cluster an object belongs. Another object in the namespace may already have a name that the cluster
-//! needs.
+//! Checks to which cluster an object belongs. Another object in the namespace may already have a
+//! name that the cluster needs.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
@@ -16,10 +16,10 @@ pub fn is_same_object(desired: &Value, actual: &ObjectMeta) -> bool {
     ownership_conflict(desired, actual).is_none()
 }
 
-/// Returns why an existing object is not the desired one. It is the desired one if it has the same owner, or the label
-/// of the same cluster. The label outlives the owner, so objects that were retained on purpose, or restored with the
-/// cluster, are adopted. An object that is still owned by a deleted cluster of the same name is not adopted, because
-/// Kubernetes will delete it.
+/// Returns why an existing object is not the desired one. It is the desired one if it has the same
+/// owner, or the label of the same cluster. The label outlives the owner, so objects that were
+/// retained on purpose, or restored with the cluster, are adopted. An object that is still owned by
+/// a deleted cluster of the same name is not adopted, because Kubernetes will delete it.
 pub fn ownership_conflict(desired: &Value, actual: &ObjectMeta) -> Option<ConflictCause> {
     let desired = &desired["metadata"];
     let owner = desired["ownerReferences"][0]["uid"].as_str();
@@ -42,8 +42,8 @@ pub fn is_owned_by(cluster: &ClusterObject, actual: &ObjectMeta) -> bool {
     is_same_object(&json!({ "metadata": object_meta(cluster, "") }), actual)
 }
 
-/// Returns the merge patch that makes the cluster the owner of one of its objects; `None` if that has an owner. Tools such as
-/// Velero restore objects without their owners.
+/// Returns the merge patch that makes the cluster the owner of one of its objects; `None` if that
+/// has an owner. Tools such as Velero restore objects without their owners.
 pub(crate) fn owner_patch(cluster: &ClusterObject, actual: &ObjectMeta) -> Option<Value> {
     let has_owner = actual.owner_references.iter().flatten().next().is_some();
     let owners = object_meta(cluster, "").owner_references;
@@ -51,8 +51,8 @@ pub(crate) fn owner_patch(cluster: &ClusterObject, actual: &ObjectMeta) -> Optio
     (!has_owner && is_owned_by(cluster, actual)).then_some(patch)
 }
 
-/// Returns the objects that a new cluster, or its StatefulSet, is about to create, without their contents. None of
-/// these names may be in use.
+/// Returns the objects that a new cluster, or its StatefulSet, is about to create, without their
+/// contents. None of these names may be in use.
 pub fn expected_objects(cluster: &ClusterObject) -> Vec<Value> {
     let name = &cluster.name;
     let spec = &cluster.spec;

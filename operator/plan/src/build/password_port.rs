@@ -1,8 +1,10 @@
-//! The port for TLS clients without a certificate (`tls.client.passwordPort`). A member either requires certificates or ignores them,
-//! and it authenticates the operator and the Jobs by theirs. So the gRPC proxy serves this port, next to each member
+//! The port for TLS clients without a certificate (`tls.client.passwordPort`). A member either
+//! requires certificates or ignores them, and it authenticates the operator and the Jobs by theirs.
+//! So the gRPC proxy serves this port, next to each member
 //! (docs/decisions/0062-a-port-for-passwords.md).
 //!
-//! Only passwords protect the port. Pods get it after authentication is enabled, which stays enabled while any pod has it.
+//! Only passwords protect the port. Pods get it after authentication is enabled, which stays
+//! enabled while any pod has it.
 
 use serde_json::{Value, json};
 

@@ -1,9 +1,10 @@
-//! The pod of a member. Its main container needs only the metastore binary: flags from the spec and, on an empty
-//! volume, the initial cluster from two annotations of the pod.
+//! The pod of a member. Its main container needs only the metastore binary: flags from the spec
+//! and, on an empty volume, the initial cluster from two annotations of the pod.
 //!
-//! Two init containers run before it. `volume` reports what the volume contains. `identity` exits immediately if the
-//! volume contains a member's data. Otherwise it waits until an annotation of the pod has the volume's ID
-//! (docs/decisions/0022-identity-and-volume.md). It also waits while an annotation names the pod as halted.
+//! Two init containers run before it. `volume` reports what the volume contains. `identity` exits
+//! immediately if the volume contains a member's data. Otherwise it waits until an annotation of
+//! the pod has the volume's ID (docs/decisions/0022-identity-and-volume.md). It also waits while an
+//! annotation names the pod as halted.
 
 use metastore_crd::{CompactionMode, Jwt, Spread};
 use serde_json::{Value, json};
@@ -26,7 +27,8 @@ pub const ASSIGNED_VOLUME_ANNOTATION: &str = "metastore.io/volume";
 pub const INITIAL_CLUSTER_ANNOTATION: &str = "metastore.io/initial-cluster";
 /// Annotation with the value of `--initial-cluster-state` for a new member.
 pub const INITIAL_CLUSTER_STATE_ANNOTATION: &str = "metastore.io/initial-cluster-state";
-/// Annotation with the incarnation of the data that the pod uses; absent until the first in-place restore.
+/// Annotation with the incarnation of the data that the pod uses; absent until the first in-place
+/// restore.
 pub const INCARNATION_ANNOTATION: &str = "metastore.io/incarnation";
 /// Annotation with the name of the pod that must not start its member.
 pub const HALTED_ANNOTATION: &str = "metastore.io/halted";
@@ -43,12 +45,13 @@ const DATA_DIR: &str = "/var/lib/metastore/data";
 const IDENTITY_MOUNT: &str = "/etc/metastore/identity";
 const ASSIGNED_FILE: &str = "/etc/metastore/identity/volume";
 const TOKEN_KEY_MOUNT: &str = "/etc/metastore/tokens";
-/// Seconds for which a member continues to serve after its pod's deletion was requested. Meanwhile all nodes stop
-/// routing clients to it, and the operator transfers its leadership. Only then does it receive SIGTERM.
+/// Seconds for which a member continues to serve after its pod's deletion was requested. Meanwhile
+/// all nodes stop routing clients to it, and the operator transfers its leadership. Only then does
+/// it receive SIGTERM.
 const PRE_STOP_DELAY_SECONDS: u32 = 5;
 
-/// Returns the value of `--initial-cluster` for these members. Each URL must be the one that the other members have, or
-/// they reject the new member.
+/// Returns the value of `--initial-cluster` for these members. Each URL must be the one that the
+/// other members have, or they reject the new member.
 pub fn initial_cluster(observed: &ObservedCluster, members: &[Ordinal]) -> String {
     let cluster = &observed.cluster;
     let member = |ordinal: &Ordinal| {
@@ -67,15 +70,15 @@ pub(super) fn template_with_hash(cluster: &ClusterObject) -> Value {
     let mut template = template(cluster);
     let annotations = &mut template["metadata"]["annotations"];
     annotations[TEMPLATE_ANNOTATION] = json!(template_hash(cluster));
-    // The kubelet may start the member's container with the annotations from before the operator assigned a volume.
-    // With this value such a member finds no cluster to join and exits instead of bootstrapping a new cluster, and the
-    // restarted container reads the new annotations.
+    // The kubelet may start the member's container with the annotations from before the operator
+    // assigned a volume. With this value such a member finds no cluster to join and exits instead
+    // of bootstrapping a new cluster, and the restarted container reads the new annotations.
     annotations[INITIAL_CLUSTER_STATE_ANNOTATION] = json!("existing");
     template
 }
 
-/// Returns the template with the user's patch. An invalid patch is left out, and no step applies the result
-/// ([`super::patch_error`]).
+/// Returns the template with the user's patch. An invalid patch is left out, and no step applies
+/// the result ([`super::patch_error`]).
 pub fn template(cluster: &ClusterObject) -> Value {
     let base = base_template(cluster);
     let patch = cluster.spec.pod.template.as_ref();
@@ -156,15 +159,16 @@ fn zones(cluster: &ClusterObject) -> Value {
     constraint
 }
 
-/// Returns the container that reports the volume's content, after it switched the volume to the pod's incarnation.
+/// Returns the container that reports the volume's content, after it switched the volume to the
+/// pod's incarnation.
 fn inspect_volume_container(cluster: &ClusterObject) -> Value {
     let mut container = volume_container(cluster, VOLUME_CONTAINER, "look", "/dev/termination-log");
     container["env"] = json!([annotation_variable("INCARNATION", INCARNATION_ANNOTATION)]);
     container
 }
 
-/// Returns the container that delays a member on an empty volume until a volume is assigned, and a halted member until
-/// it may run.
+/// Returns the container that delays a member on an empty volume until a volume is assigned, and a
+/// halted member until it may run.
 fn wait_for_volume_container(cluster: &ClusterObject) -> Value {
     let mut container = volume_container(cluster, "identity", "wait", ASSIGNED_FILE);
     container["env"] = json!([
@@ -198,8 +202,8 @@ pub(super) fn resources(cluster: &ClusterObject) -> Value {
     json!(cluster.spec.resources.clone().unwrap_or_default())
 }
 
-/// An init container has the member's resources, so that every quota and LimitRange that admits the member admits it, too. That costs
-/// nothing: Kubernetes counts the larger of both, not their sum.
+/// An init container has the member's resources, so that every quota and LimitRange that admits the
+/// member admits it, too. That costs nothing: Kubernetes counts the larger of both, not their sum.
 fn init_resources(cluster: &ClusterObject) -> Value {
     if cluster.template_revision == TemplateRevision::FixedInitResources {
         json!({ "requests": { "cpu": "10m", "memory": "16Mi" }, "limits": { "memory": "32Mi" } })
@@ -373,10 +377,10 @@ fn jwt_flag(jwt: &Jwt) -> String {
     format!("jwt,sign-method={method},priv-key={TOKEN_KEY_MOUNT}/tls.key,ttl={seconds}s")
 }
 
-/// Members do not check that a peer's address matches its certificate: all members share one certificate, and the
-/// reverse lookup of a pod's address also returns the names of its other services. The operator's peer CA signs
-/// certificates of members only. An issuer of cert-manager may sign client certificates as well, so there members check
-/// the common name.
+/// Members do not check that a peer's address matches its certificate: all members share one
+/// certificate, and the reverse lookup of a pod's address also returns the names of its other
+/// services. The operator's peer CA signs certificates of members only. An issuer of cert-manager
+/// may sign client certificates as well, so there members check the common name.
 fn tls_flags(cluster: &ClusterObject) -> Vec<(&'static str, String)> {
     let file = |side: &str, name: &str| format!("/etc/metastore/{side}/{name}");
     let trusted = |side: &str| {
@@ -403,8 +407,8 @@ fn tls_flags(cluster: &ClusterObject) -> Vec<(&'static str, String)> {
     flags
 }
 
-/// The common names in certificates that a user provides are unknown. Members therefore check none as long as some of them may present
-/// such a certificate.
+/// The common names in certificates that a user provides are unknown. Members therefore check none
+/// as long as some of them may present such a certificate.
 fn verifies_peer_names(cluster: &ClusterObject) -> bool {
     let trusts_both = cluster.issuer_change.trusts_both();
     let other = cluster.with_other_issuer().filter(|_| trusts_both);

@@ -1,7 +1,8 @@
-//! Applies `pod.template` to the members' pod template, like a strategic merge patch (docs/decisions/0061-one-patch-of-the-pod-template.md).
+//! Applies `pod.template` to the members' pod template, like a strategic merge patch
+//! (docs/decisions/0061-one-patch-of-the-pod-template.md).
 //!
-//! `DeepMerge` of k8s-openapi cannot do that: it removes nothing, and it resets each required field that a patch leaves out, such as
-//! `whenUnsatisfiable` of a constraint whose `maxSkew` is changed.
+//! `DeepMerge` of k8s-openapi cannot do that: it removes nothing, and it resets each required field
+//! that a patch leaves out, such as `whenUnsatisfiable` of a constraint whose `maxSkew` is changed.
 
 mod protected;
 
@@ -15,7 +16,8 @@ use crate::ClusterObject;
 
 /// Maximum length of an error, which quotes the patch.
 const MAX_ERROR_CHARS: usize = 400;
-/// The lists that Kubernetes merges, with the field that identifies an item. A patch replaces all other lists.
+/// The lists that Kubernetes merges, with the field that identifies an item. A patch replaces all
+/// other lists.
 const MERGE_KEYS: [(&str, &str); 12] = [
     ("containers", "name"),
     ("env", "name"),

@@ -1,5 +1,5 @@
-//! The members' flags for `spec.quotas`. A field that is absent has no flag, because members of earlier versions exit if they
-//! get one.
+//! The members' flags for `spec.quotas`. A field that is absent has no flag, because members of
+//! earlier versions exit if they get one.
 
 use metastore_crd::{GroupQuotaMode, PrefixQuota, QuotaRecovery, Quotas};
 
@@ -34,8 +34,8 @@ pub(super) fn quota_flags(quotas: &Quotas) -> impl Iterator<Item = (&'static str
     flags.filter_map(|(name, value)| Some((name, value?)))
 }
 
-/// Returns a list such as `/a/=100,/b/=200`; `None` if it is empty. It is sorted, so that another order in the spec restarts no
-/// member.
+/// Returns a list such as `/a/=100,/b/=200`; `None` if it is empty. It is sorted, so that another
+/// order in the spec restarts no member.
 fn prefix_limits(quotas: &Quotas, limit: impl Fn(&PrefixQuota) -> Option<i64>) -> Option<String> {
     let item = |quota: &PrefixQuota| {
         // The kubelet replaces `$(NAME)` in arguments with a variable, and `$$` with `$`.

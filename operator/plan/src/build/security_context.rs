@@ -7,8 +7,8 @@ use crate::ClusterObject;
 /// ID of the user and the group of pods, unless Kubernetes assigns them.
 pub const USER_ID: i64 = 65532;
 
-/// Returns the security context of a pod. OpenShift rejects a pod with fixed IDs, and adds the IDs of the namespace to a pod without
-/// any, including the group that owns the files on its volumes.
+/// Returns the security context of a pod. OpenShift rejects a pod with fixed IDs, and adds the IDs
+/// of the namespace to a pod without any, including the group that owns the files on its volumes.
 pub(super) fn pod_security_context(cluster: &ClusterObject) -> Value {
     let mut context = json!({
         "runAsNonRoot": true,

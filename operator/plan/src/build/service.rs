@@ -1,7 +1,7 @@
 //! Objects for access to a cluster, and for its protection.
 //!
-//! Users may change these objects. Server-side apply resets only the fields that are set here, so all fields with which
-//! a change could do harm are set, even to their defaults.
+//! Users may change these objects. Server-side apply resets only the fields that are set here, so
+//! all fields with which a change could do harm are set, even to their defaults.
 
 use metastore_crd::ServiceType;
 use serde_json::{Value, json};
@@ -29,7 +29,8 @@ pub(super) fn service_account(cluster: &ClusterObject) -> Value {
     named_object(cluster, "v1", "ServiceAccount", body)
 }
 
-/// Returns the headless service with the members' DNS names. Members must find each other before they are ready.
+/// Returns the headless service with the members' DNS names. Members must find each other before
+/// they are ready.
 pub(super) fn headless_service(cluster: &ClusterObject) -> Value {
     let body = json!({ "spec": {
         "type": "ClusterIP",
@@ -117,7 +118,8 @@ pub(super) fn disruption_budget(observed: &ObservedCluster, removed: Option<u64>
     let budget = budget(observed, removed);
     let body = json!({ "spec": {
         "minAvailable": budget.min_available,
-        // If a user has set this field, the API server rejects `minAvailable`, and every reconcile pass would fail.
+        // If a user has set this field, the API server rejects `minAvailable`, and every reconcile
+        // pass would fail.
         "maxUnavailable": null,
         "selector": { "matchLabels": selector(cluster) },
         "unhealthyPodEvictionPolicy": budget.unready_pods,
@@ -125,8 +127,8 @@ pub(super) fn disruption_budget(observed: &ObservedCluster, removed: Option<u64>
     named_object(cluster, "policy/v1", "PodDisruptionBudget", body)
 }
 
-/// Returns the network policy. The peer port accepts members and the operator, which checks their certificates. The
-/// client port accepts the clients in the spec, or all if it names none.
+/// Returns the network policy. The peer port accepts members and the operator, which checks their
+/// certificates. The client port accepts the clients in the spec, or all if it names none.
 pub(super) fn network_policy(cluster: &ClusterObject) -> Value {
     let allowed = |port: u16| json!({ "port": port, "protocol": "TCP" });
     let operator = json!({

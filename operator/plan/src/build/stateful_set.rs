@@ -1,5 +1,6 @@
-//! The StatefulSet. It keeps pods and their volumes together and decides nothing else: pods are updated only when the
-//! operator deletes them (`OnDelete`), and all may start at the same time (`Parallel`).
+//! The StatefulSet. It keeps pods and their volumes together and decides nothing else: pods are
+//! updated only when the operator deletes them (`OnDelete`), and all may start at the same time
+//! (`Parallel`).
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
@@ -10,12 +11,12 @@ use super::{
 use crate::ClusterObject;
 use crate::names::{CLUSTER_LABEL, peer_service};
 
-/// Annotation of a claim with the requested storage class, because an admission controller may replace the class
-/// itself.
+/// Annotation of a claim with the requested storage class, because an admission controller may
+/// replace the class itself.
 pub const STORAGE_CLASS_ANNOTATION: &str = "metastore.io/storage-class";
 
-/// Makes the pods of a StatefulSet use the data of this incarnation. The template's hash does not include it, so that no
-/// pod restarts for it.
+/// Makes the pods of a StatefulSet use the data of this incarnation. The template's hash does not
+/// include it, so that no pod restarts for it.
 pub fn set_incarnation(set: &mut Value, incarnation: i64) {
     if incarnation > 0 {
         set["spec"]["template"]["metadata"]["annotations"][INCARNATION_ANNOTATION] =
@@ -23,8 +24,8 @@ pub fn set_incarnation(set: &mut Value, incarnation: i64) {
     }
 }
 
-/// Makes the pod with this name, or none, wait before its member starts. The template's hash does not include it
-/// either.
+/// Makes the pod with this name, or none, wait before its member starts. The template's hash does
+/// not include it either.
 pub fn set_halted_pod(set: &mut Value, pod: Option<String>) {
     let annotations = &mut set["spec"]["template"]["metadata"]["annotations"];
     // A restored template may contain the name of an earlier halted pod.
@@ -64,7 +65,8 @@ pub fn stateful_set(cluster: &ClusterObject, replicas: i32) -> Value {
         "podManagementPolicy": "Parallel",
         "updateStrategy": { "type": "OnDelete" },
         "revisionHistoryLimit": 3,
-        // The operator deletes and recreates the StatefulSet of a running cluster, and the volumes must survive that.
+        // The operator deletes and recreates the StatefulSet of a running cluster, and the volumes
+        // must survive that.
         "persistentVolumeClaimRetentionPolicy": { "whenDeleted": "Retain", "whenScaled": "Retain" },
         "selector": { "matchLabels": selector(cluster) },
         "template": pod::template_with_hash(cluster),

@@ -1,9 +1,9 @@
-//! Replaces a CA without downtime: members first trust both CAs, then present certificates of the new one, and finally
-//! trust only the new one (docs/decisions/0034-ca-rotation.md).
+//! Replaces a CA without downtime: members first trust both CAs, then present certificates of the
+//! new one, and finally trust only the new one (docs/decisions/0034-ca-rotation.md).
 //!
-//! A phase ends when TLS handshakes with every member confirm it, because a changed Secret reaches a member's files
-//! only later. Clients cannot be checked, so the former CA stays trusted until all its client certificates have
-//! expired, unless the user skips this wait.
+//! A phase ends when TLS handshakes with every member confirm it, because a changed Secret reaches
+//! a member's files only later. Clients cannot be checked, so the former CA stays trusted until all
+//! its client certificates have expired, unless the user skips this wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,7 +12,8 @@ use crate::{ClusterObject, ObjectConflict, ObservedCluster, Ordinal};
 
 /// A CA with less remaining lifetime is replaced.
 const RENEW_BEFORE: Duration = Duration::from_secs(365 * 24 * 3600);
-/// Suffix of a rotation request that skips the wait for clients. It applies until the annotation changes.
+/// Suffix of a rotation request that skips the wait for clients. It applies until the annotation
+/// changes.
 const IMMEDIATE_SUFFIX: &str = "/now";
 
 /// A phase of the rotation, which members move to.
@@ -63,14 +64,14 @@ pub struct CaState {
     pub rotation_request: Option<String>,
     /// The rotation request at the time of the last rotation.
     pub rotated_for: Option<String>,
-    /// Time until the last client certificate of the former CA expires; zero for the peer CA, which signs no client
-    /// certificates.
+    /// Time until the last client certificate of the former CA expires; zero for the peer CA, which
+    /// signs no client certificates.
     pub remaining_client_lifetime: Duration,
 }
 
 impl CaState {
-    /// Returns whether the rotation only waits for the former CA's client certificates to expire. Members need not be
-    /// checked meanwhile.
+    /// Returns whether the rotation only waits for the former CA's client certificates to expire.
+    /// Members need not be checked meanwhile.
     pub fn waits_for_clients(&self) -> bool {
         let request = self.rotation_request.as_deref().unwrap_or_default();
         self.phase == RotationPhase::ReissueCertificates
@@ -99,14 +100,15 @@ pub struct TlsProbeResults {
     pub other: TlsProbeResult,
 }
 
-/// Returns whether no new phase may start, because the cluster is paused or a certificate of the current phase could
-/// not be stored. Members are checked, but clients are not, and would be locked out with an outdated certificate.
+/// Returns whether no new phase may start, because the cluster is paused or a certificate of the
+/// current phase could not be stored. Members are checked, but clients are not, and would be locked
+/// out with an outdated certificate.
 pub fn is_paused(cluster: &ClusterObject, conflicts: &[ObjectConflict]) -> bool {
     cluster.spec.paused || !conflicts.is_empty()
 }
 
-/// Returns the phase that starts now; `None` if the current one continues. `unconfirmed` are the members that have
-/// not confirmed it.
+/// Returns the phase that starts now; `None` if the current one continues. `unconfirmed` are the
+/// members that have not confirmed it.
 pub fn next(ca: &CaState, unconfirmed: &[Ordinal]) -> Option<RotationPhase> {
     match ca.phase {
         RotationPhase::Stable => is_due(ca).then_some(RotationPhase::TrustBoth),
@@ -123,13 +125,14 @@ fn is_due(ca: &CaState) -> bool {
     is_requested || ca.remaining_lifetime < RENEW_BEFORE
 }
 
-/// Returns the part that identifies a request. Adding the suffix later does not request another rotation.
+/// Returns the part that identifies a request. Adding the suffix later does not request another
+/// rotation.
 pub fn request_id(request: &str) -> &str {
     request.strip_suffix(IMMEDIATE_SUFFIX).unwrap_or(request)
 }
 
-/// Returns members that have not confirmed a phase. These include members that are unreachable or have no pod, unless
-/// the cluster is hibernated.
+/// Returns members that have not confirmed a phase. These include members that are unreachable or
+/// have no pod, unless the cluster is hibernated.
 pub fn unconfirmed_members(
     observed: &ObservedCluster,
     phase: RotationPhase,
@@ -154,6 +157,7 @@ fn confirms_phase(phase: RotationPhase, results: TlsProbeResults) -> bool {
         RotationPhase::TrustNewOnly => results.other == TlsProbeResult::Rejected,
         RotationPhase::Stable | RotationPhase::ReissueCertificates => true,
     };
-    // The operator trusts only the signing CA, so the member has presented a certificate of that CA.
+    // The operator trusts only the signing CA, so the member has presented a certificate of that
+    // CA.
     other && results.signer == TlsProbeResult::Accepted
 }

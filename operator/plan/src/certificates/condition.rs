@@ -21,8 +21,8 @@ pub struct CaRotation {
     pub phase: RotationPhase,
     /// Members that have not confirmed this phase yet.
     pub unconfirmed: Vec<Ordinal>,
-    /// Expiry of the last client certificate that the former CA issued, in Unix time; `None` while members are
-    /// pending.
+    /// Expiry of the last client certificate that the former CA issued, in Unix time; `None` while
+    /// members are pending.
     pub until: Option<i64>,
 }
 
@@ -49,8 +49,9 @@ pub struct CertificateValidity {
 }
 
 impl CertificateValidity {
-    /// Returns whether the certificate expires within two weeks, or within a sixth of its lifetime if that is less.
-    /// Automatic renewal happens earlier. An alert of the operator's chart uses the same thresholds.
+    /// Returns whether the certificate expires within two weeks, or within a sixth of its lifetime
+    /// if that is less. Automatic renewal happens earlier. An alert of the operator's chart uses
+    /// the same thresholds.
     pub fn expires_soon(&self, now: i64) -> bool {
         let notice = EXPIRY_WARNING_SECONDS.min((self.not_after - self.not_before) / 6);
         self.not_after - now < notice
@@ -73,8 +74,8 @@ fn not_ready(reason: Reason, message: impl Into<String>) -> ConditionUpdate {
     ConditionUpdate::new(ConditionType::CertificatesReady, false, reason, message)
 }
 
-/// Returns the condition for the `existing` certificates. `missing` has a message for each Secret that is
-/// missing or incomplete; `now` is in Unix time.
+/// Returns the condition for the `existing` certificates. `missing` has a message for each Secret
+/// that is missing or incomplete; `now` is in Unix time.
 pub fn observed_condition(
     missing: &[String],
     existing: &[CertificateValidity],
@@ -98,8 +99,8 @@ pub fn observed_condition(
     ready(Reason::CertificateEnding, message)
 }
 
-/// Returns the condition for a `ca.crt` that is trusted both for clients and for peers: any client certificate would
-/// then be accepted as a member's.
+/// Returns the condition for a `ca.crt` that is trusted both for clients and for peers: any client
+/// certificate would then be accepted as a member's.
 pub fn shared_ca_condition() -> ConditionUpdate {
     let message = "members trust the same CA for clients and for peers, so every client certificate is accepted as a member's: \
         use a separate CA for peers";
@@ -121,8 +122,9 @@ pub fn cert_manager_missing_condition() -> ConditionUpdate {
     not_ready(Reason::CertManagerMissing, message)
 }
 
-/// Returns the condition if the certificates in use have expired before members could move to the next issuer; `None` at all other
-/// times. `errors` has a message for each of their Secrets, `missing` for each of the next issuer that is missing or incomplete.
+/// Returns the condition if the certificates in use have expired before members could move to the
+/// next issuer; `None` at all other times. `errors` has a message for each of their Secrets,
+/// `missing` for each of the next issuer that is missing or incomplete.
 pub fn expired_before_change_condition(
     cluster: &ClusterObject,
     errors: &[String],
@@ -149,8 +151,8 @@ pub fn expired_before_change_condition(
     Some(not_ready(Reason::SecretMissing, message))
 }
 
-/// Returns the condition while the issuer is being changed; `None` at all other times. `missing` has a message for each Secret of the
-/// other issuer that is missing or incomplete.
+/// Returns the condition while the issuer is being changed; `None` at all other times. `missing`
+/// has a message for each Secret of the other issuer that is missing or incomplete.
 pub fn issuer_change_condition(
     cluster: &ClusterObject,
     missing: &[String],
@@ -193,7 +195,8 @@ pub fn issuer_change_condition(
     Some(ready(Reason::ChangingIssuer, message))
 }
 
-/// Returns what the user has to do before members present certificates that clients may not trust yet.
+/// Returns what the user has to do before members present certificates that clients may not trust
+/// yet.
 fn approval_message(cluster: &ClusterObject, next: &ClusterObject) -> String {
     let trust = trust_secret(cluster).unwrap_or_default();
     let clients = match next.spec.tls.secrets {
@@ -212,7 +215,8 @@ fn approval_message(cluster: &ClusterObject, next: &ClusterObject) -> String {
     )
 }
 
-/// Returns what the user has to do before members reject the certificates of an issuer to which the change was cancelled.
+/// Returns what the user has to do before members reject the certificates of an issuer to which the
+/// change was cancelled.
 fn cancellation_message(cluster: &ClusterObject) -> String {
     let clients = match cluster.spec.tls.secrets {
         Some(_) => "give each client a certificate of the current issuer again".to_owned(),

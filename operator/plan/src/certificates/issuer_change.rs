@@ -1,20 +1,24 @@
-//! Changes the source of a cluster's certificates while its members and clients are connected: the operator's CAs, issuers of
-//! cert-manager, or Secrets of the user (docs/decisions/0052-issuers-change-by-templates.md).
+//! Changes the source of a cluster's certificates while its members and clients are connected: the
+//! operator's CAs, issuers of cert-manager, or Secrets of the user
+//! (docs/decisions/0052-issuers-change-by-templates.md).
 //!
-//! 1. The next issuer issues certificates into Secrets of its own. Then members restart one by one, and trust both issuers.
-//! 2. Clients receive certificates of the next issuer, and trust both issuers as well. The operator cannot check clients, so the
-//!    user approves the next phase.
+//! 1. The next issuer issues certificates into Secrets of its own. Then members restart one by one,
+//!    and trust both issuers.
+//! 2. Clients receive certificates of the next issuer, and trust both issuers as well. The operator
+//!    cannot check clients, so the user approves the next phase.
 //! 3. Members restart, and present certificates of the next issuer.
 //! 4. Members restart once more, and trust only the next issuer.
 //!
-//! In each phase members accept the certificates of the phase before and after it, and each phase starts only when all members run
-//! the template of the current one. The cluster's status records the phase.
+//! In each phase members accept the certificates of the phase before and after it, and each phase
+//! starts only when all members run the template of the current one. The cluster's status records
+//! the phase.
 //!
-//! If the user requests the former issuer again, the phases run backwards: members present its certificates again, then clients
-//! receive them, and the user approves the end. In the last phase it is too late for that. The change then ends, and a new one starts.
+//! If the user requests the former issuer again, the phases run backwards: members present its
+//! certificates again, then clients receive them, and the user approves the end. In the last phase
+//! it is too late for that. The change then ends, and a new one starts.
 //!
-//! Members whose certificates have expired reject each other, so they cannot move one by one. They move together as soon as no member
-//! serves.
+//! Members whose certificates have expired reject each other, so they cannot move one by one. They
+//! move together as soon as no member serves.
 
 use metastore_crd::IssuerPhase;
 
@@ -22,7 +26,8 @@ use crate::observed::has_no_serving_member;
 use crate::rollout::is_rolled_out;
 use crate::{ExpiredCertificates, IssuerChange, ObservedCluster, Step};
 
-/// Returns the step that starts the next phase, unless the change waits for certificates, members or the user.
+/// Returns the step that starts the next phase, unless the change waits for certificates, members
+/// or the user.
 pub(crate) fn next_step(observed: &ObservedCluster) -> Option<Step> {
     let change = &observed.cluster.issuer_change;
     // Only the operator has used the other issuer so far, so this needs no connection.
@@ -56,14 +61,15 @@ pub(crate) fn next_step(observed: &ObservedCluster) -> Option<Step> {
     is_due.then_some(Step::ChangeIssuer { phase })
 }
 
-/// Returns whether members return to the former issuer, whose certificates are still valid. Members and clients trust both issuers.
+/// Returns whether members return to the former issuer, whose certificates are still valid. Members
+/// and clients trust both issuers.
 fn is_reverted(change: &IssuerChange) -> bool {
     let is_replacing = change.phase == Some(IssuerPhase::ReplaceMemberCertificates);
     is_replacing && change.requests_former() && change.is_prepared
 }
 
-/// Returns the step that replaces expired certificates without phases, if that interrupts no connection. `None` also means that the
-/// user has to renew them or to stop the members.
+/// Returns the step that replaces expired certificates without phases, if that interrupts no
+/// connection. `None` also means that the user has to renew them or to stop the members.
 pub(crate) fn replace_expired(observed: &ObservedCluster) -> Option<Step> {
     let change = &observed.cluster.issuer_change;
     let is_stopped = observed.cluster.spec.hibernated && observed.pods.is_empty();
@@ -79,8 +85,9 @@ pub(crate) fn replace_expired(observed: &ObservedCluster) -> Option<Step> {
     is_safe.then_some(Step::ChangeIssuer { phase })
 }
 
-/// Rule: the next phase starts when all members run the current one, also after a restart. A step back does not wait for that: members
-/// accept the certificates of both phases. Neither does the replacement of expired certificates, because no member serves.
+/// Rule: the next phase starts when all members run the current one, also after a restart. A step
+/// back does not wait for that: members accept the certificates of both phases. Neither does the
+/// replacement of expired certificates, because no member serves.
 pub(crate) fn all_members_run_phase(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::ChangeIssuer { phase } = step else {
         return false;

@@ -1,16 +1,19 @@
-//! Enables TLS in a running cluster without downtime (docs/decisions/0038-tls-at-the-same-address.md).
+//! Enables TLS in a running cluster without downtime
+//! (docs/decisions/0038-tls-at-the-same-address.md).
 //!
 //! 1. Members restart one by one. They then accept both TLS and plaintext, at the same addresses.
-//! 2. When all members do, the operator checks that each accepts TLS, and changes its peer URL to `https`.
-//! 3. When all peer URLs are `https`, members restart once more and accept only TLS from each other. Clients may use
-//!    plaintext for as long as the spec allows it.
+//! 2. When all members do, the operator checks that each accepts TLS, and changes its peer URL to
+//!    `https`.
+//! 3. When all peer URLs are `https`, members restart once more and accept only TLS from each
+//!    other. Clients may use plaintext for as long as the spec allows it.
 //!
 //! The pod template and the peer URLs are the only record of the progress.
 
 use crate::rollout::{is_rolled_out, rejected_change};
 use crate::{Member, ObservedCluster, PeerScheme, Reason, Step, TlsRollout};
 
-/// Rule: a member gets an `https` peer URL only if it accepts TLS and all others support TLS, also after a restart.
+/// Rule: a member gets an `https` peer URL only if it accepts TLS and all others support TLS, also
+/// after a restart.
 pub(crate) fn all_peers_accept_tls(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::UpdatePeerUrl { ordinal, .. } = step else {
         return false;
@@ -22,8 +25,9 @@ pub(crate) fn all_peers_accept_tls(observed: &ObservedCluster, step: &Step) -> b
     accepts_tls && is_rolled_out(observed) && observed.is_stable()
 }
 
-/// Returns whether the spec requests TLS and no member relies on it yet, because the certificates are missing or a member has failed
-/// with them. The API server then allows to correct `tls` in any way.
+/// Returns whether the spec requests TLS and no member relies on it yet, because the certificates
+/// are missing or a member has failed with them. The API server then allows to correct `tls` in any
+/// way.
 pub fn is_pending(observed: &ObservedCluster) -> bool {
     let is_plaintext = |member: &Member| member.peer_scheme != PeerScheme::Https;
     match observed.cluster.tls_rollout {

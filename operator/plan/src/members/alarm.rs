@@ -1,4 +1,5 @@
-//! Alarms of the members: which member has inconsistent data, and whether the cause of an alarm still exists.
+//! Alarms of the members: which member has inconsistent data, and whether the cause of an alarm
+//! still exists.
 
 use crate::members::recovery::lost_members;
 use crate::quorum::quorum_size;
@@ -25,8 +26,9 @@ pub(crate) fn active_alarms(
     alarms.filter(move |alarm| alarm.kind == kind)
 }
 
-/// Compares all members with the quorum, whichever member the alarm names: the leader raises the alarm by comparing
-/// with its own data, which may be the corrupt data. If all hashes are equal, the named member is still replaced.
+/// Compares all members with the quorum, whichever member the alarm names: the leader raises the
+/// alarm by comparing with its own data, which may be the corrupt data. If all hashes are equal,
+/// the named member is still replaced.
 pub(crate) fn resolve_corruption(observed: &ObservedCluster) -> CorruptionVerdict<'_> {
     let Some(expected) = quorum_hash(observed).filter(|_| observed.voters().count() > 1) else {
         return CorruptionVerdict::Undecided;
@@ -76,8 +78,8 @@ fn hashes(observed: &ObservedCluster) -> impl Iterator<Item = DataHash> {
     voters.filter_map(move |voter| by_member.get(&voter.id).copied())
 }
 
-/// Rule: while members have inconsistent data, none is removed if the others would have no majority with the same data. Otherwise it
-/// would remain unknown which member is corrupt.
+/// Rule: while members have inconsistent data, none is removed if the others would have no majority
+/// with the same data. Otherwise it would remain unknown which member is corrupt.
 pub(crate) fn removal_keeps_consistent_majority(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::RemoveMember { member } = step else {
         return true;
@@ -87,8 +89,8 @@ pub(crate) fn removal_keeps_consistent_majority(observed: &ObservedCluster, step
     !is_inconsistent || !may_be_consistent(None) || may_be_consistent(Some(*member))
 }
 
-/// Returns whether a majority of the voters may have the same data after this one is `removed`. The data of an unreachable member is
-/// unknown, so it may be the same.
+/// Returns whether a majority of the voters may have the same data after this one is `removed`. The
+/// data of an unreachable member is unknown, so it may be the same.
 fn may_have_consistent_majority(observed: &ObservedCluster, removed: Option<u64>) -> bool {
     let voters = observed.voters();
     let voters: Vec<_> = voters.filter(|voter| Some(voter.id) != removed).collect();

@@ -1,8 +1,9 @@
-//! The time for which a member has been unable to run on its node, and the time at which its volume is deleted
-//! (docs/decisions/0088-deadlines-count-observed-time.md).
+//! The time for which a member has been unable to run on its node, and the time at which its volume
+//! is deleted (docs/decisions/0088-deadlines-count-observed-time.md).
 //!
-//! The status records both. A delay starts when the operator first sees its cause, pauses without a quorum, and starts again after
-//! an outage of the API server. No volume is given up before the time that the status has announced.
+//! The status records both. A delay starts when the operator first sees its cause, pauses without a
+//! quorum, and starts again after an outage of the API server. No volume is given up before the
+//! time that the status has announced.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,8 @@ use crate::{Countdown, ObservedCluster, Ordinal};
 /// Minimum seconds between the announcement of a deletion and its time.
 const MIN_NOTICE_SECONDS: i64 = 10;
 
-/// Returns the record that this reconcile pass writes. It is the same as before unless something has happened.
+/// Returns the record that this reconcile pass writes. It is the same as before unless something
+/// has happened.
 pub fn countdowns(observed: &ObservedCluster) -> BTreeMap<Ordinal, Countdown> {
     let ordinals = observed.claims.keys();
     ordinals
@@ -22,7 +24,8 @@ pub fn countdowns(observed: &ObservedCluster) -> BTreeMap<Ordinal, Countdown> {
         .collect()
 }
 
-/// Returns the deletions that this pass announces or moves to another time, with the note of an event for each.
+/// Returns the deletions that this pass announces or moves to another time, with the note of an
+/// event for each.
 pub fn announcements(observed: &ObservedCluster) -> BTreeMap<Ordinal, String> {
     let announcement = |ordinal: &Ordinal| {
         let time = deletion_time(observed, *ordinal)?;
@@ -116,7 +119,8 @@ fn paused(observed: &ObservedCluster, recorded: &Countdown) -> Countdown {
     }
 }
 
-/// Returns the time of a deletion whose delay ends at `end`. An announced time remains, unless it is too early or needlessly late.
+/// Returns the time of a deletion whose delay ends at `end`. An announced time remains, unless it
+/// is too early or needlessly late.
 fn with_notice(end: i64, announced: Option<i64>, now: i64) -> i64 {
     let if_announced_now = end.max(now + MIN_NOTICE_SECONDS);
     match announced {

@@ -1,5 +1,6 @@
-//! Members that keep running with damaged or deleted files: when they are replaced, the rules that protect the remaining data,
-//! and their condition message (docs/decisions/0076-replacing-damaged-members.md).
+//! Members that keep running with damaged or deleted files: when they are replaced, the rules that
+//! protect the remaining data, and their condition message
+//! (docs/decisions/0076-replacing-damaged-members.md).
 
 use crate::members::recovery::lost_members;
 use crate::volumes::has_no_data;
@@ -13,7 +14,8 @@ pub(crate) fn has_damaged_member(observed: &ObservedCluster) -> bool {
     observed.pods.values().any(|pod| pod.damage.is_some())
 }
 
-/// Returns whether a member reports damage, and it is its turn to be replaced. Its successor needs a snapshot of the leader.
+/// Returns whether a member reports damage, and it is its turn to be replaced. Its successor needs
+/// a snapshot of the leader.
 pub(crate) fn can_replace_damaged(observed: &ObservedCluster, member: &Member) -> bool {
     let is_next = match damage_of(observed, member.ordinal) {
         None => false,
@@ -42,8 +44,8 @@ fn intact_voters(observed: &ObservedCluster) -> impl Iterator<Item = &Member> {
     })
 }
 
-/// Rule: damaged members count for the quorum, so a quorum does not prove that the data exists. Without an intact voter, each
-/// volume may have a part that the others lack.
+/// Rule: damaged members count for the quorum, so a quorum does not prove that the data exists.
+/// Without an intact voter, each volume may have a part that the others lack.
 pub(crate) fn keeps_intact_copy(observed: &ObservedCluster, step: &Step) -> bool {
     let given_up = match step {
         _ if !has_damaged_member(observed) => None,

@@ -1,18 +1,20 @@
-//! What a task checks before it stops all members: that every pod can terminate, and that the member with which the cluster
-//! starts again can run on its volume.
+//! What a task checks before it stops all members: that every pod can terminate, and that the
+//! member with which the cluster starts again can run on its volume.
 
 use crate::members::stranded::delete_command;
 use crate::observed::has_no_serving_member;
 use crate::{Health, ObservedCluster, Ordinal, Pod, PodProblem, VolumeContent};
 
-/// Returns why the cluster would not start again from the volume of `first` if all pods were stopped now.
+/// Returns why the cluster would not start again from the volume of `first` if all pods were
+/// stopped now.
 pub(crate) fn stop_blocker(observed: &ObservedCluster, first: Ordinal) -> Option<String> {
     unreachable_volume_message(observed, first)
         .or_else(|| stuck_pod_message(observed))
         .or_else(|| unmounted_volume_message(observed, first))
 }
 
-/// Returns why no new pod can mount a local volume. A terminating volume does not count, because another one will replace it.
+/// Returns why no new pod can mount a local volume. A terminating volume does not count, because
+/// another one will replace it.
 pub(crate) fn unreachable_volume_message(
     observed: &ObservedCluster,
     ordinal: Ordinal,
@@ -32,7 +34,8 @@ pub(crate) fn unreachable_volume_message(
 
 fn stuck_pod_message(observed: &ObservedCluster) -> Option<String> {
     let is_stuck = |(ordinal, pod): &(&Ordinal, &Pod)| {
-        // Kubernetes needs up to a minute to notice that a node has failed. Until then its pods count as ready.
+        // Kubernetes needs up to a minute to notice that a node has failed. Until then its pods
+        // count as ready.
         let member = observed.member(**ordinal);
         let is_silent = member.is_some_and(|member| member.health == Health::Unreachable);
         pod.is_node_down
@@ -46,14 +49,16 @@ fn stuck_pod_message(observed: &ObservedCluster) -> Option<String> {
     ))
 }
 
-/// Only a pod that has mounted a volume shows that a node can. That needs no permission to read nodes.
+/// Only a pod that has mounted a volume shows that a node can. That needs no permission to read
+/// nodes.
 fn unmounted_volume_message(observed: &ObservedCluster, ordinal: Ordinal) -> Option<String> {
     let is_requested = observed.set.as_ref().is_some_and(|set| set.replicas > 0);
     let pod = observed.pods.get(&ordinal);
     let has_mounted = pod.is_some_and(|pod| {
         !pod.is_terminating && (pod.volume != VolumeContent::Unknown || pod.has_corrupt_data)
     });
-    // The other pods may occupy all places that the spec allows. If none of them serves, they can give way.
+    // The other pods may occupy all places that the spec allows. If none of them serves, they can
+    // give way.
     let is_unschedulable =
         pod.is_some_and(|pod| matches!(pod.problem, Some(PodProblem::Unschedulable(_))));
     let has_node = !has_volume(observed, ordinal) || observed.node_of_volume(ordinal).is_some();

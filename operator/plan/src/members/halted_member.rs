@@ -1,5 +1,5 @@
-//! A member that does not run because a user wants to inspect its volume (`haltedMember`): the rules for it, and its
-//! condition message. Its steps are in `stage/halt.rs`.
+//! A member that does not run because a user wants to inspect its volume (`haltedMember`): the
+//! rules for it, and its condition message. Its steps are in `stage/halt.rs`.
 
 use crate::quorum::{quorum_size, reachable_peers};
 use crate::{ObservedCluster, Ordinal, Step};

@@ -1,4 +1,5 @@
-//! Computes how much history the members retain, so that the operator's own compactions never remove more.
+//! Computes how much history the members retain, so that the operator's own compactions never
+//! remove more.
 
 use k8s_openapi::jiff::SignedDuration;
 use metastore_crd::{CompactionMode, MetaStoreClusterSpec};
@@ -16,8 +17,8 @@ enum HistoryRetention {
     Seconds(i64),
 }
 
-/// Follows the meaning of the members' flags (`server/src/config/compaction.rs`): a number without a unit is a number
-/// of revisions, or of hours.
+/// Follows the meaning of the members' flags (`server/src/config/compaction.rs`): a number without
+/// a unit is a number of revisions, or of hours.
 fn history_retention(spec: &MetaStoreClusterSpec) -> Option<HistoryRetention> {
     let compaction = spec.auto_compaction.as_ref()?;
     let text = &compaction.retention;
@@ -37,8 +38,8 @@ fn history_retention(spec: &MetaStoreClusterSpec) -> Option<HistoryRetention> {
     }
 }
 
-/// Returns the highest revision that may be compacted; `None` if no compaction is allowed or the recorded samples are
-/// too recent.
+/// Returns the highest revision that may be compacted; `None` if no compaction is allowed or the
+/// recorded samples are too recent.
 pub fn max_compact_revision(observed: &ObservedCluster) -> Option<i64> {
     let maintenance = &observed.maintenance;
     let limit = match history_retention(&observed.cluster.spec)? {
@@ -54,8 +55,8 @@ pub fn max_compact_revision(observed: &ObservedCluster) -> Option<i64> {
     (limit > 0 && limit <= maintenance.revision).then_some(limit)
 }
 
-/// Returns the revision samples to record: enough to find the revision of one retention period ago. None if retention
-/// is not based on time.
+/// Returns the revision samples to record: enough to find the revision of one retention period ago.
+/// None if retention is not based on time.
 pub fn revisions_to_record(observed: &ObservedCluster) -> Vec<RevisionAt> {
     let maintenance = &observed.maintenance;
     let Some(HistoryRetention::Seconds(period)) = history_retention(&observed.cluster.spec) else {

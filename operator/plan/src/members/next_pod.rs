@@ -1,5 +1,5 @@
-//! Predicts the next pod of a member. Admission adds tolerations and selectors to pods, as a RuntimeClass does, so the template
-//! alone does not show where they can run.
+//! Predicts the next pod of a member. Admission adds tolerations and selectors to pods, as a
+//! RuntimeClass does, so the template alone does not show where they can run.
 
 use k8s_openapi::api::core::v1::PodSpec;
 
@@ -28,7 +28,8 @@ impl NextPod {
         }
     }
 
-    /// Returns a pod of a new `template`, with what admission has added to a `pod` of the `former` one.
+    /// Returns a pod of a new `template`, with what admission has added to a `pod` of the `former`
+    /// one.
     pub fn after_change(template: PodSpec, former: &PodSpec, pod: &PodSpec) -> Self {
         let has_other_runtime = template.runtime_class_name != former.runtime_class_name;
         let has_admitted_affinity = pod.affinity != former.affinity;

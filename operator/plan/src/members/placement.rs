@@ -1,5 +1,5 @@
-//! Predicts on which nodes the scheduler can run the pod of a member. Free CPU, memory and disk space are not considered.
-//! Without the permission to read nodes, every pod is assumed to fit.
+//! Predicts on which nodes the scheduler can run the pod of a member. Free CPU, memory and disk
+//! space are not considered. Without the permission to read nodes, every pod is assumed to fit.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,8 @@ pub(crate) fn can_replace_volume(observed: &ObservedCluster, ordinal: Ordinal) -
 pub(crate) enum Shortage {
     /// No node is known to accept its pod.
     Node,
-    /// No provisioner creates its volume, and no free one is on a node that is known to accept its pod.
+    /// No provisioner creates its volume, and no free one is on a node that is known to accept its
+    /// pod.
     Volume,
 }
 
@@ -55,7 +56,8 @@ pub(crate) fn shortage(observed: &ObservedCluster, ordinal: Ordinal) -> Option<S
     (!volumes.iter().any(is_usable)).then_some(Shortage::Volume)
 }
 
-/// Returns the volumes of which the next claim of an ordinal must get one; `None` if a provisioner creates its volume.
+/// Returns the volumes of which the next claim of an ordinal must get one; `None` if a provisioner
+/// creates its volume.
 fn free_volumes(observed: &ObservedCluster, ordinal: Ordinal) -> Option<&[FreeVolume]> {
     let claim = observed.claims.get(&ordinal)?;
     if !claim.is_hand_made {
@@ -111,7 +113,8 @@ pub fn fits_node_of_volume(observed: &ObservedCluster, ordinal: Ordinal) -> bool
     })
 }
 
-/// Returns whether the pending pod of an ordinal can return to its volume only when the pod of `other` has left.
+/// Returns whether the pending pod of an ordinal can return to its volume only when the pod of
+/// `other` has left.
 pub(crate) fn is_displaced_by(
     observed: &ObservedCluster,
     ordinal: Ordinal,
@@ -130,7 +133,8 @@ struct Placement<'a> {
     nodes: &'a Nodes,
     /// The node of each other pod.
     occupied: Vec<&'a str>,
-    /// The zones among which pods are spread. As for the scheduler, nodes that are down or cordoned count.
+    /// The zones among which pods are spread. As for the scheduler, nodes that are down or cordoned
+    /// count.
     zones: BTreeSet<&'a str>,
 }
 

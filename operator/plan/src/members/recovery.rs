@@ -8,7 +8,8 @@ use crate::observed::has_no_serving_member;
 use crate::quorum::quorum_size;
 use crate::{Claim, Damage, ObservedCluster, Ordinal, Pod, PodProblem, VolumeContent};
 
-/// Returns members whose data is lost: their volumes are gone, or their pods found an unassigned empty volume, or unusable data.
+/// Returns members whose data is lost: their volumes are gone, or their pods found an unassigned
+/// empty volume, or unusable data.
 pub fn lost_members(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
     let is_lost = move |ordinal: &Ordinal| {
         let recorded = observed.record.volumes.get(ordinal);
@@ -27,19 +28,22 @@ pub fn lost_members(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal>
     observed.record.members.iter().copied().filter(is_lost)
 }
 
-/// Returns whether a member's claim was replaced by one without a volume. No pod may ever report that: without the lost zone, the
-/// spec may allow no node for it. A deleted Node is not enough: if it returned, its members could form the former cluster again.
+/// Returns whether a member's claim was replaced by one without a volume. No pod may ever report
+/// that: without the lost zone, the spec may allow no node for it. A deleted Node is not enough: if
+/// it returned, its members could form the former cluster again.
 fn has_no_volume(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let claim = observed.claims.get(&ordinal);
     claim.is_some_and(Claim::lacks_volume)
 }
 
-/// Returns whether so many members lost their data that no quorum can return. Unreachable members may return.
+/// Returns whether so many members lost their data that no quorum can return. Unreachable members
+/// may return.
 pub fn is_quorum_lost(observed: &ObservedCluster) -> bool {
     breaks_quorum(observed, lost_members(observed).count())
 }
 
-/// Returns members whose volumes may or may not exist: no pod can mount them, or their node is unreachable.
+/// Returns members whose volumes may or may not exist: no pod can mount them, or their node is
+/// unreachable.
 pub(crate) fn members_with_unknown_volume(
     observed: &ObservedCluster,
 ) -> impl Iterator<Item = Ordinal> {
@@ -57,7 +61,8 @@ pub(crate) fn members_with_unknown_volume(
     observed.record.members.iter().copied().filter(is_unknown)
 }
 
-/// Returns whether something else than a lost volume explains why a pod does not start: its image, or a change of the spec.
+/// Returns whether something else than a lost volume explains why a pod does not start: its image,
+/// or a change of the spec.
 fn waits_for_other_cause(observed: &ObservedCluster, pod: &Pod) -> bool {
     let recorded = observed.record.rollout.template.as_ref();
     let problem = pod.problem.as_ref();
@@ -74,8 +79,8 @@ pub(crate) fn with_data(observed: &ObservedCluster) -> impl Iterator<Item = Ordi
     observed.record.members.iter().copied().filter(has_data)
 }
 
-/// Returns the member whose recovery loses the fewest writes, as far as the logs are known (see [`uncertain_survivor_reason`]); the first
-/// one if no log is known.
+/// Returns the member whose recovery loses the fewest writes, as far as the logs are known (see
+/// [`uncertain_survivor_reason`]); the first one if no log is known.
 pub(crate) fn most_up_to_date(
     observed: &ObservedCluster,
     members: impl Iterator<Item = Ordinal>,
@@ -104,7 +109,8 @@ fn possibly_with_data(observed: &ObservedCluster) -> impl Iterator<Item = Ordina
         .filter(may_have_data)
 }
 
-/// Returns what a user can do if no member is known to have data. A restore is not advised while one may have.
+/// Returns what a user can do if no member is known to have data. A restore is not advised while
+/// one may have.
 pub(crate) fn no_survivor_advice(observed: &ObservedCluster) -> String {
     let restore = "restore a backup by a MetaStoreTask with `restore`";
     let names = observed.names_of(possibly_with_data(observed));
@@ -128,13 +134,14 @@ pub(crate) fn no_survivor_advice(observed: &ObservedCluster) -> String {
     )
 }
 
-/// Returns members that may have data and whose last log entry is unknown, for example because they are starting.
+/// Returns members that may have data and whose last log entry is unknown, for example because they
+/// are starting.
 pub(crate) fn members_without_log_id(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
     possibly_with_data(observed).filter(move |ordinal| !observed.last_log_ids.contains_key(ordinal))
 }
 
-/// Returns why it is unknown which member has the most data; `None` if it is known. A single member with data has the
-/// most.
+/// Returns why it is unknown which member has the most data; `None` if it is known. A single member
+/// with data has the most.
 pub(crate) fn uncertain_survivor_reason(observed: &ObservedCluster) -> Option<String> {
     let names = observed.names_of(members_without_log_id(observed));
     // A member that crashes on corrupt data may have reported its log before, but cannot be chosen.

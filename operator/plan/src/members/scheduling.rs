@@ -10,10 +10,12 @@ use crate::members::next_pod::NextPod;
 use crate::names::{CLUSTER_LABEL, OUT_OF_SERVICE_TAINT, ZONE_LABEL};
 
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
-/// Labels that identify one node, without their prefix. Storage drivers have their own, such as `topology.topolvm.io/node`.
+/// Labels that identify one node, without their prefix. Storage drivers have their own, such as
+/// `topology.topolvm.io/node`.
 const NODE_LABEL_NAMES: [&str; 4] = ["hostname", "node", "nodename", "nodeid"];
 const CORDON_TAINT: &str = "node.kubernetes.io/unschedulable";
-/// Annotations of a Node whose value `true` keeps Karpenter, or the cluster autoscaler, from removing it.
+/// Annotations of a Node whose value `true` keeps Karpenter, or the cluster autoscaler, from
+/// removing it.
 pub(crate) const KEEP_NODE_ANNOTATIONS: [&str; 2] = [
     "karpenter.sh/do-not-disrupt",
     "cluster-autoscaler.kubernetes.io/scale-down-disabled",
@@ -214,7 +216,8 @@ pub struct NodeLabel {
 }
 
 impl NodeLabel {
-    /// Returns the label of the only node that can mount a volume. A volume of a zone has none, even if the zone has one node.
+    /// Returns the label of the only node that can mount a volume. A volume of a zone has none,
+    /// even if the zone has one node.
     pub fn of_volume(volume: PersistentVolume) -> Option<Self> {
         let terms = volume.spec?.node_affinity?.required?.node_selector_terms;
         let [term] = <[_; 1]>::try_from(terms).ok()?;

@@ -1,5 +1,6 @@
-//! Members that cannot run on their nodes: when they give up their volumes, and what the status says until then
-//! (docs/decisions/0080-members-leave-their-nodes.md). The steps are in `stage/leave_nodes.rs`.
+//! Members that cannot run on their nodes: when they give up their volumes, and what the status
+//! says until then (docs/decisions/0080-members-leave-their-nodes.md). The steps are in
+//! `stage/leave_nodes.rs`.
 
 use metastore_crd::StrandedCause as Cause;
 
@@ -11,7 +12,8 @@ use crate::quorum::quorum_size;
 use crate::rollout::{awaits_approval, outdated_pods};
 use crate::{Health, Member, ObservedCluster, Ordinal, Pod, PodProblem, Reason};
 
-/// Seconds for which the volume of a deleted Node is kept, unless the spec allows less. Its kubelet may register again.
+/// Seconds for which the volume of a deleted Node is kept, unless the spec allows less. Its kubelet
+/// may register again.
 const DELETED_NODE_SECONDS: i64 = 60;
 
 /// An ordinal whose pod or local volume is on a node that cannot run it.
@@ -60,7 +62,8 @@ pub(crate) fn is_misplaced(observed: &ObservedCluster, ordinal: Ordinal) -> bool
     Stranded::find(observed, ordinal).is_some_and(Stranded::is_misplaced)
 }
 
-/// Returns whether only a pod on a dead node keeps the volume of a removed member. It can do no harm if it still runs.
+/// Returns whether only a pod on a dead node keeps the volume of a removed member. It can do no
+/// harm if it still runs.
 pub(crate) fn is_abandoned(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let is_given_up = |stranded: Stranded<'_>| {
         stranded.cause == Cause::NodeDown && stranded.pod.is_terminating && stranded.can_leave()
@@ -81,8 +84,8 @@ pub(crate) fn replace_command(observed: &ObservedCluster, ordinal: Ordinal) -> O
     })
 }
 
-/// Returns the command after which the next pod of an ordinal gets an empty volume. It must not wait, because a pod on a dead node does
-/// not terminate.
+/// Returns the command after which the next pod of an ordinal gets an empty volume. It must not
+/// wait, because a pod on a dead node does not terminate.
 pub(crate) fn delete_command(observed: &ObservedCluster, ordinal: Ordinal) -> String {
     let name = observed.name_of(ordinal);
     format!(
@@ -147,7 +150,8 @@ impl<'a> Stranded<'a> {
         !self.is_misplaced() && self.member().is_some_and(is_reachable)
     }
 
-    /// Returns the seconds after which the volume is given up; `None` if time alone does not lead to that.
+    /// Returns the seconds after which the volume is given up; `None` if time alone does not lead
+    /// to that.
     pub(super) fn delay(self) -> Option<i64> {
         let observed = self.observed;
         let spec = &observed.cluster.spec;
@@ -239,7 +243,8 @@ impl<'a> Stranded<'a> {
         let is_alone =
             self.member().is_none_or(|member| member.is_learner) || !is_replacing(observed);
         match self.cause {
-            // Kubernetes deletes the pods of a deleted Node within a minute, unless its kubelet registers again.
+            // Kubernetes deletes the pods of a deleted Node within a minute, unless its kubelet
+            // registers again.
             Cause::NodeDeleted => {
                 let claim = observed.claims.get(&self.ordinal);
                 let is_hand_made = claim.is_some_and(|claim| claim.is_hand_made);

@@ -50,7 +50,8 @@ pub(crate) fn unreachable_node_message(observed: &ObservedCluster) -> Option<Str
         observed.name_of(ordinal),
         taint_command(node),
     );
-    // A task for a removed member would fail, and one behind a task that waits for this pod would never start.
+    // A task for a removed member would fail, and one behind a task that waits for this pod would
+    // never start.
     let can_start = observed
         .task
         .as_ref()

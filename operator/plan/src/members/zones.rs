@@ -11,7 +11,8 @@ pub(crate) fn is_on_leaving_node(observed: &ObservedCluster, member: &Member) ->
     node.is_some_and(|node| node.is_cordoned || node.not_ready_since.is_some())
 }
 
-/// Returns how suitable a member's zone is for the leader; 0 is the best. All are equal if the spec prefers no zone.
+/// Returns how suitable a member's zone is for the leader; 0 is the best. All are equal if the spec
+/// prefers no zone.
 pub(crate) fn leader_zone_rank(observed: &ObservedCluster, member: &Member) -> usize {
     let preferred = &observed.cluster.spec.scheduling.leader_zones;
     let zone = observed.zone_of(member.ordinal);

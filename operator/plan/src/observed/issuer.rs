@@ -1,4 +1,5 @@
-//! The issuers of a cluster's certificates. `certificates/issuer_change.rs` describes the phases of a change.
+//! The issuers of a cluster's certificates. `certificates/issuer_change.rs` describes the phases of
+//! a change.
 
 use metastore_crd::{CertificateIssuer, IssuerPhase, IssuerStatus, Tls};
 
@@ -9,11 +10,13 @@ use crate::{ClusterObject, ObservedCluster};
 pub enum ExpiredCertificates {
     /// A certificate of the members: they accept no new connection, of each other or of clients.
     Members,
-    /// Only the operator's certificate: members and clients are connected, but the operator cannot check them.
+    /// Only the operator's certificate: members and clients are connected, but the operator cannot
+    /// check them.
     Operator,
 }
 
-/// The issuers of a cluster's certificates. The cluster's spec has the one whose certificates the members present.
+/// The issuers of a cluster's certificates. The cluster's spec has the one whose certificates the
+/// members present.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct IssuerChange {
     /// Number of issuers before the current one.
@@ -28,16 +31,16 @@ pub struct IssuerChange {
     /// The certificates of the issuer to replace that have expired.
     pub expired: Option<ExpiredCertificates>,
     pub is_former: bool,
-    /// Whether the Secrets that the next phase needs are complete, and all members accept the certificates of the other issuer as far
-    /// as they should.
+    /// Whether the Secrets that the next phase needs are complete, and all members accept the
+    /// certificates of the other issuer as far as they should.
     pub is_prepared: bool,
     /// Whether the user has approved that members present certificates of the next issuer.
     pub is_approved: bool,
 }
 
 impl IssuerChange {
-    /// Separates the issuer that the user requests from the current one, which the status records. Afterwards `tls` has the current
-    /// one.
+    /// Separates the issuer that the user requests from the current one, which the status records.
+    /// Afterwards `tls` has the current one.
     pub fn read(tls: &mut Tls, record: Option<&IssuerStatus>) -> Self {
         let Some(record) = record else {
             return Self::default();
@@ -54,7 +57,8 @@ impl IssuerChange {
         if tls.secrets.is_some() && present.secrets.is_some() {
             return change;
         }
-        // The number is part of the names of Secrets, which may contain certificates of an issuer that was cancelled, and of the approval.
+        // The number is part of the names of Secrets, which may contain certificates of an issuer
+        // that was cancelled, and of the approval.
         let last = present.number.max(record.cancelled.unwrap_or_default());
         let requested = CertificateIssuer {
             number: last + 1,
@@ -75,7 +79,8 @@ impl IssuerChange {
             .is_some_and(|phase| phase != IssuerPhase::TrustNewOnly)
     }
 
-    /// Returns whether the user no longer requests the other issuer, before members present its certificates.
+    /// Returns whether the user no longer requests the other issuer, before members present its
+    /// certificates.
     pub fn is_cancelled(&self) -> bool {
         match self.phase {
             Some(IssuerPhase::TrustBoth | IssuerPhase::ReplaceClientCertificates) => {
@@ -97,7 +102,8 @@ impl IssuerChange {
         }
     }
 
-    /// Returns which current certificates have expired before members could move to the next issuer.
+    /// Returns which current certificates have expired before members could move to the next
+    /// issuer.
     pub fn expired_before_change(&self) -> Option<ExpiredCertificates> {
         self.expired.filter(|_| !presents_new(self.phase))
     }
@@ -117,8 +123,9 @@ impl IssuerChange {
         self.is_former || self.replaces_client_certificates()
     }
 
-    /// Returns whether clients receive certificates of the next issuer from the operator. If the user provides them instead, clients
-    /// need their current ones, which must not expire, until the user has replaced them.
+    /// Returns whether clients receive certificates of the next issuer from the operator. If the
+    /// user provides them instead, clients need their current ones, which must not expire, until
+    /// the user has replaced them.
     fn replaces_client_certificates(&self) -> bool {
         let next = self.other.as_ref().filter(|next| next.secrets.is_none());
         self.phase == Some(IssuerPhase::ReplaceClientCertificates) && next.is_some()
@@ -126,8 +133,8 @@ impl IssuerChange {
 }
 
 impl ClusterObject {
-    /// Returns the value of the annotation that approves the next phase. It may stay in a manifest, because it approves no other change,
-    /// nor one of a later cluster with the same name.
+    /// Returns the value of the annotation that approves the next phase. It may stay in a manifest,
+    /// because it approves no other change, nor one of a later cluster with the same name.
     pub fn issuer_approval(&self) -> String {
         let change = &self.issuer_change;
         let next = change.other.as_ref().or(change.requested.as_ref());
@@ -152,7 +159,8 @@ impl ClusterObject {
         cluster
     }
 
-    /// Returns the same cluster with the certificates of the other issuer; `None` unless the issuer is being changed.
+    /// Returns the same cluster with the certificates of the other issuer; `None` unless the issuer
+    /// is being changed.
     pub fn with_other_issuer(&self) -> Option<Self> {
         let change = &self.issuer_change;
         let other = change.other.as_ref().or(change.requested.as_ref());
@@ -162,14 +170,16 @@ impl ClusterObject {
         Some(cluster)
     }
 
-    /// Returns the same cluster with the issuer whose certificates clients receive from the operator.
+    /// Returns the same cluster with the issuer whose certificates clients receive from the
+    /// operator.
     pub fn with_issuer_for_clients(&self) -> Self {
         let is_next = self.issuer_change.replaces_client_certificates();
         let next = is_next.then(|| self.with_other_issuer()).flatten();
         next.unwrap_or_else(|| self.clone())
     }
 
-    /// Returns the record of the issuers for the status when the change enters or remains in this phase, or ends.
+    /// Returns the record of the issuers for the status when the change enters or remains in this
+    /// phase, or ends.
     pub fn issuer_status(&self, phase: Option<IssuerPhase>) -> IssuerStatus {
         let tls = &self.spec.tls;
         let change = &self.issuer_change;
@@ -205,14 +215,15 @@ fn presents_new(phase: Option<IssuerPhase>) -> bool {
     )
 }
 
-/// Returns whether members need the template with the certificates of another issuer in order to serve again, because those of the
-/// former one have expired.
+/// Returns whether members need the template with the certificates of another issuer in order to
+/// serve again, because those of the former one have expired.
 pub(crate) fn starts_with_new_certificates(observed: &ObservedCluster) -> bool {
     let change = &observed.cluster.issuer_change;
     change.expired.is_some() && presents_new(change.phase) && has_no_serving_member(observed)
 }
 
-/// Returns whether no quorum responds, and no member is ready. A ready member has a quorum, even if the operator cannot reach it.
+/// Returns whether no quorum responds, and no member is ready. A ready member has a quorum, even if
+/// the operator cannot reach it.
 pub(crate) fn has_no_serving_member(observed: &ObservedCluster) -> bool {
     observed.members.is_none() && observed.pods.values().all(|pod| !pod.is_ready)
 }

@@ -18,16 +18,18 @@ pub struct MaintenanceState {
     pub revision: i64,
     /// Database sizes of the reachable members.
     pub database_sizes: BTreeMap<Ordinal, DatabaseSize>,
-    /// It is requested only for `defragment.reclaimablePercent`. Members of earlier versions do not report it.
-    pub disk_usage: BTreeMap<Ordinal, DiskUsage>,
-    /// Memory in bytes that each reachable member needs for its current data and clients. Members of earlier versions do not
+    /// It is requested only for `defragment.reclaimablePercent`. Members of earlier versions do not
     /// report it.
+    pub disk_usage: BTreeMap<Ordinal, DiskUsage>,
+    /// Memory in bytes that each reachable member needs for its current data and clients. Members
+    /// of earlier versions do not report it.
     pub required_memory: BTreeMap<Ordinal, u64>,
     pub alarms: Vec<Alarm>,
-    /// Prefix of the largest group of keys, as printable text. It is requested only while the store is full or has the alarm
-    /// NOSPACE. Members of earlier versions do not report it.
+    /// Prefix of the largest group of keys, as printable text. It is requested only while the store
+    /// is full or has the alarm NOSPACE. Members of earlier versions do not report it.
     pub largest_group: Option<String>,
-    /// Hashes of the members' data by member ID. They are requested only while an alarm reports inconsistent data.
+    /// Hashes of the members' data by member ID. They are requested only while an alarm reports
+    /// inconsistent data.
     pub hashes: BTreeMap<u64, DataHash>,
     /// Time of each member's last defragmentation.
     pub defragmented: BTreeMap<Ordinal, i64>,
@@ -37,7 +39,8 @@ pub struct MaintenanceState {
     pub revisions: Vec<RevisionAt>,
 }
 
-/// A revision with the time at which it was the newest, or at which the cluster was compacted to it.
+/// A revision with the time at which it was the newest, or at which the cluster was compacted to
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RevisionAt {
     pub revision: i64,
@@ -65,13 +68,15 @@ pub struct DatabaseSize {
 }
 
 impl DatabaseSize {
-    /// Returns whether at least a tenth of the quota is free, so that it is not exceeded again immediately.
+    /// Returns whether at least a tenth of the quota is free, so that it is not exceeded again
+    /// immediately.
     pub fn has_headroom(&self) -> bool {
         self.quota.is_none_or(|quota| self.total <= quota / 10 * 9)
     }
 
-    /// Returns whether the current data leaves no room for a large write, even after a compaction. A member that recovers from a
-    /// full store rejects such a write without an alarm, so its size may never reach the quota.
+    /// Returns whether the current data leaves no room for a large write, even after a compaction.
+    /// A member that recovers from a full store rejects such a write without an alarm, so its size
+    /// may never reach the quota.
     pub fn is_full(&self) -> bool {
         self.quota
             .is_some_and(|quota| self.in_use > quota - MAX_REQUEST_BYTES)
@@ -79,20 +84,23 @@ impl DatabaseSize {
 }
 
 impl ObservedCluster {
-    /// Returns the seconds that count for a deadline which has started at this time. While the API server is away, Kubernetes
-    /// can neither act nor report, so each deadline starts again when it returns.
+    /// Returns the seconds that count for a deadline which has started at this time. While the API
+    /// server is away, Kubernetes can neither act nor report, so each deadline starts again when it
+    /// returns.
     pub(crate) fn seconds_since(&self, time: i64) -> i64 {
         self.maintenance.now - time.max(self.maintenance.observed_since)
     }
 
-    /// Returns whether every member is a voter, up to date and recorded in the status, and has a stable pod. Steps that
-    /// can wait are taken only then. Their results are recorded in the status as well.
+    /// Returns whether every member is a voter, up to date and recorded in the status, and has a
+    /// stable pod. Steps that can wait are taken only then. Their results are recorded in the
+    /// status as well.
     pub(crate) fn is_stable(&self) -> bool {
         let members = self.members.as_ref();
         members.is_some_and(|members| members.iter().all(|member| self.is_member_stable(member)))
     }
 
-    /// Returns whether this holds for all members but one, so that a step for that one can only help.
+    /// Returns whether this holds for all members but one, so that a step for that one can only
+    /// help.
     pub(crate) fn is_stable_except(&self, ordinal: Ordinal) -> bool {
         let are_others_stable = |members: &Vec<Member>| {
             let mut peers = members.iter().filter(|member| member.ordinal != ordinal);
@@ -128,8 +136,8 @@ pub enum AlarmKind {
     Corrupt,
 }
 
-/// Hash of a member's data up to a revision that all members have. Hashes are comparable only if the compacted revision
-/// is the same.
+/// Hash of a member's data up to a revision that all members have. Hashes are comparable only if
+/// the compacted revision is the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DataHash {
     /// Revision of the last compaction.

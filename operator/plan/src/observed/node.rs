@@ -14,10 +14,11 @@ pub struct Nodes {
     pub needs_own_node: bool,
     /// Whether members must be distributed evenly over at least two zones.
     pub needs_even_zones: bool,
-    /// Name of the only node that can mount the backup of an in-place restore, if that is on a local volume.
+    /// Name of the only node that can mount the backup of an in-place restore, if that is on a
+    /// local volume.
     pub of_backup: Option<String>,
-    /// For each storage class with hand-made local volumes, those that a new claim could get. They are observed only if a
-    /// member has a hand-made volume.
+    /// For each storage class with hand-made local volumes, those that a new claim could get. They
+    /// are observed only if a member has a hand-made volume.
     pub free_volumes: BTreeMap<String, Vec<FreeVolume>>,
 }
 
@@ -40,8 +41,9 @@ pub struct Node {
     pub is_cordoned: bool,
     /// Whether it has the taint with which a user confirms that it is shut down.
     pub is_out_of_service: bool,
-    /// Whether the operator cannot tell if the scheduler would accept a member here. The other fields assume that it would,
-    /// so no member leaves such a node for that reason. No volume is given up in the hope of moving there, either.
+    /// Whether the operator cannot tell if the scheduler would accept a member here. The other
+    /// fields assume that it would, so no member leaves such a node for that reason. No volume is
+    /// given up in the hope of moving there, either.
     pub is_uncertain: bool,
     /// Whether an annotation forbids autoscalers to remove it.
     pub is_kept: bool,
@@ -58,8 +60,8 @@ impl Node {
     }
 }
 
-/// Returns whether Kubernetes has marked a pod as not ready because its node is not. The kubelet would also have changed
-/// `ContainersReady`, or named a readiness gate.
+/// Returns whether Kubernetes has marked a pod as not ready because its node is not. The kubelet
+/// would also have changed `ContainersReady`, or named a readiness gate.
 pub fn is_node_down(pod: &Pod) -> bool {
     let condition = |type_: &str| {
         let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
@@ -106,12 +108,14 @@ impl ObservedCluster {
         self.nodes.is_some() && name.is_some_and(|name| self.node(name).is_none())
     }
 
-    /// Returns whether Kubernetes has also deleted the pod there, which it does when the kubelet has not registered again.
+    /// Returns whether Kubernetes has also deleted the pod there, which it does when the kubelet
+    /// has not registered again.
     pub(crate) fn is_volume_lost_with_node(&self, ordinal: Ordinal) -> bool {
         self.is_volume_gone(ordinal) && self.node_of_pod(ordinal).is_none()
     }
 
-    /// Returns whether the volume of an ordinal is known to be on a node that is deleted, or accepts no pods.
+    /// Returns whether the volume of an ordinal is known to be on a node that is deleted, or
+    /// accepts no pods.
     pub fn is_volume_out_of_reach(&self, ordinal: Ordinal) -> bool {
         let node = self
             .node_of_volume(ordinal)

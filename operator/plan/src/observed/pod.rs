@@ -10,7 +10,8 @@ use crate::Ordinal;
 pub struct StatefulSetState {
     /// The ordinal after that of its last pod.
     pub replicas: i32,
-    /// The ordinal of its first pod. It is 0, except while the survivor of a recovery gets its node.
+    /// The ordinal of its first pod. It is 0, except while the survivor of a recovery gets its
+    /// node.
     pub first: Ordinal,
     /// Hash of its pod template.
     pub template: String,
@@ -47,7 +48,8 @@ pub struct Pod {
     pub is_available: bool,
     /// Why it does not run, according to the kubelet or because it did not become ready in time.
     pub failure: Option<String>,
-    /// What prevents it from running now. Unlike a failure, this reverts no change: it may resolve by itself.
+    /// What prevents it from running now. Unlike a failure, this reverts no change: it may resolve
+    /// by itself.
     pub problem: Option<PodProblem>,
     /// Whether it crashes repeatedly because the data on its volume is corrupt or was rolled back.
     pub has_corrupt_data: bool,
@@ -98,7 +100,8 @@ impl Pod {
 pub enum Damage {
     /// A part of a file is corrupt. The member still votes.
     Unreadable,
-    /// Its directory was deleted or replaced. It does not vote, but provides a snapshot until it exits.
+    /// Its directory was deleted or replaced. It does not vote, but provides a snapshot until it
+    /// exits.
     Gone,
 }
 
@@ -118,7 +121,8 @@ pub struct IsolationPod {
 pub enum VolumeContent {
     /// Not reported yet.
     Unknown,
-    /// Empty except for the volume's own ID when the pod started. This is not checked again while the pod exists.
+    /// Empty except for the volume's own ID when the pod started. This is not checked again while
+    /// the pod exists.
     Blank(String),
     /// The data of the member with this ID.
     Member(u64),
@@ -132,8 +136,8 @@ pub struct Claim {
     pub uid: String,
     /// Unix time.
     pub created: i64,
-    /// Whether it is terminating, or will be soon. It exists as long as a pod uses it, and its volume is deleted with
-    /// that pod.
+    /// Whether it is terminating, or will be soon. It exists as long as a pod uses it, and its
+    /// volume is deleted with that pod.
     pub is_terminating: bool,
     /// Requested size in bytes.
     pub requested: i64,
@@ -159,9 +163,11 @@ pub struct Claim {
     pub has_used_by_annotation: bool,
     /// DNS name of the member for which its volume was made, according to its annotation.
     pub host: Option<String>,
-    /// Name of the only node that can mount its volume, if the volume is local and the operator may read nodes.
+    /// Name of the only node that can mount its volume, if the volume is local and the operator may
+    /// read nodes.
     pub node: Option<String>,
-    /// Whether its local volume existed before it, so that no provisioner is known to create another one.
+    /// Whether its local volume existed before it, so that no provisioner is known to create
+    /// another one.
     pub is_hand_made: bool,
     /// Whether the kubelet reports that the path of its volume does not exist.
     pub has_missing_path: bool,
@@ -174,7 +180,8 @@ impl Claim {
     }
 }
 
-/// What prevents a pod from running. A text is the message of Kubernetes, or the last one of a container.
+/// What prevents a pod from running. A text is the message of Kubernetes, or the last one of a
+/// container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PodProblem {
     /// The scheduler finds no node for it.

@@ -97,7 +97,8 @@ impl MigrationReport {
     }
 }
 
-/// Returns whether an in-place restore replaces the members' data, and the backup is known to be restorable.
+/// Returns whether an in-place restore replaces the members' data, and the backup is known to be
+/// restorable.
 pub(crate) fn is_data_being_replaced(observed: &ObservedCluster) -> bool {
     let restore = observed.in_place_restore.as_ref();
     restore.is_some_and(InPlaceRestore::is_possible) || observed.is_on_replaced_data()

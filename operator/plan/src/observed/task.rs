@@ -43,7 +43,8 @@ impl Task {
     }
 }
 
-/// The operation of a task. The spec has an optional field for each, of which the API server accepts exactly one.
+/// The operation of a task. The spec has an optional field for each, of which the API server
+/// accepts exactly one.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum TaskKind<'a> {
     RecoverQuorum(&'a RecoverQuorum),
@@ -57,8 +58,8 @@ pub enum TaskKind<'a> {
     Unsupported,
 }
 
-/// The order in which tasks run: a task that waits for a quorum or a member must not block one that restores it. Tasks with the
-/// same priority run in order of their age.
+/// The order in which tasks run: a task that waits for a quorum or a member must not block one that
+/// restores it. Tasks with the same priority run in order of their age.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TaskPriority {
     /// The task rescues the cluster. It neither waits for stable members nor times out.
@@ -141,8 +142,8 @@ impl<'a> TaskKind<'a> {
     }
 }
 
-/// The kinds of tasks that destroy data or members, so that their runs must stay recorded. The history names a kind by its field
-/// in the spec, and so does this type.
+/// The kinds of tasks that destroy data or members, so that their runs must stay recorded. The
+/// history names a kind by its field in the spec, and so does this type.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum DestructiveKind {

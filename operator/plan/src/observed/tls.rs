@@ -1,4 +1,5 @@
-//! Which of TLS and plaintext the members use. `certificates/tls_rollout.rs` describes how TLS is enabled.
+//! Which of TLS and plaintext the members use. `certificates/tls_rollout.rs` describes how TLS is
+//! enabled.
 
 use metastore_crd::MetaStoreClusterSpec;
 
@@ -54,7 +55,8 @@ impl AcceptedSchemes {
 }
 
 impl TlsRollout {
-    /// Returns the progress according to the pod template. `was_secure` is whether all peer URLs were `https` before.
+    /// Returns the progress according to the pod template. `was_secure` is whether all peer URLs
+    /// were `https` before.
     pub fn of(
         spec: &MetaStoreClusterSpec,
         template: Option<AcceptedSchemes>,
@@ -67,8 +69,8 @@ impl TlsRollout {
         }
     }
 
-    /// Returns the next state. `members` is `None` without a quorum. A cluster that is not bootstrapped yet has no
-    /// clients that TLS could disconnect, so it starts with TLS.
+    /// Returns the next state. `members` is `None` without a quorum. A cluster that is not
+    /// bootstrapped yet has no clients that TLS could disconnect, so it starts with TLS.
     pub fn next(
         self,
         is_bootstrapped: bool,

@@ -1,12 +1,12 @@
-//! Migration of another cluster's data into a new cluster (`bootstrap.migrate`) while the source remains in use. A pod
-//! replicates the source into the first member's volume until a user declares that the source's clients are stopped.
-//! After that the new cluster starts as after a restore.
+//! Migration of another cluster's data into a new cluster (`bootstrap.migrate`) while the source
+//! remains in use. A pod replicates the source into the first member's volume until a user declares
+//! that the source's clients are stopped. After that the new cluster starts as after a restore.
 
 use crate::user_annotations::FINISH_MIGRATION;
 use crate::{MigrationReport, ObservedCluster, RestoreProgress};
 
-/// Returns the progress as a condition message. It contains no revision, so that the status does not change with every
-/// write.
+/// Returns the progress as a condition message. It contains no revision, so that the status does
+/// not change with every write.
 pub(crate) fn migration_message(observed: &ObservedCluster) -> Option<String> {
     let Some(RestoreProgress::Migrating(migration)) = &observed.restoration else {
         return None;

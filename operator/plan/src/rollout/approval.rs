@@ -1,6 +1,7 @@
-//! The approval of a supervised change: the value of [`APPROVE_ROLLOUT`](crate::user_annotations::APPROVE_ROLLOUT). Each value is valid
-//! for one change. It may stay in a manifest, and the spec may return to an earlier state, so the status records the used
-//! values.
+//! The approval of a supervised change: the value of
+//! [`APPROVE_ROLLOUT`](crate::user_annotations::APPROVE_ROLLOUT). Each value is valid for one
+//! change. It may stay in a manifest, and the spec may return to an earlier state, so the status
+//! records the used values.
 
 use metastore_crd::RolloutStatus;
 
@@ -20,8 +21,8 @@ pub fn approval(rollout: &RolloutStatus, template: &str) -> String {
     unused.unwrap_or(first)
 }
 
-/// Returns the values that approve no change any more. The current one is among them unless it is for a change that has not reached all
-/// members yet.
+/// Returns the values that approve no change any more. The current one is among them unless it is
+/// for a change that has not reached all members yet.
 pub fn used_approvals(observed: &ObservedCluster) -> Vec<String> {
     let rollout = &observed.record.rollout;
     let mut used = rollout.used_approvals.clone();

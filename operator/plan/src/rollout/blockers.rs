@@ -1,4 +1,5 @@
-//! Problems that prevent a change of the pod template. Each check returns its problem as a message, or `None`.
+//! Problems that prevent a change of the pod template. Each check returns its problem as a message,
+//! or `None`.
 
 use crate::build::token_secret;
 use crate::{AlarmKind, DatabaseSize, ObservedCluster, PlanInput, object_conflict};
@@ -6,8 +7,8 @@ use crate::{AlarmKind, DatabaseSize, ObservedCluster, PlanInput, object_conflict
 /// The members' default quota in bytes, which is also etcd's.
 const DEFAULT_QUOTA: i64 = 2 << 30;
 
-/// Returns what is wrong with the Secret that contains the key for JWTs. Without it a deleted pod could not start
-/// again.
+/// Returns what is wrong with the Secret that contains the key for JWTs. Without it a deleted pod
+/// could not start again.
 pub(crate) fn missing_key(input: PlanInput<'_>) -> Option<String> {
     let secret = token_secret(&input.observed.cluster)?;
     let mut conflicts = input.conflicts();
@@ -53,8 +54,8 @@ fn major_and_minor(version: &str) -> Option<(u32, u32)> {
     Some((parts.next()?.ok()?, parts.next()?.ok()?))
 }
 
-/// Members that recover from a full store exceed their quota without an alarm. That prevents only a change that lowers the quota:
-/// another one may be the remedy, such as a limit for a prefix.
+/// Members that recover from a full store exceed their quota without an alarm. That prevents only a
+/// change that lowers the quota: another one may be the remedy, such as a limit for a prefix.
 pub(crate) fn quota_below_data_size(observed: &ObservedCluster) -> Option<String> {
     let quota = desired_quota(observed);
     let has_alarm = observed.has_alarm(AlarmKind::NoSpace);
@@ -62,7 +63,8 @@ pub(crate) fn quota_below_data_size(observed: &ObservedCluster) -> Option<String
     let mut members = observed.maintenance.database_sizes.iter();
     let (ordinal, _) =
         members.find(|(_, size)| size.total >= quota && (has_alarm || is_lowered(size)))?;
-    // The message omits the database size: it changes with every write, and the status would be written as often.
+    // The message omits the database size: it changes with every write, and the status would be
+    // written as often.
     Some(format!(
         "{} has more data than a quotaBackendBytes of {quota} allows, and would reject writes",
         observed.name_of(*ordinal),

@@ -1,24 +1,28 @@
-//! Restarts that a user requests with `kubectl rollout restart`, which writes the time into an annotation of the StatefulSet's pod
-//! template. The status records the request and the pods that existed at that time, and these pods count as outdated. So each of them
-//! restarts once, even if the StatefulSet is recreated or the operator crashes in between.
+//! Restarts that a user requests with `kubectl rollout restart`, which writes the time into an
+//! annotation of the StatefulSet's pod template. The status records the request and the pods that
+//! existed at that time, and these pods count as outdated. So each of them restarts once, even if
+//! the StatefulSet is recreated or the operator crashes in between.
 
 use metastore_crd::RestartStatus;
 
 use crate::{ClusterObject, ObservedCluster, Pod};
 
-/// Annotation of the pod template that requests a restart whenever it gets another value. The template's hash does not include it.
+/// Annotation of the pod template that requests a restart whenever it gets another value. The
+/// template's hash does not include it.
 pub const RESTART_ANNOTATION: &str = "kubectl.kubernetes.io/restartedAt";
 /// Length at which a request is cut. A time is shorter.
 const MAX_REQUEST_CHARS: usize = 64;
 
-/// Returns whether a value of [`RESTART_ANNOTATION`] is a request. One from the spec is part of the template, and is rolled out with it.
+/// Returns whether a value of [`RESTART_ANNOTATION`] is a request. One from the spec is part of the
+/// template, and is rolled out with it.
 pub fn is_request(cluster: &ClusterObject, value: &str) -> bool {
     let from_spec = cluster.spec.pod.annotations.get(RESTART_ANNOTATION);
     from_spec.is_none_or(|from_spec| from_spec != value)
 }
 
-/// Returns the record of restarts for the observed state. `value` is the annotation of the StatefulSet's template, and `is_restarted`
-/// returns whether a pod was created from a template with that value.
+/// Returns the record of restarts for the observed state. `value` is the annotation of the
+/// StatefulSet's template, and `is_restarted` returns whether a pod was created from a template
+/// with that value.
 pub fn restart_status(
     observed: &ObservedCluster,
     value: Option<&str>,
@@ -51,7 +55,8 @@ pub(crate) fn needs_restart(observed: &ObservedCluster, pod: &Pod) -> bool {
     restart.is_some_and(|restart| restart.pods.contains(&pod.uid))
 }
 
-/// Returns the members that still have to restart on request, as a message; `None` if there are none.
+/// Returns the members that still have to restart on request, as a message; `None` if there are
+/// none.
 pub(crate) fn restart_message(observed: &ObservedCluster) -> Option<String> {
     let pods = observed.pods.iter();
     let pending = pods.filter(|(_, pod)| needs_restart(observed, pod));

@@ -1,5 +1,6 @@
-//! What each step can cost, and the rule that prevents it. A new step does not compile without a row, nor a cost without a rule.
-//! A rule that reads the fields of a step rejects the steps that it does not know.
+//! What each step can cost, and the rule that prevents it. A new step does not compile without a
+//! row, nor a cost without a rule. A rule that reads the fields of a step rejects the steps that it
+//! does not know.
 
 use super::{Rule, guards, safety};
 use crate::Step;

@@ -1,5 +1,5 @@
-//! The rules of `cost.rs` that the simulation does not remove one by one. Most repeat what the stage of their step checks, so that
-//! no other stage can take the step without that.
+//! The rules of `cost.rs` that the simulation does not remove one by one. Most repeat what the
+//! stage of their step checks, so that no other stage can take the step without that.
 
 use crate::certificates::{issuer_change, tls_rollout};
 use crate::members::alarm::{CorruptionVerdict, resolve_corruption};

@@ -10,7 +10,8 @@ use crate::rules::Rule;
 use crate::volumes::{copied, leftover, terminating};
 use crate::{ObservedCluster, PlanInput, Reason, Step, object_conflict};
 
-/// Each holds back the steps that it names, in addition to their rules in `cost.rs`, and has a scenario test.
+/// Each holds back the steps that it names, in addition to their rules in `cost.rs`, and has a
+/// scenario test.
 const PRECONDITIONS: &[Rule] = &[
     Rule {
         name: "no pod is created from a spec whose patch of the template is invalid",
@@ -91,11 +92,13 @@ pub(crate) fn first_unmet(input: PlanInput<'_>, step: &Step) -> Option<Reason> {
     if let Some(rule) = rules.find(|rule| !(rule.allows)(input.observed, step)) {
         return Some(rule.reason);
     }
-    // A template changes only if the key for its tokens exists, which a write of this pass may have failed to create.
+    // A template changes only if the key for its tokens exists, which a write of this pass may have
+    // failed to create.
     (changes_template(step) && missing_key(input).is_some()).then_some(Reason::SecretMissing)
 }
 
-/// Returns whether pods that write to a member's volume follow from the spec, and not from the recorded template.
+/// Returns whether pods that write to a member's volume follow from the spec, and not from the
+/// recorded template.
 fn uses_spec_template(observed: &ObservedCluster, step: &Step) -> bool {
     match step {
         Step::CreateStatefulSet { .. } => observed.record.rollout.template.is_none(),

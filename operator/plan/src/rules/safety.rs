@@ -140,8 +140,8 @@ fn assigns_recorded_volume(observed: &ObservedCluster, step: &Step) -> bool {
         return false;
     };
     let recorded = observed.record.volumes.get(ordinal);
-    // An initial member that was removed before it started must not bootstrap the cluster again while no other member
-    // runs.
+    // An initial member that was removed before it started must not bootstrap the cluster again
+    // while no other member runs.
     let last_members = &observed.record.members;
     let is_member = match &observed.members {
         Some(_) => observed.member(*ordinal).is_some(),
@@ -182,8 +182,8 @@ fn deletes_unused_volume_only(observed: &ObservedCluster, step: &Step) -> bool {
     }
 }
 
-/// A learner, or a member that lost its data, does not count for the quorum, so it can be removed while other pods are
-/// terminating: on an unreachable node they may do so forever.
+/// A learner, or a member that lost its data, does not count for the quorum, so it can be removed
+/// while other pods are terminating: on an unreachable node they may do so forever.
 fn removal_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::RemoveMember { member } = step else {
         return false;
@@ -202,7 +202,8 @@ fn removal_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
     remaining > 0 && reachable >= quorum_size(remaining)
 }
 
-/// A voter must be recorded first: if the quorum is lost, only the record shows that its pod is needed.
+/// A voter must be recorded first: if the quorum is lost, only the record shows that its pod is
+/// needed.
 fn promotion_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::PromoteLearner { member } = step else {
         return false;
@@ -215,9 +216,9 @@ fn promotion_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
     may_vote && reachable_peers(observed, None) + 1 >= quorum_size(observed.voters().count() + 1)
 }
 
-/// Restarting an unavailable member repairs it. A running member is restarted only if all others are stable, so that
-/// the quorum survives one more failure. Clusters of one or two have no spare member and are interrupted briefly;
-/// larger clusters with a missing member wait until it exists.
+/// Restarting an unavailable member repairs it. A running member is restarted only if all others
+/// are stable, so that the quorum survives one more failure. Clusters of one or two have no spare
+/// member and are interrupted briefly; larger clusters with a missing member wait until it exists.
 fn restart_waits_for_peers(observed: &ObservedCluster, step: &Step) -> bool {
     let ordinal = match step {
         Step::EvictPod { ordinal, .. } => Some(*ordinal),
@@ -238,8 +239,8 @@ fn restart_waits_for_peers(observed: &ObservedCluster, step: &Step) -> bool {
     else {
         return false;
     };
-    // The member may be unreachable only for the operator, so its pod must be unready as well. A damaged
-    // member is unready, but votes.
+    // The member may be unreachable only for the operator, so its pod must be unready as well. A
+    // damaged member is unready, but votes.
     let is_reachable = observed
         .member(ordinal)
         .is_some_and(|member| member.health != Health::Unreachable);
@@ -252,9 +253,10 @@ fn restart_waits_for_peers(observed: &ObservedCluster, step: &Step) -> bool {
     is_unavailable || observed.members.is_some() && can_tolerate_restart && are_others_stable
 }
 
-/// Returns whether the leader is about to be removed. The removal does not wait for unavailable members, so neither
-/// does the transfer of leadership. When scaling in, the highest ordinal is removed first and leadership moves to a
-/// lower one, so it never returns to a member that is removed.
+/// Returns whether the leader is about to be removed. The removal does not wait for unavailable
+/// members, so neither does the transfer of leadership. When scaling in, the highest ordinal is
+/// removed first and leadership moves to a lower one, so it never returns to a member that is
+/// removed.
 fn is_leader_being_removed(observed: &ObservedCluster, leader: u64, next: u64) -> bool {
     let ordinal_of = |id| {
         let member = observed.voters().find(|voter| voter.id == id);
@@ -268,7 +270,8 @@ fn is_leader_being_removed(observed: &ObservedCluster, leader: u64, next: u64) -
     is_surplus || is_replaced || is_corrupt_member(observed, leader)
 }
 
-/// Returns whether leadership moves off a node that is about to go, which does not wait for the other members either.
+/// Returns whether leadership moves off a node that is about to go, which does not wait for the
+/// other members either.
 fn escapes_drain(observed: &ObservedCluster, leader: u64, next: u64) -> bool {
     let is_leaving = |id| Some(is_on_leaving_node(observed, observed.member_by_id(id)?));
     is_leaving(leader) == Some(true) && is_leaving(next) == Some(false)

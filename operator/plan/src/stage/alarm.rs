@@ -1,5 +1,5 @@
-//! Resolves the cause of an alarm and then disarms it. The cluster rejects writes until then, so only the repair of
-//! members has priority.
+//! Resolves the cause of an alarm and then disarms it. The cluster rejects writes until then, so
+//! only the repair of members has priority.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use crate::{Alarm, AlarmKind, ObservedCluster, Plan, Reason, Step};
 /// Minimum time between two defragmentations of a member to free quota, in seconds.
 const MIN_DEFRAGMENT_INTERVAL: i64 = 3600;
 
-/// Proposes steps that resolve the active alarms. While data is inconsistent, members reject compactions as well, so
-/// that alarm is resolved first.
+/// Proposes steps that resolve the active alarms. While data is inconsistent, members reject
+/// compactions as well, so that alarm is resolved first.
 pub(super) fn resolve_alarms(observed: &ObservedCluster) -> Vec<Plan> {
     let alarms = |kind| active_alarms(observed, kind).collect::<Vec<_>>();
     match (alarms(AlarmKind::Corrupt), alarms(AlarmKind::NoSpace)) {
@@ -25,9 +25,9 @@ pub(super) fn resolve_alarms(observed: &ObservedCluster) -> Vec<Plan> {
     }
 }
 
-/// Blocks membership changes while data is inconsistent: the consistent members must remain a majority, and all must
-/// run to be compared. Members without a pod get one, and pods that fail with a former template restart from the
-/// current one.
+/// Blocks membership changes while data is inconsistent: the consistent members must remain a
+/// majority, and all must run to be compared. Members without a pod get one, and pods that fail
+/// with a former template restart from the current one.
 pub(super) fn wait_for_consistent_data(observed: &ObservedCluster) -> Vec<Plan> {
     if !observed.has_alarm(AlarmKind::Corrupt) {
         return Vec::new();
@@ -52,8 +52,9 @@ fn resolve_corrupt_alarm(observed: &ObservedCluster, alarms: Vec<Alarm>) -> Vec<
     }
 }
 
-/// Compacts as much history as the spec allows. If that frees enough space, members are defragmented and the alarm is
-/// disarmed. Otherwise nothing happens until more history is old enough, or a user frees space.
+/// Compacts as much history as the spec allows. If that frees enough space, members are
+/// defragmented and the alarm is disarmed. Otherwise nothing happens until more history is old
+/// enough, or a user frees space.
 fn free_quota(observed: &ObservedCluster, alarms: Vec<Alarm>) -> Vec<Plan> {
     if observed.members.is_none() {
         return Vec::new();

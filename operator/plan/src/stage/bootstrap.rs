@@ -8,8 +8,8 @@ use crate::{
     object_conflict,
 };
 
-/// Waits while another object has a name that the cluster needs, or a deleted cluster of the same name still has
-/// objects.
+/// Waits while another object has a name that the cluster needs, or a deleted cluster of the same
+/// name still has objects.
 pub(super) fn wait_for_conflicts(input: PlanInput<'_>) -> Option<Plan> {
     object_conflict::blocking_reason(input).map(|reason| match reason {
         Reason::FormerEnding => wait_for_termination(input.observed, reason),
@@ -21,7 +21,8 @@ pub(super) fn wait_for_conflicts(input: PlanInput<'_>) -> Option<Plan> {
 pub(super) fn respect_pause(observed: &ObservedCluster) -> Vec<Plan> {
     let spec = &observed.cluster.spec;
     if spec.paused {
-        // A recreation that has started must be finished: without a StatefulSet a failed pod would not restart.
+        // A recreation that has started must be finished: without a StatefulSet a failed pod would
+        // not restart.
         let recreation = observed
             .record
             .has_orphaned_pods
@@ -42,7 +43,8 @@ pub(super) fn respect_pause(observed: &ObservedCluster) -> Vec<Plan> {
     }
 }
 
-/// Does not start a new cluster in a domain that does not exist: its members would store names that never resolve.
+/// Does not start a new cluster in a domain that does not exist: its members would store names that
+/// never resolve.
 pub(super) fn wait_for_domain(observed: &ObservedCluster) -> Vec<Plan> {
     let waits = !observed.record.is_bootstrapped() && observed.actual_domain.is_some();
     let wait = waits.then(|| Plan::wait(Reason::DomainUnknown));
@@ -100,7 +102,8 @@ pub(super) fn bootstrap_cluster(observed: &ObservedCluster) -> Vec<Plan> {
         .collect()
 }
 
-/// Before the bootstrap, deletes pods on empty volumes that are terminating, so that the next pods get new volumes.
+/// Before the bootstrap, deletes pods on empty volumes that are terminating, so that the next pods
+/// get new volumes.
 fn replace_terminating_volumes(observed: &ObservedCluster) -> Vec<Plan> {
     let terminating = observed.pods.iter().filter(|(ordinal, pod)| {
         let is_terminating = !pod.is_terminating && observed.is_volume_terminating(**ordinal);
@@ -179,7 +182,8 @@ fn start_mode(observed: &ObservedCluster, ordinal: Ordinal) -> Option<StartMode>
     }
 }
 
-/// Returns whether the members have changed after a pod received the list of them and before its member joined.
+/// Returns whether the members have changed after a pod received the list of them and before its
+/// member joined.
 fn has_outdated_peers(
     observed: &ObservedCluster,
     ordinal: Ordinal,

@@ -1,5 +1,6 @@
-//! Moves a cluster to the issuer of certificates that its spec requests (`issuer_change.rs`). What members trust and present is part
-//! of the pod template, which is rolled out like any other change.
+//! Moves a cluster to the issuer of certificates that its spec requests (`issuer_change.rs`). What
+//! members trust and present is part of the pod template, which is rolled out like any other
+//! change.
 
 use crate::certificates::issuer_change::{next_step, replace_expired};
 use crate::observed::starts_with_new_certificates;
@@ -11,7 +12,8 @@ pub(super) fn change_issuer(observed: &ObservedCluster) -> Vec<Plan> {
     step.into_iter().collect()
 }
 
-/// Replaces expired certificates of a hibernated cluster, so that its members start with those of the next issuer.
+/// Replaces expired certificates of a hibernated cluster, so that its members start with those of
+/// the next issuer.
 pub(super) fn replace_certificates_while_stopped(observed: &ObservedCluster) -> Vec<Plan> {
     let set = observed.set.as_ref();
     let is_outdated = set.is_some_and(|set| set.template != observed.template);

@@ -1,5 +1,6 @@
-//! Recreates the StatefulSet if `extraMetadata.claims` has changed, because its claim template is immutable. Existing claims are patched,
-//! but a policy may admit a new claim only if it has a label from the start.
+//! Recreates the StatefulSet if `extraMetadata.claims` has changed, because its claim template is
+//! immutable. Existing claims are patched, but a policy may admit a new claim only if it has a
+//! label from the start.
 
 use super::expand_volumes::can_recreate_stateful_set;
 use crate::{ObservedCluster, Plan, Reason, Step};

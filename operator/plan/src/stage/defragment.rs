@@ -1,12 +1,13 @@
-//! Defragments members one by one: followers first, the leader last and after it has transferred its leadership.
+//! Defragments members one by one: followers first, the leader last and after it has transferred
+//! its leadership.
 
 use crate::proposals::defragment_one;
 use crate::{DiskUsage, Member, ObservedCluster, Plan, Reason, cron};
 
 /// Minimum number of reclaimable bytes that is worth the interruption.
 const MIN_RECLAIMABLE_BYTES: u64 = 8 << 20;
-/// Minimum time between two defragmentations of a member that are triggered by reclaimable space, in seconds. In a busy
-/// cluster each compaction would trigger one.
+/// Minimum time between two defragmentations of a member that are triggered by reclaimable space,
+/// in seconds. In a busy cluster each compaction would trigger one.
 const MIN_INTERVAL: i64 = 86_400;
 
 /// Defragments members according to the schedule, or if a large part of their files is reclaimable.

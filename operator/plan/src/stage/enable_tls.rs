@@ -1,5 +1,6 @@
-//! Changes the peer URLs to `https`, one member at a time, while TLS is being enabled (`tls_rollout.rs`). What members
-//! accept is part of the pod template, which is rolled out like any other change.
+//! Changes the peer URLs to `https`, one member at a time, while TLS is being enabled
+//! (`tls_rollout.rs`). What members accept is part of the pod template, which is rolled out like
+//! any other change.
 
 use crate::{Member, ObservedCluster, PeerScheme, Plan, Reason, Step, TlsRollout};
 

@@ -1,12 +1,13 @@
-//! Expands volumes to the size in the spec, one by one, while their members run. Afterwards the StatefulSet is
-//! recreated, because its claim templates are immutable.
+//! Expands volumes to the size in the spec, one by one, while their members run. Afterwards the
+//! StatefulSet is recreated, because its claim templates are immutable.
 
 use super::rolling_update::restart_pod;
 use crate::rollout::{awaits_approval, forbids_interruption};
 use crate::volumes::{desired_bytes, next_to_expand, undersized_volumes};
 use crate::{Claim, ObservedCluster, Ordinal, Plan, Pod, Reason, StatefulSetState, Step};
 
-/// Time in which a kubelet resizes the file system of a mounted volume, if it supports that, in seconds.
+/// Time in which a kubelet resizes the file system of a mounted volume, if it supports that, in
+/// seconds.
 const ONLINE_RESIZE_TIMEOUT: i64 = 300;
 
 /// What to expand next.
@@ -28,8 +29,8 @@ fn next(observed: &ObservedCluster) -> Option<Expansion<'_>> {
     (is_small && can_recreate_stateful_set(observed, set)).then_some(Expansion::Set)
 }
 
-/// Returns whether the StatefulSet can be recreated: only from the template that all members run, so that the
-/// recreation does not start, finish or revert a rollout.
+/// Returns whether the StatefulSet can be recreated: only from the template that all members run,
+/// so that the recreation does not start, finish or revert a rollout.
 pub(super) fn can_recreate_stateful_set(
     observed: &ObservedCluster,
     set: &StatefulSetState,
@@ -59,8 +60,8 @@ pub(super) fn explain_expansion(observed: &ObservedCluster) -> Vec<Plan> {
     wait.into_iter().collect()
 }
 
-/// Restarts a pod whose file system can only be resized when it is mounted. A pod that was created after the expansion
-/// has mounted it already.
+/// Restarts a pod whose file system can only be resized when it is mounted. A pod that was created
+/// after the expansion has mounted it already.
 fn restart_to_resize(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Vec<Plan> {
     let is_late = |since: &i64| observed.seconds_since(*since) >= ONLINE_RESIZE_TIMEOUT;
     let Some(since) = claim.pending_since.filter(is_late) else {

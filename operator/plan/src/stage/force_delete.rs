@@ -1,6 +1,7 @@
-//! Force-deletes pods on unreachable nodes. Such a pod keeps its name, so the StatefulSet cannot create a new one. The
-//! operator cannot know whether its member still runs, so it waits for a user's confirmation that the node is shut
-//! down. If the node has the taint `node.kubernetes.io/out-of-service`, Kubernetes deletes the pod itself.
+//! Force-deletes pods on unreachable nodes. Such a pod keeps its name, so the StatefulSet cannot
+//! create a new one. The operator cannot know whether its member still runs, so it waits for a
+//! user's confirmation that the node is shut down. If the node has the taint
+//! `node.kubernetes.io/out-of-service`, Kubernetes deletes the pod itself.
 
 use crate::{ObservedCluster, Ordinal, Plan, Pod, Reason, Step};
 

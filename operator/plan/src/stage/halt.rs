@@ -1,8 +1,9 @@
-//! Stops one member so that a user can inspect its volume, for as long as the others have a quorum without it.
+//! Stops one member so that a user can inspect its volume, for as long as the others have a quorum
+//! without it.
 //!
-//! The StatefulSet's template names the pod, and a pod with this name waits before it starts its member, even if no
-//! operator runs. The hash of the template does not include the name, so no other member restarts. When the name is
-//! removed, the pod is restarted once more.
+//! The StatefulSet's template names the pod, and a pod with this name waits before it starts its
+//! member, even if no operator runs. The hash of the template does not include the name, so no
+//! other member restarts. When the name is removed, the pod is restarted once more.
 
 use super::rolling_update::restart_pod;
 use crate::members::halted_member::halt_keeps_quorum;
@@ -40,8 +41,8 @@ fn has_wrong_halt_state(set: &StatefulSetState, ordinal: Ordinal, pod: &Pod) -> 
     }
 }
 
-/// Returns whether the template names a member that is not halted yet, and that the others need now: it would halt at
-/// its next restart, whatever the cause. Unknown while no quorum responds.
+/// Returns whether the template names a member that is not halted yet, and that the others need
+/// now: it would halt at its next restart, whatever the cause. Unknown while no quorum responds.
 fn is_needed_now(observed: &ObservedCluster, set: &StatefulSetState) -> bool {
     let has_halted = |ordinal: &Ordinal| {
         let pod = observed.pods.get(ordinal);

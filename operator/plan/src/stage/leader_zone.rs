@@ -1,5 +1,5 @@
-//! Moves the leader to the preferred zone. This is the last change: a step that stops a member transfers its leadership
-//! first, and it must not return immediately.
+//! Moves the leader to the preferred zone. This is the last change: a step that stops a member
+//! transfers its leadership first, and it must not return immediately.
 
 use crate::members::zones::{is_on_leaving_node, leader_zone_rank};
 use crate::rollout::outdated_pods;

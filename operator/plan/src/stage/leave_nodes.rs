@@ -1,5 +1,6 @@
-//! Takes leadership and members away from nodes that are about to go, or cannot run them. A stranded member is removed, and its
-//! volume deleted. The rest is the same as after a volume loss (`stage/replace.rs`).
+//! Takes leadership and members away from nodes that are about to go, or cannot run them. A
+//! stranded member is removed, and its volume deleted. The rest is the same as after a volume loss
+//! (`stage/replace.rs`).
 
 use crate::members::placement::is_displaced_by;
 use crate::members::recovery::is_blank;
@@ -41,8 +42,8 @@ fn release_volume(observed: &ObservedCluster, stranded: Stranded<'_>) -> Option<
     Some(Plan::new(step, REASON))
 }
 
-/// Without a quorum, evicts a pod that cannot vote if it has taken the node or zone of a member. The scheduler then places the
-/// member's pod first, because that has waited longer.
+/// Without a quorum, evicts a pod that cannot vote if it has taken the node or zone of a member.
+/// The scheduler then places the member's pod first, because that has waited longer.
 pub(super) fn make_room_for_members(observed: &ObservedCluster) -> Vec<Plan> {
     let is_member = |ordinal: &Ordinal| {
         observed.record.members.contains(ordinal)

@@ -3,7 +3,8 @@
 use crate::build::patch_error;
 use crate::{ObservedCluster, Plan, Reason};
 
-/// Does not start a new cluster while its `pod.template` is invalid. A running one is still repaired.
+/// Does not start a new cluster while its `pod.template` is invalid. A running one is still
+/// repaired.
 pub(super) fn wait_for_valid_patch(observed: &ObservedCluster) -> Vec<Plan> {
     let waits = !observed.record.is_bootstrapped() && patch_error(&observed.cluster).is_some();
     let wait = waits.then(|| Plan::wait(Reason::PodTemplateInvalid));

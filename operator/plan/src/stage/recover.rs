@@ -1,9 +1,9 @@
 //! Recovers a cluster with permanent quorum loss from the member that a user chose.
 //!
-//! All pods are deleted first. The survivor then starts in a separate pod that clients cannot reach, and becomes the
-//! only member. This is recorded, the pod is deleted, and the StatefulSet gets its pods back: the survivor restarts
-//! first, with its usual flags, and the others join as after any volume loss
-//! (docs/decisions/0031-recovery-from-one-member.md).
+//! All pods are deleted first. The survivor then starts in a separate pod that clients cannot
+//! reach, and becomes the only member. This is recorded, the pod is deleted, and the StatefulSet
+//! gets its pods back: the survivor restarts first, with its usual flags, and the others join as
+//! after any volume loss (docs/decisions/0031-recovery-from-one-member.md).
 
 use crate::members::recovery::claims_to_retain;
 use crate::proposals::{scale, wait_for_termination};
@@ -37,7 +37,8 @@ pub(super) fn recover_quorum(observed: &ObservedCluster) -> Vec<Plan> {
             None => {
                 let requested = observed.requested_survivor;
                 let record = requested.map(|survivor| record_survivor(observed, survivor));
-                // The recovery ends when the survivor serves, even if the other pods are still missing.
+                // The recovery ends when the survivor serves, even if the other pods are still
+                // missing.
                 let set = observed.set.as_ref().filter(|set| set.first > 0);
                 let all = observed
                     .desired_members()
@@ -70,8 +71,9 @@ fn stop_all_pods(observed: &ObservedCluster) -> Option<Step> {
     }
 }
 
-/// Creates the survivor's pod, and the others when it has a node. If nodes or zones are lost, the spec may allow fewer pods than
-/// there are members, and one with an empty volume must not take the only place.
+/// Creates the survivor's pod, and the others when it has a node. If nodes or zones are lost, the
+/// spec may allow fewer pods than there are members, and one with an empty volume must not take the
+/// only place.
 fn restore_pods(observed: &ObservedCluster, survivor: Ordinal) -> Option<Step> {
     let set = observed.set.as_ref()?;
     if set.replicas <= survivor {

@@ -1,10 +1,12 @@
-//! Replaces a member whose volume is lost or corrupt with a new member of the same ordinal. The new member receives the
-//! log before it becomes a voter.
+//! Replaces a member whose volume is lost or corrupt with a new member of the same ordinal. The new
+//! member receives the log before it becomes a voter.
 //!
-//! The former member is removed first. Then the new volume is recorded, the new member is added, and only after that
-//! its pod may start. So no volume ever gets the identity of another one, even if a step is interrupted.
+//! The former member is removed first. Then the new volume is recorded, the new member is added,
+//! and only after that its pod may start. So no volume ever gets the identity of another one, even
+//! if a step is interrupted.
 //!
-//! A volume whose claim is terminating counts as lost. Its member is replaced while its pod still runs.
+//! A volume whose claim is terminating counts as lost. Its member is replaced while its pod still
+//! runs.
 
 use crate::members::damage::{can_replace_damaged, has_damaged_member};
 use crate::proposals::{delete_volume, remove};
@@ -25,7 +27,8 @@ pub(super) fn replace_lost_members(observed: &ObservedCluster) -> Vec<Plan> {
     let mut replacements: Vec<_> = pods
         .map(|(ordinal, pod)| add_replacement(observed, *ordinal, pod))
         .collect();
-    // A permanently lost member still counts for the quorum, so all of them are removed before a new one is added.
+    // A permanently lost member still counts for the quorum, so all of them are removed before a
+    // new one is added.
     let removes = |plan: &Plan| matches!(plan.step, Step::RemoveMember { .. });
     replacements.sort_by_key(|plans| !plans.iter().any(removes));
     replacements.into_iter().flatten().collect()
@@ -48,8 +51,8 @@ fn add_replacement(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> V
         VolumeContent::Member(id) if member.is_none_or(|member| member.id != *id) => {
             delete_volume(observed, ordinal).into_iter().collect()
         }
-        // This includes volumes with unknown content: the kubelet does not mount a terminating volume, and its pod
-        // would wait forever.
+        // This includes volumes with unknown content: the kubelet does not mount a terminating
+        // volume, and its pod would wait forever.
         _ if observed.is_volume_terminating(ordinal) => {
             delete_terminating_volume(observed, ordinal)
         }
@@ -77,8 +80,9 @@ fn add_replacement(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> V
     }
 }
 
-/// Deletes an unused terminating volume immediately, so that the next pod gets a new one. A member on such a volume is
-/// removed when all others are stable, or immediately if it does not count for the quorum.
+/// Deletes an unused terminating volume immediately, so that the next pod gets a new one. A member
+/// on such a volume is removed when all others are stable, or immediately if it does not count for
+/// the quorum.
 fn delete_terminating_volume(observed: &ObservedCluster, ordinal: Ordinal) -> Vec<Plan> {
     let Some(member) = observed.member(ordinal) else {
         return delete_volume(observed, ordinal).into_iter().collect();
@@ -113,16 +117,16 @@ pub(super) fn explain_terminating_volumes(observed: &ObservedCluster) -> Vec<Pla
     wait.into_iter().collect()
 }
 
-/// Returns whether a member has corrupt data. If its pod runs a former template, it is restarted first: a change that
-/// was reverted since may have been the cause.
+/// Returns whether a member has corrupt data. If its pod runs a former template, it is restarted
+/// first: a change that was reverted since may have been the cause.
 fn has_lost_its_data(observed: &ObservedCluster, member: &Member, pod: &Pod) -> bool {
     let set = observed.set.as_ref();
     let runs_current_template = set.is_some_and(|set| set.template == pod.template);
     pod.has_corrupt_data && runs_current_template && member.health == Health::Unreachable
 }
 
-/// Returns whether a volume is recorded for the ordinal's next member. That of an initial member that was removed
-/// before it started is not.
+/// Returns whether a volume is recorded for the ordinal's next member. That of an initial member
+/// that was removed before it started is not.
 fn is_volume_recorded(observed: &ObservedCluster, ordinal: Ordinal, volume: &str) -> bool {
     let may_start = |identity: &VolumeIdentity| {
         identity.initial_members.is_none() || observed.member(ordinal).is_some()

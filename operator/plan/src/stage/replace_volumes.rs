@@ -1,10 +1,11 @@
-//! Replaces volumes that have another storage class than the spec, or are larger. A volume can neither change its class nor
-//! shrink, and its claim must keep the member's name. So the member is removed and joins again on a new volume, as after a
-//! volume loss, one member at a time and the leader last. A claim without data is just deleted.
+//! Replaces volumes that have another storage class than the spec, or are larger. A volume can
+//! neither change its class nor shrink, and its claim must keep the member's name. So the member is
+//! removed and joins again on a new volume, as after a volume loss, one member at a time and the
+//! leader last. A claim without data is just deleted.
 //!
-//! Before that the StatefulSet is recreated with the new settings. The requested class counts, not the actual one: an
-//! admission controller that replaces the class would do the same to the next volume. Members therefore leave their
-//! volumes only when the claims record the requested class.
+//! Before that the StatefulSet is recreated with the new settings. The requested class counts, not
+//! the actual one: an admission controller that replaces the class would do the same to the next
+//! volume. Members therefore leave their volumes only when the claims record the requested class.
 
 use super::expand_volumes::can_recreate_stateful_set;
 use crate::members::placement::can_replace_volume;
@@ -18,7 +19,8 @@ use crate::{Member, ObservedCluster, Plan, Reason, StatefulSetState, Step};
 
 const REASON: Reason = Reason::ReplacingVolumes;
 
-/// Applies a corrected class or size while members wait for their volumes. They cannot become stable before that.
+/// Applies a corrected class or size while members wait for their volumes. They cannot become
+/// stable before that.
 pub(super) fn correct_empty_claims(observed: &ObservedCluster) -> Vec<Plan> {
     let is_outdated = |set: &&StatefulSetState| {
         !matches_class(observed, set.class.as_ref(), set.records_class)
@@ -46,7 +48,8 @@ pub(super) fn correct_empty_claims(observed: &ObservedCluster) -> Vec<Plan> {
         .collect()
 }
 
-/// Recreates the StatefulSet with the new class or the smaller size, or removes the next member from its volume.
+/// Recreates the StatefulSet with the new class or the smaller size, or removes the next member
+/// from its volume.
 pub(super) fn replace_volumes(observed: &ObservedCluster) -> Vec<Plan> {
     let set = observed.set.as_ref();
     let can_start = observed.is_stable() && too_small_message(observed).is_none();
@@ -62,8 +65,8 @@ pub(super) fn replace_volumes(observed: &ObservedCluster) -> Vec<Plan> {
         let recreate = can_recreate.then(|| Plan::new(Step::OrphanPods, REASON));
         return recreate.into_iter().collect();
     }
-    // A replaced member that has not joined yet is not in the list of members, so all members would count as stable
-    // without it.
+    // A replaced member that has not joined yet is not in the list of members, so all members would
+    // count as stable without it.
     let has_all_members =
         i32::try_from(observed.voters().count()) == Ok(observed.desired_members());
     let members = volumes_to_replace(observed).filter_map(|(ordinal, _)| observed.member(ordinal));

@@ -1,6 +1,7 @@
-//! Creates a new cluster from a backup. It is restored into the first member's volume before any member's pod exists,
-//! and the other members then join as in any scale-out (docs/decisions/0032-one-member-restores.md). Data of another
-//! cluster is migrated in the same way while that cluster remains in use.
+//! Creates a new cluster from a backup. It is restored into the first member's volume before any
+//! member's pod exists, and the other members then join as in any scale-out
+//! (docs/decisions/0032-one-member-restores.md). Data of another cluster is migrated in the same
+//! way while that cluster remains in use.
 
 use crate::proposals::wait_for_termination;
 use crate::restore::blocked_message;
@@ -11,7 +12,8 @@ pub(super) fn restore_initial_data(observed: &ObservedCluster) -> Vec<Plan> {
     let Some(restoration) = &observed.restoration else {
         return Vec::new();
     };
-    // The cluster exists already, but its status was lost. The status is restored when its members respond.
+    // The cluster exists already, but its status was lost. The status is restored when its members
+    // respond.
     if observed.set.is_some() {
         let has_quorum = observed.members.is_some();
         return (!has_quorum)
@@ -53,7 +55,8 @@ pub(super) fn restore_initial_data(observed: &ObservedCluster) -> Vec<Plan> {
     }]
 }
 
-/// Informs the migration pod that the source's clients are stopped; the pod then finishes automatically.
+/// Informs the migration pod that the source's clients are stopped; the pod then finishes
+/// automatically.
 fn switch_over(observed: &ObservedCluster, migration: &MigrationPod) -> Plan {
     let is_requested = observed.cluster.switch_over && !migration.has_switch_over_annotation;
     match migration.pod.clone().filter(|_| is_requested) {

@@ -1,7 +1,8 @@
-//! Restarts a cluster on the data of an in-place restore, which is already recorded. The pods on the former data are
-//! deleted. When none is left, all pods are created again, and each switches its volume to the new data when it starts
-//! (docs/decisions/0037-in-place-restore.md). The first member then has the restored data, and the others join it on
-//! empty volumes, as after any volume loss.
+//! Restarts a cluster on the data of an in-place restore, which is already recorded. The pods on
+//! the former data are deleted. When none is left, all pods are created again, and each switches
+//! its volume to the new data when it starts (docs/decisions/0037-in-place-restore.md). The first
+//! member then has the restored data, and the others join it on empty volumes, as after any volume
+//! loss.
 
 use crate::proposals::stop_pods;
 use crate::{ObservedCluster, Plan, Reason, Step};

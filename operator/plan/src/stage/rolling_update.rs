@@ -1,6 +1,6 @@
-//! Rolls out a template change member by member: unavailable members first, the leader last and after it has
-//! transferred its leadership. If a member fails with the change, the template is reverted before anything else
-//! happens.
+//! Rolls out a template change member by member: unavailable members first, the leader last and
+//! after it has transferred its leadership. If a member fails with the change, the template is
+//! reverted before anything else happens.
 
 use crate::members::stranded::is_misplaced;
 use crate::proposals::transfer_leadership;
@@ -55,7 +55,8 @@ pub(super) fn roll_out(observed: &ObservedCluster) -> Vec<Plan> {
             !awaits_approval(observed, *ordinal)
                 && !forbids_interruption(observed, pod)
                 && !is_misplaced(observed, *ordinal)
-                // The volume of a removed member is about to be deleted, and the next pod might not reach it.
+                // The volume of a removed member is about to be deleted, and the next pod might not
+                // reach it.
                 && (observed.members.is_none() || !was_removed(observed, *ordinal, pod))
         })
         .flat_map(|(ordinal, pod)| restart_pod(observed, ordinal, pod, Reason::Updating));
@@ -76,8 +77,8 @@ pub(super) fn restart_failed_pods(observed: &ObservedCluster) -> Vec<Plan> {
         .collect()
 }
 
-/// Reports that the last member waits for approval, or that a member must not be interrupted. Approval is requested
-/// only when no other member is still restarting.
+/// Reports that the last member waits for approval, or that a member must not be interrupted.
+/// Approval is requested only when no other member is still restarting.
 pub(super) fn explain_held_rollout(observed: &ObservedCluster) -> Vec<Plan> {
     let is_restarting = observed.pods.values().any(|pod| pod.is_terminating);
     let outdated: Vec<_> = outdated_pods(observed).collect();

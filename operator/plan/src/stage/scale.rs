@@ -4,7 +4,8 @@ use crate::proposals::{delete_volume, remove, scale};
 use crate::volumes::copied::copied_volumes;
 use crate::{ObservedCluster, Plan, Reason};
 
-/// Creates missing pods of existing members: after hibernation, or if a user scaled the StatefulSet.
+/// Creates missing pods of existing members: after hibernation, or if a user scaled the
+/// StatefulSet.
 pub(super) fn restore_missing_pods(observed: &ObservedCluster) -> Vec<Plan> {
     let Some(set) = &observed.set else {
         return Vec::new();
@@ -18,8 +19,8 @@ pub(super) fn restore_missing_pods(observed: &ObservedCluster) -> Vec<Plan> {
     vec![Plan::new(scale(set, size), Reason::NoQuorum)]
 }
 
-/// Removes the member with the highest ordinal: first its leadership, then the member, then its pod. Its volume remains
-/// until its name is needed.
+/// Removes the member with the highest ordinal: first its leadership, then the member, then its
+/// pod. Its volume remains until its name is needed.
 pub(super) fn scale_in(observed: &ObservedCluster) -> Vec<Plan> {
     let Some(set) = &observed.set else {
         return Vec::new();
@@ -58,8 +59,8 @@ pub(super) fn scale_out(observed: &ObservedCluster) -> Vec<Plan> {
         return Vec::new();
     }
     let add_pod = Plan::new(scale(set, next + 1), Reason::ScalingOut);
-    // A claim of a former member must not be reused. It cannot be renamed and the other members have its data, so it is
-    // deleted. Whether its volume is retained depends on the storage class.
+    // A claim of a former member must not be reused. It cannot be renamed and the other members
+    // have its data, so it is deleted. Whether its volume is retained depends on the storage class.
     let is_copied = copied_volumes(observed).any(|(ordinal, _)| ordinal == next);
     let delete =
         delete_volume(observed, next).filter(|_| !is_copied || observed.member(next).is_none());

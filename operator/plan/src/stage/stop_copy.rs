@@ -1,5 +1,5 @@
-//! Keeps a copy of another cluster stopped until a task has replaced its data: with the same data under a new identity, or with
-//! a backup (docs/decisions/0059-copied-volumes.md).
+//! Keeps a copy of another cluster stopped until a task has replaced its data: with the same data
+//! under a new identity, or with a backup (docs/decisions/0059-copied-volumes.md).
 
 use crate::proposals::stop_pods;
 use crate::volumes::copied::{copied_volumes, is_copy, wrong_domain_message};
@@ -20,7 +20,8 @@ pub(super) fn stop_copy(observed: &ObservedCluster) -> Vec<Plan> {
     if !is_copy(observed) {
         return Vec::new();
     }
-    // The StatefulSet shows whether the volumes still have the former data, so it must exist before a task replaces them.
+    // The StatefulSet shows whether the volumes still have the former data, so it must exist before
+    // a task replaces them.
     let create = observed.task.is_some() && observed.set.is_none();
     let create = create.then_some(Step::CreateStatefulSet { replicas: 0 });
     let create = create.map(|step| Plan::new(step, Reason::VolumeCopied));

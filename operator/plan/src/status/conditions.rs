@@ -120,8 +120,8 @@ fn replica_advice(members: i32) -> &'static str {
     }
 }
 
-/// Returns advice about an even number of members if `replicas` has changed since the last status, whose `ready` is a
-/// text such as `3/3`.
+/// Returns advice about an even number of members if `replicas` has changed since the last status,
+/// whose `ready` is a text such as `3/3`.
 pub fn even_members(observed: &ObservedCluster, ready: Option<&str>) -> Option<String> {
     let members = observed.desired_members();
     let last = ready.and_then(|ready| ready.split_once('/'));
@@ -249,8 +249,8 @@ fn append_corrupt_members(observed: &ObservedCluster, message: String) -> String
     )
 }
 
-/// The quorum is lost if the volumes of most members are deleted or corrupt, not if the members are merely unreachable.
-/// If no pod can mount the volumes, the condition is unknown.
+/// The quorum is lost if the volumes of most members are deleted or corrupt, not if the members are
+/// merely unreachable. If no pod can mount the volumes, the condition is unknown.
 fn quorum_lost(observed: &ObservedCluster) -> ConditionUpdate {
     if let Some(survivor) = observed.record.pending_survivor() {
         let survivor = observed.name_of(survivor);
@@ -296,8 +296,8 @@ fn quorum_lost(observed: &ObservedCluster) -> ConditionUpdate {
     )
 }
 
-/// The operator cannot know whether a volume will return. Deleting a claim deletes its data, so the message must not
-/// suggest that for data that may be the last.
+/// The operator cannot know whether a volume will return. Deleting a claim deletes its data, so the
+/// message must not suggest that for data that may be the last.
 fn possible_quorum_loss(observed: &ObservedCluster) -> ConditionUpdate {
     let unknown: Vec<_> = members_with_unknown_volume(observed).collect();
     let names = observed.names_of(unknown.iter().copied());

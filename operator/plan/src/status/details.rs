@@ -29,7 +29,8 @@ use crate::{
 /// Seconds after which members on existing volumes have usually started.
 const MEMBER_RETURN_SECONDS: i64 = 120;
 
-/// Returns the cause of a reason in this cluster and what the user can do; `None` if the reason's own message suffices.
+/// Returns the cause of a reason in this cluster and what the user can do; `None` if the reason's
+/// own message suffices.
 pub fn reason_details<'a>(input: impl Into<PlanInput<'a>>, reason: Reason) -> Option<String> {
     let input @ PlanInput { observed, .. } = input.into();
     match reason {
@@ -102,8 +103,8 @@ fn failed_restore_message(observed: &ObservedCluster) -> Option<String> {
     ))
 }
 
-/// Returns what the user can do about a new cluster whose volumes contain data already, if their members do not start
-/// in time.
+/// Returns what the user can do about a new cluster whose volumes contain data already, if their
+/// members do not start in time.
 fn used_volumes_message(observed: &ObservedCluster) -> Option<String> {
     let is_late = |pod: &Pod| {
         !pod.is_terminating && observed.seconds_since(pod.created) >= MEMBER_RETURN_SECONDS
@@ -132,7 +133,8 @@ pub(super) fn failed_rollout_message(failed: &FailedTemplate) -> String {
     )
 }
 
-/// Returns the message about a template change that is deferred because only a new operator version requests it.
+/// Returns the message about a template change that is deferred because only a new operator version
+/// requests it.
 pub(super) fn deferred_change_message(observed: &ObservedCluster) -> Option<String> {
     let rollout = &observed.record.rollout;
     let desired = rollout.wanted.as_ref().filter(|_| rollout.held.is_some())?;

@@ -3,8 +3,8 @@
 use crate::ObservedCluster;
 use crate::volumes::parse_quantity;
 
-/// Returns a warning if a member needs more memory for its current data and clients than the limit in the spec. The members
-/// report how much they need.
+/// Returns a warning if a member needs more memory for its current data and clients than the limit
+/// in the spec. The members report how much they need.
 pub fn low_limit_message(observed: &ObservedCluster) -> Option<String> {
     let resources = observed.cluster.spec.resources.as_ref()?;
     let limit = &resources.limits.as_ref()?.get("memory")?.0;
@@ -19,7 +19,8 @@ pub fn low_limit_message(observed: &ObservedCluster) -> Option<String> {
     })
 }
 
-/// Returns a limit that still suffices after the caches have grown with it. They take less than a seventh of the additional memory.
+/// Returns a limit that still suffices after the caches have grown with it. They take less than a
+/// seventh of the additional memory.
 fn sufficient_limit(allowed: u64, required: u64) -> u64 {
     required + (required - allowed) / 6
 }

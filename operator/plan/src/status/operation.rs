@@ -1,5 +1,6 @@
-//! The operation in a cluster's status: several steps with one purpose, such as a new version for all members. It
-//! starts with its first step and lasts until everything is as requested or a user has to act.
+//! The operation in a cluster's status: several steps with one purpose, such as a new version for
+//! all members. It starts with its first step and lasts until everything is as requested or a user
+//! has to act.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use metastore_crd::Operation;
@@ -8,8 +9,8 @@ use crate::members::recovery::is_quorum_lost;
 use crate::members::stranded::{Stranded, stranded_members};
 use crate::{ObservedCluster, Plan, Pod, Reason, Step};
 
-/// Returns the operation that a plan belongs to, which may be the `former` one; `None` if nothing is in progress.
-/// `member` is the one that the step changes.
+/// Returns the operation that a plan belongs to, which may be the `former` one; `None` if nothing
+/// is in progress. `member` is the one that the step changes.
 pub fn current_operation(
     observed: &ObservedCluster,
     plan: &Plan,
@@ -36,8 +37,8 @@ pub fn current_operation(
     })
 }
 
-/// Returns whether a step belongs to an operation of this kind. Steps such as adding a member or transferring
-/// leadership occur in all kinds.
+/// Returns whether a step belongs to an operation of this kind. Steps such as adding a member or
+/// transferring leadership occur in all kinds.
 fn belongs_to(plan: &Plan, kind: &str) -> bool {
     let serves_any = matches!(
         plan.step,
@@ -54,7 +55,8 @@ fn belongs_to(plan: &Plan, kind: &str) -> bool {
         || plan.reason.name() == kind
 }
 
-/// Returns whether a change is in progress, including waiting for something that resolves without a user.
+/// Returns whether a change is in progress, including waiting for something that resolves without a
+/// user.
 pub(crate) fn is_in_progress(observed: &ObservedCluster, plan: &Plan) -> bool {
     let resolves_itself = || !needs_intervention(observed);
     match plan.reason {
@@ -79,7 +81,8 @@ pub(crate) fn is_in_progress(observed: &ObservedCluster, plan: &Plan) -> bool {
         | Reason::OneAtATime
         | Reason::QuorumAtRisk
         | Reason::IdentityInUse => resolves_itself(),
-        // Kubernetes tries again, and an autoscaler may add a node. The pod counts as failed when that takes too long.
+        // Kubernetes tries again, and an autoscaler may add a node. The pod counts as failed when
+        // that takes too long.
         Reason::Unschedulable
         | Reason::VolumeUnavailable
         | Reason::ImageUnavailable
@@ -90,8 +93,8 @@ pub(crate) fn is_in_progress(observed: &ObservedCluster, plan: &Plan) -> bool {
         Reason::DataUnreadable => observed.record.had_operation && resolves_itself(),
         // A single member stays on such a volume until a user acts.
         Reason::VolumeLeaving => observed.desired_members() > 1 && resolves_itself(),
-        // If an operation is in progress, its last step stopped the members. Otherwise they are unavailable for another
-        // reason.
+        // If an operation is in progress, its last step stopped the members. Otherwise they are
+        // unavailable for another reason.
         Reason::MemberAway | Reason::NoQuorum => observed.record.had_operation && resolves_itself(),
         _ => false,
     }

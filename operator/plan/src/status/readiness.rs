@@ -1,5 +1,5 @@
-//! Whether the spec of an object is fulfilled, for tools that wait for that: Helm, Flux and others evaluate the
-//! conditions that kstatus (`sigs.k8s.io/cli-utils`) defines.
+//! Whether the spec of an object is fulfilled, for tools that wait for that: Helm, Flux and others
+//! evaluate the conditions that kstatus (`sigs.k8s.io/cli-utils`) defines.
 
 use metastore_crd::{BackupStatus, ConditionType};
 
@@ -20,8 +20,8 @@ pub enum Progress {
     Ready,
     /// The operator is working on it, or waits for something that resolves without a user.
     Reconciling,
-    /// The operator waits for a user. Another object that is applied at the same time may resolve that, so it counts as
-    /// stalled only after a while.
+    /// The operator waits for a user. Another object that is applied at the same time may resolve
+    /// that, so it counts as stalled only after a while.
     Waiting,
     /// The operator does not try again.
     Stalled,
@@ -80,8 +80,8 @@ impl Readiness {
         }
     }
 
-    /// Returns the readiness of a schedule. It does not depend on the results of its backups: the first one may be due
-    /// in a week. `error` describes what is wrong with its cron expression.
+    /// Returns the readiness of a schedule. It does not depend on the results of its backups: the
+    /// first one may be due in a week. `error` describes what is wrong with its cron expression.
     pub fn of_schedule(error: Option<&str>, has_cluster: bool) -> Self {
         match error {
             Some(error) => Self::new(Progress::Stalled, Reason::Refused, error),
@@ -112,8 +112,9 @@ impl Readiness {
         }
     }
 
-    /// Returns the readiness of a cluster from its other `conditions`: all requested members vote, serve clients and
-    /// run the current spec. Maintenance, such as a defragmentation, does not change it.
+    /// Returns the readiness of a cluster from its other `conditions`: all requested members vote,
+    /// serve clients and run the current spec. Maintenance, such as a defragmentation, does not
+    /// change it.
     pub fn of_cluster<'a>(
         input: impl Into<PlanInput<'a>>,
         plan: &Plan,
@@ -140,7 +141,8 @@ impl Readiness {
         let voters = observed.voters().count();
         let has_all_votes = i32::try_from(voters) == Ok(observed.desired_members());
         let are_pods_ready = serving_members(observed) == voters;
-        // Without its pods a cluster fulfils no condition, and only the response of the API server says why.
+        // Without its pods a cluster fulfils no condition, and only the response of the API server
+        // says why.
         let refusal = has_refused_pods(observed).then(|| conflict_message(input));
         let cause = first_cause(observed).filter(|(reason, _)| *reason == plan.reason);
         let (reason, message) = match (refusal.flatten().or(cause), unmet) {
@@ -170,7 +172,8 @@ impl Readiness {
     }
 }
 
-/// Returns the readiness of a cluster with copied volumes. The other conditions show only the consequences.
+/// Returns the readiness of a cluster with copied volumes. The other conditions show only the
+/// consequences.
 fn copied(observed: &ObservedCluster, plan: &Plan) -> Option<Readiness> {
     let progress = match plan.reason {
         Reason::VolumeCopied => Progress::Waiting,

@@ -1,4 +1,5 @@
-//! Describes steps for users. The descriptions name members instead of their IDs, and contain no UIDs or hashes.
+//! Describes steps for users. The descriptions name members instead of their IDs, and contain no
+//! UIDs or hashes.
 
 use metastore_crd::IssuerPhase;
 
@@ -6,8 +7,8 @@ use crate::restore::skipped_files_note;
 use crate::{AlarmKind, ObservedCluster, Ordinal, StartMode, Step};
 
 impl Step {
-    /// Returns what the step does, as the note of an event. It starts with a verb in `-ing`, so that it can follow
-    /// "failed while".
+    /// Returns what the step does, as the note of an event. It starts with a verb in `-ing`, so
+    /// that it can follow "failed while".
     #[allow(
         clippy::too_many_lines,
         reason = "one arm for each step: a new one must not compile without a description"

@@ -13,7 +13,8 @@ pub struct JobChange {
 pub enum JobAction {
     /// Delete it after its pods, so that the next one is created from the current specs.
     Delete,
-    /// Record the results of its containers in `RESULTS_ANNOTATION`, and suspend it, which deletes its pod.
+    /// Record the results of its containers in `RESULTS_ANNOTATION`, and suspend it, which deletes
+    /// its pod.
     Suspend {
         /// Value of the annotation.
         results: String,

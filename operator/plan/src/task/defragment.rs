@@ -1,4 +1,5 @@
-//! Defragments members. The task is finished when all of them have been defragmented since it started.
+//! Defragments members. The task is finished when all of them have been defragmented since it
+//! started.
 
 use metastore_crd::DefragmentMembers;
 

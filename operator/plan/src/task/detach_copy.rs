@@ -1,7 +1,9 @@
-//! Makes a copy of another cluster independent. This is an in-place restore (`restore.rs`) whose source is not a backup but the
-//! stopped first member, so the cluster and its members get new IDs and their own peer URLs.
+//! Makes a copy of another cluster independent. This is an in-place restore (`restore.rs`) whose
+//! source is not a backup but the stopped first member, so the cluster and its members get new IDs
+//! and their own peer URLs.
 //!
-//! After the new data is recorded, the copy is detached without the task (`stage/stop_copy.rs`, `stage/restored_data.rs`).
+//! After the new data is recorded, the copy is detached without the task (`stage/stop_copy.rs`,
+//! `stage/restored_data.rs`).
 
 use std::cmp::Ordering;
 
@@ -38,7 +40,8 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task) -> State {
     }
 }
 
-/// Returns whether the cluster may still turn out to be a copy: its claims have no annotation, and its pods have not started.
+/// Returns whether the cluster may still turn out to be a copy: its claims have no annotation, and
+/// its pods have not started.
 fn are_volumes_unknown(observed: &ObservedCluster) -> bool {
     let mut claims = observed.claims.values();
     let mut pods = observed.pods.values();

@@ -1,11 +1,12 @@
-//! The tasks that a cluster has run. A finished task is deleted after some time, and a GitOps tool such as Flux or Argo
-//! CD then creates it again from its manifest. The cluster's status records the runs, so that such a task does not run
-//! twice.
+//! The tasks that a cluster has run. A finished task is deleted after some time, and a GitOps tool
+//! such as Flux or Argo CD then creates it again from its manifest. The cluster's status records
+//! the runs, so that such a task does not run twice.
 //!
-//! Guarantees: a run is recorded before its first step, and a task object is not deleted before its result is recorded.
-//! The history has at most [`MAX_RECORDS`] runs of tasks that destroy data or members, and as many of all others: a
-//! harmless run never displaces a destructive one. The runs whose objects were deleted first are removed first. A
-//! manifest that a GitOps tool applies has an object at almost all times, so its run is not among them.
+//! Guarantees: a run is recorded before its first step, and a task object is not deleted before its
+//! result is recorded. The history has at most [`MAX_RECORDS`] runs of tasks that destroy data or
+//! members, and as many of all others: a harmless run never displaces a destructive one. The runs
+//! whose objects were deleted first are removed first. A manifest that a GitOps tool applies has an
+//! object at almost all times, so its run is not among them.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use metastore_crd::{ConditionType, MetaStoreTask, MetaStoreTaskSpec, TaskRecord};
@@ -15,13 +16,14 @@ use crate::hash::hash_of;
 use crate::observed::DestructiveKind;
 use crate::{ConditionUpdate, Reason, TaskKind};
 
-/// Maximum number of recorded runs of each of the two classes. A record has some 250 bytes; names may add 250 more.
+/// Maximum number of recorded runs of each of the two classes. A record has some 250 bytes; names
+/// may add 250 more.
 pub const MAX_RECORDS: usize = 256;
 /// Fields of the spec that do not determine what is done.
 const NOT_HASHED: [&str; 2] = ["clusterName", "ttlSecondsAfterFinished"];
 
-/// Returns the history after this reconcile pass. `tasks` are all tasks of the cluster, the oldest first; `next` is the one that is
-/// carried out.
+/// Returns the history after this reconcile pass. `tasks` are all tasks of the cluster, the oldest
+/// first; `next` is the one that is carried out.
 pub fn updated(
     history: &[TaskRecord],
     tasks: &[MetaStoreTask],
@@ -53,8 +55,8 @@ pub fn is_recorded(history: &[TaskRecord], task: &MetaStoreTask) -> bool {
     !needs_record(task) || record.is_some_and(|record| is_run_of(record, task))
 }
 
-/// Returns whether a finished task object can be deleted: the same task would not run again, or would do no harm and is too old to be
-/// recorded.
+/// Returns whether a finished task object can be deleted: the same task would not run again, or
+/// would do no harm and is too old to be recorded.
 pub fn can_delete(history: &[TaskRecord], task: &MetaStoreTask) -> bool {
     if !needs_record(task) {
         return true;
@@ -68,8 +70,8 @@ pub fn can_delete(history: &[TaskRecord], task: &MetaStoreTask) -> bool {
     }
 }
 
-/// Returns the final condition of a task that has already run as another object. Its status is that of the first run:
-/// tools such as Flux would report a failure as long as the manifest exists.
+/// Returns the final condition of a task that has already run as another object. Its status is that
+/// of the first run: tools such as Flux would report a failure as long as the manifest exists.
 pub fn repeated(history: &[TaskRecord], task: &MetaStoreTask) -> Option<ConditionUpdate> {
     let former = &history[position(history, task)?];
     if is_run_of(former, task) {
@@ -143,8 +145,8 @@ fn kind(spec: &MetaStoreTaskSpec) -> String {
     kind.unwrap_or_default()
 }
 
-/// Returns the hash of the requested operation, 16 hexadecimal digits. It is stored in clusters: the hash of a spec
-/// must never change.
+/// Returns the hash of the requested operation, 16 hexadecimal digits. It is stored in clusters:
+/// the hash of a spec must never change.
 fn spec_hash(spec: &MetaStoreTaskSpec) -> String {
     let request =
         request(spec).map(|(kind, request)| Value::from_iter([(kind, without_defaults(request))]));

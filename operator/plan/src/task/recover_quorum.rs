@@ -1,4 +1,5 @@
-//! Recovers a cluster with permanent quorum loss from one member. The steps are those of `stage/recover.rs`.
+//! Recovers a cluster with permanent quorum loss from one member. The steps are those of
+//! `stage/recover.rs`.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use metastore_crd::{ConditionType, RecoverQuorum, RecoveryStatus};
@@ -12,16 +13,16 @@ use crate::{ClusterObject, ObservedCluster, Ordinal, Reason, Task};
 /// The members' default for a store of Kubernetes.
 const DEFAULT_REVISION_BUMP: i64 = 1_000_000_000;
 
-/// Returns the survivor that a task requests; `None` if the task is a dry run, is meant for another cluster, or has not
-/// started.
+/// Returns the survivor that a task requests; `None` if the task is a dry run, is meant for another
+/// cluster, or has not started.
 pub fn requested_survivor(cluster: &ClusterObject, task: &Task) -> Option<Ordinal> {
     let request = task.spec.recover_quorum.as_ref()?;
     (task.started_at.is_some() && !request.dry_run && request.confirm == cluster.uid)
         .then_some(request.survivor)
 }
 
-/// Returns what the survivor has and what it may lack. `revision` is the newest that it reports, and `conditions` are
-/// the cluster's last conditions.
+/// Returns what the survivor has and what it may lack. `revision` is the newest that it reports,
+/// and `conditions` are the cluster's last conditions.
 pub fn recovery_status(
     observed: &ObservedCluster,
     survivor: Ordinal,
@@ -80,8 +81,8 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RecoverQu
     }
 }
 
-/// Returns a warning if the revision of a recovered cluster shows that it was not raised. Only the member knows whether it
-/// stores Kubernetes, and an earlier version ignores the request.
+/// Returns a warning if the revision of a recovered cluster shows that it was not raised. Only the
+/// member knows whether it stores Kubernetes, and an earlier version ignores the request.
 fn revision_note(observed: &ObservedCluster, task: &Task, request: &RecoverQuorum) -> &'static str {
     let amount = request.revision_bump.unwrap_or(DEFAULT_REVISION_BUMP);
     let raised = task.survivor_revision.unwrap_or(0).saturating_add(amount);

@@ -1,6 +1,6 @@
-//! Replaces a member and its volume with a new member of the same ordinal. The task removes the member. The rest is the
-//! same as after a volume loss (`stage/replace.rs`), unless no pod can mount the volume because it is lost with its
-//! node.
+//! Replaces a member and its volume with a new member of the same ordinal. The task removes the
+//! member. The rest is the same as after a volume loss (`stage/replace.rs`), unless no pod can
+//! mount the volume because it is lost with its node.
 
 use metastore_crd::ReplaceMember;
 
@@ -14,7 +14,8 @@ pub(super) fn target_member_id(observed: &ObservedCluster, request: &ReplaceMemb
     observed.member(request.ordinal).map(|member| member.id)
 }
 
-/// Returns the UID of the pod whose node is shut down, if the task declares that and is younger than the pod.
+/// Returns the UID of the pod whose node is shut down, if the task declares that and is younger
+/// than the pod.
 pub(super) fn fenced_pod(
     observed: &ObservedCluster,
     request: &ReplaceMember,
@@ -69,7 +70,8 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &ReplaceMe
     }
 }
 
-/// Returns whether the task would exchange a member that runs, or may return, for one that cannot start.
+/// Returns whether the task would exchange a member that runs, or may return, for one that cannot
+/// start.
 fn lacks_node(observed: &ObservedCluster, request: &ReplaceMember) -> bool {
     let member = observed.member(request.ordinal);
     let is_silent = member.is_some_and(|member| member.health == Health::Unreachable);
@@ -86,8 +88,8 @@ fn is_needed_for_comparison(observed: &ObservedCluster, member: u64) -> bool {
     !removal_keeps_consistent_majority(observed, &Step::RemoveMember { member })
 }
 
-/// Deletes the removed member's claim if no pod can mount its volume. The next claim is safe: it is younger than the
-/// task and, even if the operator's clock is wrong, as old as its pod.
+/// Deletes the removed member's claim if no pod can mount its volume. The next claim is safe: it is
+/// younger than the task and, even if the operator's clock is wrong, as old as its pod.
 fn delete_unreachable_claim(
     observed: &ObservedCluster,
     task: &Task,

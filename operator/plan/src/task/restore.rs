@@ -1,12 +1,13 @@
 //! Replaces the cluster's data with a backup.
 //!
 //! 1. A Job tests whether the backup can be restored, while the cluster serves.
-//! 2. The task waits until the cluster could start again from the first member's volume (`members/full_stop.rs`). If that was
-//!    lost with its node, the member gets an empty one.
-//! 3. All pods are deleted, and another Job restores the backup on the first member's volume, next to the current data.
-//! 4. The status records that the cluster uses the restored data. Until then the task can fail or be deleted, and the
-//!    members return unchanged. Afterwards the restore cannot be undone, and it is finished without the task
-//!    (`stage/restored_data.rs`).
+//! 2. The task waits until the cluster could start again from the first member's volume
+//!    (`members/full_stop.rs`). If that was lost with its node, the member gets an empty one.
+//! 3. All pods are deleted, and another Job restores the backup on the first member's volume, next
+//!    to the current data.
+//! 4. The status records that the cluster uses the restored data. Until then the task can fail or
+//!    be deleted, and the members return unchanged. Afterwards the restore cannot be undone, and it
+//!    is finished without the task (`stage/restored_data.rs`).
 //!
 //! The start time of the task is the incarnation of the restored data.
 
@@ -53,7 +54,8 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RestoreIn
     }
 }
 
-/// Reports why a Job of a running task cannot start, or tries again. `advice` ends the message about a blocked Job.
+/// Reports why a Job of a running task cannot start, or tries again. `advice` ends the message
+/// about a blocked Job.
 pub(super) fn with_job_problem(
     observed: &ObservedCluster,
     mut state: State,
@@ -74,7 +76,8 @@ pub(super) fn with_job_problem(
     state
 }
 
-/// Returns what a user can do about a restore that has stopped the members, as an addition to a message.
+/// Returns what a user can do about a restore that has stopped the members, as an addition to a
+/// message.
 fn stopped_advice(observed: &ObservedCluster) -> String {
     let claim = format!("data-{}", observed.name_of(0));
     let about_volume = if keeps_first_volume(observed) {
@@ -191,7 +194,8 @@ fn replace_data(
     )
 }
 
-/// Deletes the first member's claim if its volume was lost with its node. The scheduler then selects a node for the next one.
+/// Deletes the first member's claim if its volume was lost with its node. The scheduler then
+/// selects a node for the next one.
 fn delete_lost_volume(observed: &ObservedCluster) -> Option<Plan> {
     if !observed.is_volume_lost_with_node(0) || lacks_free_volume(observed) {
         return None;
@@ -205,7 +209,8 @@ fn lacks_free_volume(observed: &ObservedCluster) -> bool {
     shortage(observed, 0) == Some(Shortage::Volume)
 }
 
-/// Returns why no pod can mount both the backup and the first member's volume. The trial does not show that.
+/// Returns why no pod can mount both the backup and the first member's volume. The trial does not
+/// show that.
 fn separate_nodes_message(observed: &ObservedCluster) -> Option<String> {
     let of_backup = observed.nodes.as_ref()?.of_backup.as_deref()?;
     let of_volume = observed

@@ -1,12 +1,13 @@
-//! Volumes that were made for another address: for another namespace, name or domain. Their data contains the IDs and the peer
-//! URLs of the original cluster, so a member on such a volume would join the original
-//! (docs/decisions/0059-copied-volumes.md). Defined here are their detection, their rule and their message. The steps are in
-//! `stage/stop_copy.rs` and `task/detach_copy.rs`.
+//! Volumes that were made for another address: for another namespace, name or domain. Their data
+//! contains the IDs and the peer URLs of the original cluster, so a member on such a volume would
+//! join the original (docs/decisions/0059-copied-volumes.md). Defined here are their detection,
+//! their rule and their message. The steps are in `stage/stop_copy.rs` and `task/detach_copy.rs`.
 
 use crate::names::member_host;
 use crate::{ObservedCluster, Ordinal, Step, VolumeContent};
 
-/// Returns the DNS name for which the pod of an ordinal found its volume to be made, if that is another one than its own.
+/// Returns the DNS name for which the pod of an ordinal found its volume to be made, if that is
+/// another one than its own.
 pub(crate) fn reported_host(observed: &ObservedCluster, ordinal: Ordinal) -> Option<&str> {
     match &observed.pods.get(&ordinal)?.volume {
         VolumeContent::Copied(host) => Some(host),
@@ -14,7 +15,8 @@ pub(crate) fn reported_host(observed: &ObservedCluster, ordinal: Ordinal) -> Opt
     }
 }
 
-/// Returns the DNS name for which the volume of an ordinal was made, if that is another one than its member has.
+/// Returns the DNS name for which the volume of an ordinal was made, if that is another one than
+/// its member has.
 fn original_host(observed: &ObservedCluster, ordinal: Ordinal) -> Option<&str> {
     let annotated = observed.claims.get(&ordinal)?.host.as_deref();
     let annotated = annotated.filter(|host| *host != member_host(&observed.cluster, ordinal));
@@ -27,8 +29,8 @@ pub fn copied_volumes(observed: &ObservedCluster) -> impl Iterator<Item = (Ordin
     ordinals.filter_map(move |ordinal| Some((*ordinal, original_host(observed, *ordinal)?)))
 }
 
-/// Returns whether the whole cluster is a copy: it has copied volumes, and neither a volume nor a member of its own. A cluster is
-/// not stopped because one of its volumes was exchanged.
+/// Returns whether the whole cluster is a copy: it has copied volumes, and neither a volume nor a
+/// member of its own. A cluster is not stopped because one of its volumes was exchanged.
 pub fn is_copy(observed: &ObservedCluster) -> bool {
     let is_copied = |ordinal: Ordinal| original_host(observed, ordinal).is_some();
     let mut annotated = observed.claims.iter();
@@ -38,8 +40,9 @@ pub fn is_copy(observed: &ObservedCluster) -> bool {
         && members.all(|member| is_copied(member.ordinal))
 }
 
-/// Returns the message for a copy in a Kubernetes with another domain whose spec still has the domain of the original. Only its
-/// pods can find that out. A cluster that has a quorum is no such copy.
+/// Returns the message for a copy in a Kubernetes with another domain whose spec still has the
+/// domain of the original. Only its pods can find that out. A cluster that has a quorum is no such
+/// copy.
 pub(crate) fn wrong_domain_message(observed: &ObservedCluster) -> Option<String> {
     if observed.members.is_some() {
         return None;

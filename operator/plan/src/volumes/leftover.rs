@@ -13,8 +13,9 @@ pub(crate) fn leaves_leftover_claims(observed: &ObservedCluster, step: &Step) ->
     }
 }
 
-/// Returns whether an ordinal's unused volume belongs to a deleted cluster: it is older than this cluster, and no
-/// member of this cluster has used it. A user who retains volumes (`storage.retention`) may need its data.
+/// Returns whether an ordinal's unused volume belongs to a deleted cluster: it is older than this
+/// cluster, and no member of this cluster has used it. A user who retains volumes
+/// (`storage.retention`) may need its data.
 fn is_leftover_claim(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let cluster_created = observed.cluster.created;
     let claim = observed.claims.get(&ordinal);

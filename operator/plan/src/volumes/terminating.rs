@@ -1,6 +1,6 @@
-//! Volumes whose claims are terminating while pods still use them. Kubernetes deletes such a volume, with a member's
-//! data, when its pod ends. Defined here are the rules for such volumes and their condition message. The steps that
-//! replace them are in `stage/replace.rs`.
+//! Volumes whose claims are terminating while pods still use them. Kubernetes deletes such a
+//! volume, with a member's data, when its pod ends. Defined here are the rules for such volumes and
+//! their condition message. The steps that replace them are in `stage/replace.rs`.
 
 use crate::observed::is_data_being_replaced;
 use crate::{ObservedCluster, Ordinal, Step};
@@ -19,8 +19,8 @@ pub(crate) fn avoids_terminating_volume(observed: &ObservedCluster, step: &Step)
     }
 }
 
-/// Rule: a pod is not deleted if that would delete the data of a member that is needed. An in-place restore replaces
-/// all data and may delete such pods.
+/// Rule: a pod is not deleted if that would delete the data of a member that is needed. An in-place
+/// restore replaces all data and may delete such pods.
 pub(crate) fn keeps_terminating_volume(observed: &ObservedCluster, step: &Step) -> bool {
     let deleted = match step {
         Step::EvictPod { ordinal, .. } => *ordinal..ordinal + 1,
@@ -31,8 +31,8 @@ pub(crate) fn keeps_terminating_volume(observed: &ObservedCluster, step: &Step) 
     is_data_being_replaced(observed) || !needed.any(|ordinal| deleted.contains(&ordinal))
 }
 
-/// Returns the members whose data will be deleted with their pods. Without a quorum every recorded member may be needed
-/// for one; in a recovery only the survivor is.
+/// Returns the members whose data will be deleted with their pods. Without a quorum every recorded
+/// member may be needed for one; in a recovery only the survivor is.
 fn members_on_terminating_volumes(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
     let survivor = observed.record.pending_survivor();
     let is_member = move |ordinal: Ordinal| match (survivor, &observed.members) {

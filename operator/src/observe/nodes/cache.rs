@@ -1,4 +1,5 @@
-//! The cache of Nodes and local PersistentVolumes, which all namespaces share. It keeps only a few fields of each.
+//! The cache of Nodes and local PersistentVolumes, which all namespaces share. It keeps only a few
+//! fields of each.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Debug;

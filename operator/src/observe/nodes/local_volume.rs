@@ -8,7 +8,8 @@ use crate::observe::volumes::storage;
 
 /// Annotation of a volume with the name of the provisioner that has created it.
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
-/// Start of the name of Kubernetes' static provisioner, which publishes existing disks and creates no volume for a claim.
+/// Start of the name of Kubernetes' static provisioner, which publishes existing disks and creates
+/// no volume for a claim.
 const STATIC_PROVISIONER: &str = "local-volume-provisioner";
 
 #[derive(Clone, Debug, PartialEq)]

@@ -10,7 +10,8 @@ use metastore_plan::{ObservedCluster, Ordinal, build};
 
 use crate::observe::reader::Reader;
 
-/// Label of a pod with the name of the ControllerRevision in which its StatefulSet keeps its template.
+/// Label of a pod with the name of the ControllerRevision in which its StatefulSet keeps its
+/// template.
 const REVISION_LABEL: &str = "controller-revision-hash";
 
 /// Returns the next pod of a member. The newest pod shows what admission adds to the template.

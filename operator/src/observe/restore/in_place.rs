@@ -9,7 +9,8 @@ use super::super::reader::Reader;
 use super::super::{jobs, tasks};
 use super::{job_progress, progress, selected_file};
 
-/// Returns the progress; `None` unless the active task requests an in-place restore, has started, and is not finished.
+/// Returns the progress; `None` unless the active task requests an in-place restore, has started,
+/// and is not finished.
 pub(crate) async fn in_place_restore(
     reader: &Reader,
     cluster: &ClusterObject,
@@ -45,7 +46,8 @@ pub(crate) async fn in_place_restore(
     Ok(Some(InPlaceRestore { trial, restoration }))
 }
 
-/// Returns the progress of the Job that detaches a copy; `None` before it exists, and after its result is recorded.
+/// Returns the progress of the Job that detaches a copy; `None` before it exists, and after its
+/// result is recorded.
 async fn detach_progress(
     reader: &Reader,
     cluster: &ClusterObject,

@@ -1,8 +1,9 @@
 //! Checks that a transaction does not write a key twice.
 //!
-//! Follows `checkIntervals` in `server/etcdserver/api/v3rpc/key.go`, including the order of the checks. Only one branch
-//! of a nested transaction is executed, so both can write the same key. The deletions of a nested transaction count for
-//! the operations after it, but not for those before it.
+//! Follows `checkIntervals` in `server/etcdserver/api/v3rpc/key.go`, including the order of the
+//! checks. Only one branch of a nested transaction is executed, so both can write the same key. The
+//! deletions of a nested transaction count for the operations after it, but not for those before
+//! it.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -116,8 +117,8 @@ impl<'a> Deletes<'a> {
         }
     }
 
-    /// If the end is not greater than the start, the range is empty. etcd treats "\0", which stands for no upper bound,
-    /// as such an end too.
+    /// If the end is not greater than the start, the range is empty. etcd treats "\0", which stands
+    /// for no upper bound, as such an end too.
     fn add_range(&mut self, begin: &'a [u8], end: &'a [u8]) {
         if begin >= end {
             return;

@@ -18,7 +18,8 @@ pub(crate) fn range(request: &RangeRequest) -> Result<(), RpcError> {
     Ok(())
 }
 
-/// Does the same as [`range`], and rejects ranges that cannot be streamed (`checkRangeStreamRequest`).
+/// Does the same as [`range`], and rejects ranges that cannot be streamed
+/// (`checkRangeStreamRequest`).
 pub(crate) fn range_stream(request: &RangeRequest) -> Result<(), RpcError> {
     range(request)?;
     let unsorted = request.sort_order == SortOrder::None as i32;

@@ -4,8 +4,8 @@ use prost::encoding::encoded_len_varint;
 
 use crate::error::{self, RpcError};
 
-/// The size that a gRPC message can have in addition to `--max-request-bytes` (`grpcOverheadBytes` in etcd's
-/// configuration).
+/// The size that a gRPC message can have in addition to `--max-request-bytes` (`grpcOverheadBytes`
+/// in etcd's configuration).
 const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 
 /// etcd measures a proposal with its envelope, which adds an id (at most 14 bytes).

@@ -7,14 +7,15 @@ use metastore_proto::nesting::count_messages;
 use super::{duplicate_keys, kv};
 use crate::error::{self, RpcError};
 
-/// How many messages a transaction can contain at all levels, for each operation that is allowed. Each operation contains two.
+/// How many messages a transaction can contain at all levels, for each operation that is allowed.
+/// Each operation contains two.
 const MESSAGES_PER_OP: usize = 100;
-/// Messages of this average size can be more numerous: nested transactions can have far more operations than a list, and these
-/// do not need much more memory when they are decoded.
+/// Messages of this average size can be more numerous: nested transactions can have far more
+/// operations than a list, and these do not need much more memory when they are decoded.
 const USUAL_MESSAGE_BYTES: usize = 8;
 
-/// Rejects an encoded transaction with far too many operations. An operation can have two bytes, and needs a hundred times as
-/// much when it is decoded.
+/// Rejects an encoded transaction with far too many operations. An operation can have two bytes,
+/// and needs a hundred times as much when it is decoded.
 pub(crate) fn encoded_txn(message: &[u8], max_ops: usize) -> Result<(), RpcError> {
     let max_messages = max_ops
         .saturating_mul(MESSAGES_PER_OP)
@@ -25,7 +26,8 @@ pub(crate) fn encoded_txn(message: &[u8], max_ops: usize) -> Result<(), RpcError
     Ok(())
 }
 
-/// Rejects a transaction that is invalid, too large, or writes a key twice (`checkTxnRequest`, `checkIntervals`).
+/// Rejects a transaction that is invalid, too large, or writes a key twice (`checkTxnRequest`,
+/// `checkIntervals`).
 ///
 /// `max_ops` limits the longest of compares, success and failure, summed over the nesting levels.
 pub(crate) fn txn(request: &TxnRequest, max_ops: usize) -> Result<(), RpcError> {

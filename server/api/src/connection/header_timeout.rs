@@ -1,5 +1,5 @@
-//! The timeout for the headers of an HTTP/1.1 request. It counts from the first byte of a request, so that clients may keep
-//! idle connections open, as with etcd.
+//! The timeout for the headers of an HTTP/1.1 request. It counts from the first byte of a request,
+//! so that clients may keep idle connections open, as with etcd.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
 //! The timer for the keepalive pings of HTTP/2.
 //!
-//! A ping to a slow client waits behind the responses, and hyper would close the connection without its acknowledgement. As in
-//! grpc-go, any data shows that the client is alive: it restarts the current wait.
+//! A ping to a slow client waits behind the responses, and hyper would close the connection without
+//! its acknowledgement. As in grpc-go, any data shows that the client is alive: it restarts the
+//! current wait.
 
 use std::pin::Pin;
 use std::sync::Arc;

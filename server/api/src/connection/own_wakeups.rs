@@ -1,8 +1,8 @@
 //! Polls a future again at once if it is woken while it runs.
 //!
-//! A connection and its requests share a task, and wake each other with every response. tokio schedules a task that was woken
-//! while it ran like one that yields, and wakes a sleeping thread for it. Guarantees: no wake-up is lost, and other tasks run
-//! after at most [`MAX_POLLS`] polls.
+//! A connection and its requests share a task, and wake each other with every response. tokio
+//! schedules a task that was woken while it ran like one that yields, and wakes a sleeping thread
+//! for it. Guarantees: no wake-up is lost, and other tasks run after at most [`MAX_POLLS`] polls.
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;

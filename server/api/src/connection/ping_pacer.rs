@@ -1,9 +1,10 @@
 //! Delays the acknowledgements of the pings with which grpc-go measures a connection.
 //!
-//! That client sends a ping whenever it receives data and has none outstanding. So each watch event would cost both sides
-//! another wake-up, read and write. The measurement only matters if the data can fill the client's window.
-//! Guarantees: an acknowledgement waits for at most [`INTERVAL`], and not at all if [`BULK_BYTES`] were sent since the
-//! previous one. All other frames pass unchanged, including those for keepalive pings.
+//! That client sends a ping whenever it receives data and has none outstanding. So each watch event
+//! would cost both sides another wake-up, read and write. The measurement only matters if the data
+//! can fill the client's window. Guarantees: an acknowledgement waits for at most [`INTERVAL`], and
+//! not at all if [`BULK_BYTES`] were sent since the previous one. All other frames pass unchanged,
+//! including those for keepalive pings.
 
 use std::io::{ErrorKind, IoSlice, Result};
 use std::pin::Pin;
@@ -15,9 +16,11 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 /// Minimum time between two acknowledgements on a connection with little data.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// Half of the client's initial window. It enlarges the window if two thirds arrive within one measurement.
+/// Half of the client's initial window. It enlarges the window if two thirds arrive within one
+/// measurement.
 const BULK_BYTES: usize = 32 << 10;
-/// The frame that acknowledges such a ping (`bdpPing` in grpc-go's `internal/transport/bdp_estimator.go`).
+/// The frame that acknowledges such a ping (`bdpPing` in grpc-go's
+/// `internal/transport/bdp_estimator.go`).
 const ACK: &[u8] = &[0, 0, 8, 6, 1, 0, 0, 0, 0, 2, 4, 16, 16, 9, 14, 7, 7];
 
 const FRAME_HEAD_BYTES: usize = 9;
@@ -127,7 +130,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for PingPacer<S> {
         self.poll_write_vectored(context, &[IoSlice::new(bytes)])
     }
 
-    /// h2 puts an acknowledgement before the other frames of a write. One that follows them is not delayed.
+    /// h2 puts an acknowledgement before the other frames of a write. One that follows them is not
+    /// delayed.
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

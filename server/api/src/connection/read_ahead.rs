@@ -1,7 +1,7 @@
 //! A byte stream that reads more than its caller asks for while a client sends much data.
 //!
-//! rustls reads 4 KiB at a time, and h2 at most 8 KiB, which is a system call for about each request of Kubernetes.
-//! Guarantees: the buffer exists only while it has unread data.
+//! rustls reads 4 KiB at a time, and h2 at most 8 KiB, which is a system call for about each
+//! request of Kubernetes. Guarantees: the buffer exists only while it has unread data.
 
 use std::io::{IoSlice, Result};
 use std::pin::Pin;

@@ -1,8 +1,8 @@
 //! The body of a request for an HTTP endpoint or for the JSON gateway.
 //!
-//! Many clients send a whole request before they read. If the connection were closed after an early response, they would
-//! get a broken pipe instead of this response. Guarantees: the unread rest of a body is received and discarded, for a
-//! limited time.
+//! Many clients send a whole request before they read. If the connection were closed after an early
+//! response, they would get a broken pipe instead of this response. Guarantees: the unread rest of
+//! a body is received and discarded, for a limited time.
 
 use std::future::poll_fn;
 use std::pin::Pin;

@@ -1,8 +1,9 @@
 //! Executes the requests of a connection in the connection's own task.
 //!
-//! Guarantees: a batch of responses needs one wake-up and one write; long responses are written one by one. When the
-//! client disconnects, its requests are cancelled. A request can also be cancelled while its client prevents it from
-//! being polled. Work that takes long must be done elsewhere, because it would block the connection.
+//! Guarantees: a batch of responses needs one wake-up and one write; long responses are written one
+//! by one. When the client disconnects, its requests are cancelled. A request can also be cancelled
+//! while its client prevents it from being polled. Work that takes long must be done elsewhere,
+//! because it would block the connection.
 
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
@@ -20,8 +21,8 @@ use parking_lot::Mutex;
 
 use super::own_wakeups::handle_own_wakeups;
 
-/// Responses with this total size are written before the next request is polled. They are still in the CPU's
-/// cache then, and a hundred long responses do not need memory at the same time.
+/// Responses with this total size are written before the next request is polled. They are still in
+/// the CPU's cache then, and a hundred long responses do not need memory at the same time.
 const BATCH_BYTES: usize = 64 << 10;
 
 type BoxedFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -33,8 +34,9 @@ tokio::task_local! {
     static CANCELLATION: Cell<Option<Cancellation>>;
 }
 
-/// Cancels the calling request when `cancellation` resolves. A client that does not read the response can prevent the request
-/// from being polled, but not this: over HTTP/2 the stream is reset, otherwise the connection is closed.
+/// Cancels the calling request when `cancellation` resolves. A client that does not read the
+/// response can prevent the request from being polled, but not this: over HTTP/2 the stream is
+/// reset, otherwise the connection is closed.
 pub(crate) fn cancel_when(cancellation: impl Future<Output = ()> + Send + 'static) {
     // In tests there may be no executor.
     let _ = CANCELLATION.try_with(|cell| cell.set(Some(Box::pin(cancellation))));
@@ -146,9 +148,9 @@ impl RequestExecutor {
         self.answered.fetch_add(bytes, Relaxed);
     }
 
-    /// Runs `connection`, which spawns its requests on this executor, together with these requests. Calls `stop` at
-    /// [`ConnectionEvent::Stop`], and `send` each time the connection may have written. Returns None if the
-    /// connection was killed or cancelled.
+    /// Runs `connection`, which spawns its requests on this executor, together with these requests.
+    /// Calls `stop` at [`ConnectionEvent::Stop`], and `send` each time the connection may have
+    /// written. Returns None if the connection was killed or cancelled.
     pub(crate) async fn run<C: Future>(
         self,
         mut connection: Pin<&mut C>,
@@ -239,7 +241,8 @@ mod tests {
         })
         .await;
         assert_eq!(since.elapsed().as_secs(), 7);
-        // A request that ends before its cancellation is not delayed, and the next one is not affected.
+        // A request that ends before its cancellation is not delayed, and the next one is not
+        // affected.
         run_cancellable(async { cancel_when(std::future::pending()) }).await;
         run_cancellable(async { tokio::time::sleep(std::time::Duration::from_secs(9)).await })
             .await;

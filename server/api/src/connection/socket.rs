@@ -24,7 +24,8 @@ impl Socket {
         }
     }
 
-    /// Returns whether the client starts a TLS handshake. A Unix domain socket never accepts both TLS and plaintext.
+    /// Returns whether the client starts a TLS handshake. A Unix domain socket never accepts both
+    /// TLS and plaintext.
     pub(crate) async fn begins_tls(&self) -> Result<bool> {
         match self {
             Self::Tcp(stream) => starts_with_tls(stream).await,

@@ -21,8 +21,8 @@ pub(crate) struct ConnectionState {
     pub(crate) cache: CacheSlot,
     clients: Arc<Clients>,
     name: ClientName,
-    /// The last valid token, and the counters of its user. A client that shares a connection between users is counted
-    /// for the latest one.
+    /// The last valid token, and the counters of its user. A client that shares a connection
+    /// between users is counted for the latest one.
     client: Mutex<(Option<HeaderValue>, Arc<ClientCounters>)>,
 }
 

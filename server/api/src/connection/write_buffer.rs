@@ -1,10 +1,11 @@
 //! A byte stream that buffers writes until its task has nothing more to write.
 //!
-//! HTTP/2 writes and flushes each frame with more than 256 bytes of data separately: every response with a value, and each
-//! 16 KiB of a long one. This costs a system call, a TCP segment and a wake-up of the client per frame. This stream sends up
-//! to [`MAX_BUFFERED_BYTES`] at once. Guarantees: buffered data is sent when the task calls [`BufferFlusher::poll_send`],
-//! which it must do before it becomes idle. Memory is used only until then. If data could not be sent, the next read or
-//! write returns the error.
+//! HTTP/2 writes and flushes each frame with more than 256 bytes of data separately: every response
+//! with a value, and each 16 KiB of a long one. This costs a system call, a TCP segment and a
+//! wake-up of the client per frame. This stream sends up to [`MAX_BUFFERED_BYTES`] at once.
+//! Guarantees: buffered data is sent when the task calls [`BufferFlusher::poll_send`], which it
+//! must do before it becomes idle. Memory is used only until then. If data could not be sent, the
+//! next read or write returns the error.
 
 use std::io::{Error, IoSlice, Result};
 use std::pin::Pin;
@@ -16,10 +17,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The maximum size of a frame with its header, unless the client requests larger ones.
 const MAX_FRAME_BYTES: usize = 9 + (16 << 10);
-/// Maximum size of buffered data: a page of a list and some small responses. A smaller buffer would cause one more
-/// wake-up of the client for each.
+/// Maximum size of buffered data: a page of a list and some small responses. A smaller buffer would
+/// cause one more wake-up of the client for each.
 const MAX_BUFFERED_BYTES: usize = 32 * MAX_FRAME_BYTES + (2 << 10);
-/// Size of a write that gives the buffer its maximum capacity at once, because more writes usually follow.
+/// Size of a write that gives the buffer its maximum capacity at once, because more writes usually
+/// follow.
 const LARGE_WRITE_BYTES: usize = 8 << 10;
 
 struct BufferedState<S> {
@@ -57,8 +59,8 @@ impl<S> Drop for BufferFlusher<S> {
 }
 
 impl<S: AsyncWrite + Unpin> BufferFlusher<S> {
-    /// Sends buffered data until the stream accepts no more. Wakes the task when it accepts data again, and after an
-    /// error, which the next read or write returns.
+    /// Sends buffered data until the stream accepts no more. Wakes the task when it accepts data
+    /// again, and after an error, which the next read or write returns.
     pub(crate) fn poll_send(&self, context: &mut Context<'_>) {
         let mut buffered = self.0.lock();
         if let Poll::Ready(Err(error)) = buffered.poll_send(context) {

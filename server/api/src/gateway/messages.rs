@@ -1,6 +1,7 @@
 //! Converts the JSON of a request to encoded messages.
 //!
-//! Guarantees: the size of each message and its text is limited, and both count towards the budget for requests.
+//! Guarantees: the size of each message and its text is limited, and both count towards the budget
+//! for requests.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -82,7 +83,8 @@ impl RequestMessages {
         }
     }
 
-    /// Returns the first message, or an empty one if there is none. As in etcd, the rest is ignored.
+    /// Returns the first message, or an empty one if there is none. As in etcd, the rest is
+    /// ignored.
     pub(super) async fn into_first(mut self) -> Result<Bytes, RpcError> {
         Ok(self.next().await?.unwrap_or_default())
     }
@@ -167,8 +169,8 @@ impl RequestMessages {
     }
 }
 
-/// Returns the maximum length of the text of a message with at most `limit` encoded bytes. Base64 needs a third more than its
-/// content, and names and whitespace need space too.
+/// Returns the maximum length of the text of a message with at most `limit` encoded bytes. Base64
+/// needs a third more than its content, and names and whitespace need space too.
 pub(super) const fn max_text_bytes(limit: usize) -> usize {
     2 * limit
 }
@@ -190,7 +192,8 @@ mod tests {
 
     const LIMIT: usize = 1 << 20;
 
-    /// Returns a budget in which connections that were not served have room for one text of unknown length.
+    /// Returns a budget in which connections that were not served have room for one text of unknown
+    /// length.
     fn budget() -> Arc<RequestBudget> {
         RequestBudget::new(12 * LIMIT, REQUEST_WINDOWS)
     }

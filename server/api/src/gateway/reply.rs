@@ -27,7 +27,8 @@ const OFFLOAD_BYTES: usize = 1 << 20;
 const NOT_READABLE: RpcError =
     RpcError::new(Code::Internal, "the response cannot be written as JSON");
 
-/// Creates the response of a unary method. A list that is sent as it is read is converted part by part.
+/// Creates the response of a unary method. A list that is sent as it is read is converted part by
+/// part.
 pub(super) async fn unary(
     descriptor: &'static Message,
     response: UnaryResponse,
@@ -103,8 +104,8 @@ pub(super) fn error_response(rpc_error: &RpcError) -> Response<Body> {
     response
 }
 
-/// Creates the response of a streaming method with one message per line. Waits for the first message, because the
-/// status depends on it.
+/// Creates the response of a streaming method with one message per line. Waits for the first
+/// message, because the status depends on it.
 pub(super) async fn streamed(
     descriptor: &'static Message,
     mut responses: StreamBody,

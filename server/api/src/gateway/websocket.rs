@@ -1,8 +1,8 @@
-//! The gateway over WebSocket: each message from the client is JSON, and so is each line of the response (etcd's
-//! `grpc-websocket-proxy`).
+//! The gateway over WebSocket: each message from the client is JSON, and so is each line of the
+//! response (etcd's `grpc-websocket-proxy`).
 //!
-//! Browsers cannot set headers for a WebSocket, so the token is in the subprotocols `Bearer, <token>` or in the cookie
-//! `token`.
+//! Browsers cannot set headers for a WebSocket, so the token is in the subprotocols
+//! `Bearer, <token>` or in the cookie `token`.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -150,8 +150,8 @@ async fn run_socket<S>(
                 return;
             }
             if message.is_text() || message.is_binary() {
-                // Continue to read even if no more messages are needed, to detect that the client closes the
-                // connection.
+                // Continue to read even if no more messages are needed, to detect that the client
+                // closes the connection.
                 let _ = text.send(message.into_data()).await;
                 let _ = text.send(Bytes::from_static(b"\n")).await;
             }
@@ -168,7 +168,8 @@ async fn run_socket<S>(
             .into_body();
         let mut kind = Data::Text;
         loop {
-            // The slices of a large response become fragments. The only message of a unary method has no line break.
+            // The slices of a large response become fragments. The only message of a unary method
+            // has no line break.
             let mut text = match poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
                 Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
                 None if kind == Data::Continue => Bytes::new(),

@@ -10,7 +10,8 @@ use super::{AccessControl, gzip};
 use crate::gateway;
 use crate::interceptor::Metadata;
 
-/// Reads the path, the query and the headers of a request. The first line of the input is the URI, each other one a header.
+/// Reads the path, the query and the headers of a request. The first line of the input is the URI,
+/// each other one a header.
 pub const HTTP_REQUEST: Decoder = Decoder {
     name: "http-request",
     generate: || REQUESTS.map(|text| text.as_bytes().to_vec()).into(),

@@ -34,7 +34,8 @@ impl Check {
 
 /// A check of `/readyz` that etcd lacks, so the report lists it only if it fails.
 const LOG_SYNC: &str = "log_sync";
-/// Another such check. Probes of liveness ignore it, because a restart would cost a vote, or the last copy of the data.
+/// Another such check. Probes of liveness ignore it, because a restart would cost a vote, or the
+/// last copy of the data.
 const DATA_FILES: &str = "data_files";
 /// Another such check. An operator makes no member the leader that is not ready.
 const REPLICATION: &str = "replication";
@@ -196,7 +197,8 @@ fn query_values(query: &str, name: &str) -> Vec<String> {
         .collect()
 }
 
-/// `/health`: checks alarms, leader and a read. This is the older endpoint, which fails if any alarm is active.
+/// `/health`: checks alarms, leader and a read. This is the older endpoint, which fails if any
+/// alarm is active.
 pub(super) async fn health(endpoints: &Endpoints, query: &str) -> Response<Body> {
     let excluded = query_values(query, "exclude");
     let serializable = query::values(query, "serializable")

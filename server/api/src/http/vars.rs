@@ -5,7 +5,8 @@ use serde_json::json;
 
 use super::Endpoints;
 
-/// Returns one variable per line, ordered by name. Go's `memstats` is omitted, because there is no equivalent.
+/// Returns one variable per line, ordered by name. Go's `memstats` is omitted, because there is no
+/// equivalent.
 pub(super) fn to_json(endpoints: &Endpoints) -> String {
     let variables = [
         ("cmdline", json!(endpoints.command_line)),

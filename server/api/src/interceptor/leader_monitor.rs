@@ -1,7 +1,8 @@
 //! Rejects and cancels streams that require a leader (`hasleader`) when the cluster has none.
 //!
-//! New streams are rejected after there was no leader for one election timeout. Existing streams are cancelled only
-//! after three, because reconnecting them costs more (`monitorLeader` in `v3rpc/interceptor.go`).
+//! New streams are rejected after there was no leader for one election timeout. Existing streams
+//! are cancelled only after three, because reconnecting them costs more (`monitorLeader` in
+//! `v3rpc/interceptor.go`).
 
 use std::time::Duration;
 
@@ -11,8 +12,8 @@ use tokio::sync::watch;
 /// Number of consecutive checks without a leader after which streams are cancelled.
 const MAX_LEADERLESS_CHECKS: u64 = 3;
 
-/// Monitors the member's status, and publishes the number of consecutive checks without a leader. Stops when there are no
-/// receivers.
+/// Monitors the member's status, and publishes the number of consecutive checks without a leader.
+/// Stops when there are no receivers.
 pub(crate) fn monitor_leader(
     mut status: watch::Receiver<Status>,
     election_timeout: Duration,
@@ -34,7 +35,8 @@ pub(crate) fn monitor_leader(
     receiver
 }
 
-/// Resolves one election timeout after there is no leader. While there is one, nothing has to be checked.
+/// Resolves one election timeout after there is no leader. While there is one, nothing has to be
+/// checked.
 async fn wait_next_check(status: &mut watch::Receiver<Status>, election_timeout: Duration) {
     // If the member has stopped, its last status is final.
     let _ = status.wait_for(|status| !status.has_leader()).await;
@@ -43,8 +45,9 @@ async fn wait_next_check(status: &mut watch::Receiver<Status>, election_timeout:
 
 /// Returns whether there is a leader, and first waits for the election if one was just lost.
 ///
-/// The clients of a leader that has exited reconnect during that election, and would end their watches after a rejection.
-/// etcd accepts them, because its followers notice the exit only after an election timeout.
+/// The clients of a leader that has exited reconnect during that election, and would end their
+/// watches after a rejection. etcd accepts them, because its followers notice the exit only after
+/// an election timeout.
 pub(crate) async fn wait_for_election(
     mut status: watch::Receiver<Status>,
     mut checks: watch::Receiver<u64>,

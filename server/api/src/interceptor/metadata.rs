@@ -19,12 +19,13 @@ pub(crate) struct Metadata<'a> {
     pub(crate) requires_auth: bool,
     /// `client-api-version`: the version of the client, `unknown` if missing.
     pub(crate) client_version: &'a str,
-    /// `token`, or else `authorization`: identifies the user (`server/auth/store.go` AuthInfoFromCtx).
+    /// `token`, or else `authorization`: identifies the user (`server/auth/store.go`
+    /// AuthInfoFromCtx).
     pub(crate) token: Option<&'a HeaderValue>,
     /// `grpc-encoding`: how the messages are compressed.
     pub(crate) encoding: Encoding,
-    /// `grpcgateway-accept`: a gateway forwards the request, so the certificate does not belong to the user
-    /// (CVE-2018-16886).
+    /// `grpcgateway-accept`: a gateway forwards the request, so the certificate does not belong to
+    /// the user (CVE-2018-16886).
     pub(crate) from_gateway: bool,
 }
 

@@ -51,7 +51,8 @@ impl Collect for Exporter {
 }
 
 impl Collector for Exporter {
-    /// The registry needs descriptions only to find duplicate names. The comparison with the documentation finds those, too.
+    /// The registry needs descriptions only to find duplicate names. The comparison with the
+    /// documentation finds those, too.
     fn desc(&self) -> Vec<&Desc> {
         Vec::new()
     }

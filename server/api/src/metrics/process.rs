@@ -62,8 +62,8 @@ fn boot_time(text: &str) -> Option<u64> {
     line.trim().parse().ok()
 }
 
-/// Returns the received and sent IP bytes from `net/netstat`, which has one line of names and one of values. They
-/// belong to the network namespace of the process, as in the Prometheus libraries.
+/// Returns the received and sent IP bytes from `net/netstat`, which has one line of names and one
+/// of values. They belong to the network namespace of the process, as in the Prometheus libraries.
 fn octets(text: &str) -> Option<(u64, u64)> {
     let mut lines = text.lines().filter_map(|line| line.strip_prefix("IpExt: "));
     let names = lines.next()?;

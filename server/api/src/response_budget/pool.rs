@@ -1,7 +1,8 @@
 //! A quantity that the requests of all connections share.
 //!
-//! Guarantees: connections take turns, and each leaves room for the others. The reservations stay within the capacity, except for
-//! the largest one, with which they stay within the ceiling. A request of any size is served when it is alone.
+//! Guarantees: connections take turns, and each leaves room for the others. The reservations stay
+//! within the capacity, except for the largest one, with which they stay within the ceiling. A
+//! request of any size is served when it is alone.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -144,8 +145,8 @@ impl Permit {
         state.admit();
     }
 
-    /// Returns a function that tells whose requests have waited for `min_wait`. Another connection counts only if it has reserved
-    /// less, so that a greedy one displaces no other.
+    /// Returns a function that tells whose requests have waited for `min_wait`. Another connection
+    /// counts only if it has reserved less, so that a greedy one displaces no other.
     pub(super) fn demand(&self, min_wait: Duration) -> impl Fn() -> Demand + Send + use<> {
         let pool = self.pool.clone();
         let own = self.share;

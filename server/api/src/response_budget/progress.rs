@@ -58,7 +58,8 @@ struct Pace {
 }
 
 impl Pace {
-    /// Returns whether the client has not read `min_bytes` within the timeout. Time without anything to read does not count.
+    /// Returns whether the client has not read `min_bytes` within the timeout. Time without
+    /// anything to read does not count.
     fn check(&mut self, progress: &Progress, min_bytes: u64) -> bool {
         let written = progress.written.load(SeqCst);
         if written >= self.written + min_bytes {
@@ -70,8 +71,8 @@ impl Pace {
     }
 }
 
-/// Resolves when the client is slow while others wait, or reads nothing while its own connection waits: the responses of one
-/// connection slow each other down.
+/// Resolves when the client is slow while others wait, or reads nothing while its own connection
+/// waits: the responses of one connection slow each other down.
 pub(super) async fn wait_stalled(
     progress: Weak<Progress>,
     timeout: Duration,

@@ -1,13 +1,18 @@
-//! The table of all RPCs on the client port. It imports nothing, because a cluster test includes this file to walk its rows.
+//! The table of all RPCs on the client port. It imports nothing, because a cluster test includes
+//! this file to walk its rows.
 
-/// Passes the table to the macro `$generate`. A service has its full name, and its field in `Services`. A row has:
+/// Passes the table to the macro `$generate`. A service has its full name, and its field in
+/// `Services`. A row has:
 ///
 /// 1. the variant of `Method`;
-/// 2. the name in the path, and 3. the `Kind`. With the service, these are the labels of the metrics `grpc_server_*`;
-/// 4. the handler, a function of the service. With `(inline)` its future is not boxed, which makes that of every call larger;
+/// 2. the name in the path, and 3. the `Kind`. With the service, these are the labels of the
+///    metrics `grpc_server_*`;
+/// 4. the handler, a function of the service. With `(inline)` its future is not boxed, which makes
+///    that of every call larger;
 /// 5. the `Permission`;
 /// 6. the rule for learners, `OnLearner`;
-/// 7. the paths of the JSON gateway below `/v3/` (`google.api.http` in etcd's `rpc.proto`, `v3lock.proto` and `v3election.proto`).
+/// 7. the paths of the JSON gateway below `/v3/` (`google.api.http` in etcd's `rpc.proto`,
+///    `v3lock.proto` and `v3election.proto`).
 macro_rules! with_rpcs {
     ($generate:ident) => {
         $generate! {

@@ -63,8 +63,9 @@ struct ClientIdentity {
 }
 
 impl ConnectionContext {
-    /// Serves the connection until it is closed. Each step has a separate future, so that an open connection does not need
-    /// the memory of a handshake, and one without TLS not that of one with it.
+    /// Serves the connection until it is closed. Each step has a separate future, so that an open
+    /// connection does not need the memory of a handshake, and one without TLS not that of one with
+    /// it.
     pub(super) async fn serve(self: Arc<Self>, socket: Limited<Socket>) {
         let _open = self.api.exporter.metrics.connections.track();
         let remote = socket.get_ref().remote();
@@ -104,8 +105,8 @@ impl ConnectionContext {
         }
     }
 
-    /// Runs the TLS handshake, and logs why it fails. The stream is boxed, because each future that it passes through would
-    /// keep a kilobyte for it.
+    /// Runs the TLS handshake, and logs why it fails. The stream is boxed, because each future that
+    /// it passes through would keep a kilobyte for it.
     async fn accept_tls(
         &self,
         tls: &dyn TlsSource,
@@ -231,8 +232,8 @@ impl ConnectionContext {
     }
 }
 
-/// hyper moves the future of a request several times, and would keep its memory until the response is sent, which for a watch
-/// is as long as the connection.
+/// hyper moves the future of a request several times, and would keep its memory until the response
+/// is sent, which for a watch is as long as the connection.
 type ResponseFuture = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
 struct ConnectionService(Arc<RequestHandler>);
@@ -284,7 +285,8 @@ impl RequestHandler {
         }
     }
 
-    /// Reads the headers at once, so that the future does not contain them, and the next request reuses their memory.
+    /// Reads the headers at once, so that the future does not contain them, and the next request
+    /// reuses their memory.
     fn handle_grpc(self: Arc<Self>, request: Request<MeteredBody>) -> ResponseFuture {
         let interceptor = &self.port.api.interceptor;
         let name = self.client.name.as_ref();

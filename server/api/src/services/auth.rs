@@ -35,7 +35,8 @@ use password::Password;
 
 pub(super) use password::{HighestCost, PasswordHasher};
 
-/// Maximum number of times that a password check is repeated, because users or roles have changed meanwhile.
+/// Maximum number of times that a password check is repeated, because users or roles have changed
+/// meanwhile.
 const MAX_AUTH_RETRIES: usize = 16;
 /// Maximum length of the name of an unknown user in the log.
 const MAX_UNKNOWN_NAME_BYTES: usize = 256;
@@ -163,8 +164,8 @@ impl AuthService {
         })
     }
 
-    /// Allows only root to cause the work of hashing a password; applying the command checks this again. As in etcd,
-    /// invalid passwords are rejected before that check.
+    /// Allows only root to cause the work of hashing a password; applying the command checks this
+    /// again. As in etcd, invalid passwords are rejected before that check.
     async fn authorize_password_hashing(
         &self,
         credentials: &Credentials,
@@ -240,7 +241,8 @@ impl AuthService {
             .await
     }
 
-    /// Every user can query its own roles. The role root has all permissions, whatever was granted to it.
+    /// Every user can query its own roles. The role root has all permissions, whatever was granted
+    /// to it.
     pub(super) async fn role_get(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let request: AuthRoleGetRequest = decode(message)?;
         let respond = |auth: &Auth, caller: Option<&Caller>| {
@@ -275,15 +277,16 @@ impl AuthService {
             .await
     }
 
-    /// Issues a token for a password. An unknown user gets the same error as a wrong password, after
-    /// the same time.
+    /// Issues a token for a password. An unknown user gets the same error as a wrong password,
+    /// after the same time.
     pub(super) async fn authenticate(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let AuthenticateRequest { mut name, password } = decode(message.clone())?;
         let password = Password::new(password);
         if !self.node.is_last_copy() {
             self.node.read_barrier().await?;
         }
-        // The message has counted for its name. While the password waits, only that of an existing user stays long.
+        // The message has counted for its name. While the password waits, only that of an existing
+        // user stays long.
         drop(message);
         for _ in 0..MAX_AUTH_RETRIES {
             let auth = self.node.view().auth();
@@ -374,8 +377,8 @@ fn name_of(caller: Option<&Caller>) -> &str {
     caller.map_or("", |caller| &caller.user)
 }
 
-/// Validates a hash that a client sends instead of a password (etcd: `selectPassword`). A user without a password stays
-/// without one.
+/// Validates a hash that a client sends instead of a password (etcd: `selectPassword`). A user
+/// without a password stays without one.
 fn validate_client_hash(user: &User, hash: &str) -> Result<Bytes, RpcError> {
     if hash_of(user).is_none() {
         return Ok(Bytes::new());

@@ -1,5 +1,5 @@
-//! The Election service (`server/etcdserver/api/v3election/election.go`): executes `Election` of the Go package
-//! `client/v3/concurrency` on the server.
+//! The Election service (`server/etcdserver/api/v3election/election.go`): executes `Election` of
+//! the Go package `client/v3/concurrency` on the server.
 
 use std::sync::Arc;
 
@@ -112,8 +112,8 @@ impl ElectionService {
         Ok(EncodedMessage::encode(&ResignResponse { header }))
     }
 
-    /// Sends the current leader, then each new leader and each new value. If they change faster than
-    /// the client reads, intermediate ones may be skipped, but never the last one.
+    /// Sends the current leader, then each new leader and each new value. If they change faster
+    /// than the client reads, intermediate ones may be skipped, but never the last one.
     pub(super) async fn observe(
         &self,
         credentials: &Credentials,
@@ -133,7 +133,8 @@ impl ElectionService {
         let send_leaders = async {
             loop {
                 let response = queue_client.queue_head(&queue).await?;
-                // The client has the permission. From now on its name is like the key of a watch, and is not counted.
+                // The client has the permission. From now on its name is like the key of a watch,
+                // and is not counted.
                 drop(request.take());
                 let leader = match response.kvs.into_iter().next() {
                     Some(leader) => Some((response.header, leader)),
@@ -207,7 +208,8 @@ struct ElectionObserver<'a> {
 }
 
 impl ElectionObserver<'_> {
-    /// Checks the permission again, so that values that were written after its revocation are not sent.
+    /// Checks the permission again, so that values that were written after its revocation are not
+    /// sent.
     async fn send_leader(
         &mut self,
         header: Option<ResponseHeader>,

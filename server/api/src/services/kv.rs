@@ -1,6 +1,7 @@
 //! The KV service (`server/etcdserver/api/v3rpc/key.go`, `server/etcdserver/v3_server.go`).
 //!
-//! Guarantees: a put or a range of one key costs one decoding, one call of the member and one buffer for the response.
+//! Guarantees: a put or a range of one key costs one decoding, one call of the member and one
+//! buffer for the response.
 
 mod memory;
 mod range;
@@ -129,8 +130,8 @@ impl KvService {
         Ok(())
     }
 
-    /// Records the duration of a range or a read-only transaction that started at `since`. A slow one is logged with its
-    /// encoded request, `message`.
+    /// Records the duration of a range or a read-only transaction that started at `since`. A slow
+    /// one is logged with its encoded request, `message`.
     fn record_read(
         &self,
         credentials: &Credentials,

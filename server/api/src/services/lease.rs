@@ -34,7 +34,8 @@ const LEASE_NOT_FOUND_TTL: i64 = -1;
 /// Maximum number of renewals of one stream that wait for the leader together with its first one.
 const MAX_BATCHED_RENEWALS: usize = 512;
 
-/// The same for all streams of a member. A leader handles this number of requests of a follower at the same time.
+/// The same for all streams of a member. A leader handles this number of requests of a follower at
+/// the same time.
 pub(super) const MAX_CONCURRENT_RENEWALS: usize = 1024;
 
 #[derive(Clone)]
@@ -48,7 +49,8 @@ pub(super) struct LeaseService {
     pub(super) renewals: Arc<Semaphore>,
 }
 
-/// A `LeaseKeepAliveResponse`. It is frequent, and [`ResponseWriter`] encodes a header faster than prost.
+/// A `LeaseKeepAliveResponse`. It is frequent, and [`ResponseWriter`] encodes a header faster than
+/// prost.
 struct KeepAliveResponse {
     header: ResponseHeader,
     id: i64,
@@ -124,8 +126,9 @@ impl LeaseService {
         Ok(())
     }
 
-    /// Executes the `received` requests while the `first` one waits, so that they share its round trips to the leader and
-    /// to the quorum. Responds only afterwards: a client that does not read must not keep the permits.
+    /// Executes the `received` requests while the `first` one waits, so that they share its round
+    /// trips to the leader and to the quorum. Responds only afterwards: a client that does not read
+    /// must not keep the permits.
     async fn renew_batch(
         &self,
         credentials: &Credentials,
@@ -144,7 +147,8 @@ impl LeaseService {
         let (first, others) = try_join(first, others).await?;
         for result in std::iter::once(Ok::<_, RpcError>(first)).chain(others) {
             let (mut response, renewed) = result?;
-            // The client counts the TTL from the response, which may have waited for a slow renewal.
+            // The client counts the TTL from the response, which may have waited for a slow
+            // renewal.
             let waited = renewed.elapsed().as_secs() as i64;
             response.ttl = (response.ttl - waited).max(response.ttl.min(1));
             sink.feed(|| response.encode()).await;
@@ -162,8 +166,8 @@ impl LeaseService {
         let LeaseKeepAliveRequest { id } = message
             .and_then(decode_streamed)
             .inspect_err(|status| self.metrics.stream_failed("lease-keepalive", status))?;
-        // Read the header first, so that the response never shows a lease as existing at a revision at which it was
-        // revoked.
+        // Read the header first, so that the response never shows a lease as existing at a revision
+        // at which it was revoked.
         let header = current_header(&self.node);
         if self.node.view().is_auth_enabled() {
             Box::pin(self.authorize_renewal(credentials, id)).await?;
@@ -194,7 +198,8 @@ impl LeaseService {
             ..Default::default()
         };
         if request.keys {
-            // A deletion detaches its keys from their leases one after another. The response must contain all or none.
+            // A deletion detaches its keys from their leases one after another. The response must
+            // contain all or none.
             self.node.wait_all_applied().await?;
         }
         match self.node.lease_remaining(request.id).await {

@@ -1,13 +1,15 @@
-//! A queue of keys with a common prefix, ordered by their creation. The services Lock and Election are built on it
-//! (`client/v3/concurrency/{key,mutex,election}.go`).
+//! A queue of keys with a common prefix, ordered by their creation. The services Lock and Election
+//! are built on it (`client/v3/concurrency/{key,mutex,election}.go`).
 //!
-//! A key consists of the prefix and the lease id in hexadecimal. Clients that implement the queue themselves create the
-//! same keys, so all of them share one queue. The first key owns the lock or the leadership. Guarantees: a waiting
-//! client watches only its own key and the previous one, and leaves no key behind when it disconnects. All keys are
-//! read and written with the permissions of the caller.
+//! A key consists of the prefix and the lease id in hexadecimal. Clients that implement the queue
+//! themselves create the same keys, so all of them share one queue. The first key owns the lock or
+//! the leadership. Guarantees: a waiting client watches only its own key and the previous one, and
+//! leaves no key behind when it disconnects. All keys are read and written with the permissions of
+//! the caller.
 //!
-//! The client SDK repeats this recipe in `concurrency/src/queue_key.rs`: it sends requests through a client and must
-//! not depend on the server's crates, and here the member that executes the queue calls itself.
+//! The client SDK repeats this recipe in `concurrency/src/queue_key.rs`: it sends requests through
+//! a client and must not depend on the server's crates, and here the member that executes the queue
+//! calls itself.
 
 use std::sync::Arc;
 
@@ -40,7 +42,8 @@ use crate::caller::{Authorizer, Credentials};
 use crate::error::{self, RpcError};
 use crate::unary_response::UnaryResponse;
 
-/// TTL in seconds of a lease that the server grants to a caller without one (etcd: defaultSessionTTL).
+/// TTL in seconds of a lease that the server grants to a caller without one (etcd:
+/// defaultSessionTTL).
 const LEASE_TTL: i64 = 60;
 
 pub(super) struct Queues {
@@ -59,7 +62,8 @@ pub(super) struct QueueClient {
     credentials: Credentials,
 }
 
-/// A key in a queue. It is deleted when this is dropped, unless it existed before and was already the first one.
+/// A key in a queue. It is deleted when this is dropped, unless it existed before and was already
+/// the first one.
 pub(super) struct QueueKey {
     queues: Arc<Queues>,
     prefix: Bytes,
@@ -138,7 +142,8 @@ impl QueueClient {
         value: Bytes,
     ) -> Result<Enqueued, RpcError> {
         let queue_client = self.clone();
-        // Continues when the caller disconnects, because only the result shows which key must be deleted.
+        // Continues when the caller disconnects, because only the result shows which key must be
+        // deleted.
         let task =
             tokio::spawn(async move { queue_client.try_enqueue(prefix, lease, value).await });
         task.await.map_err(RpcError::unknown)?
@@ -202,8 +207,8 @@ impl QueueClient {
         self.range(&head_request(prefix)).await
     }
 
-    /// Waits until all keys before `queue_key` are deleted. Returns the header of the response that has confirmed it, or
-    /// `None` if `queue_key` itself is deleted.
+    /// Waits until all keys before `queue_key` are deleted. Returns the header of the response that
+    /// has confirmed it, or `None` if `queue_key` itself is deleted.
     pub(super) async fn wait_for_turn(
         &self,
         queue_key: &QueueKey,
@@ -278,8 +283,8 @@ fn encode(request: &impl Message) -> Bytes {
     request.encode_to_vec().into()
 }
 
-/// Runs the handler of a method that checks the permissions itself, and decodes its response. As in etcd, where a client
-/// inside the server executes the request, an error loses its code.
+/// Runs the handler of a method that checks the permissions itself, and decodes its response. As in
+/// etcd, where a client inside the server executes the request, an error loses its code.
 fn call<'a, R: Message + Default + Described + 'a>(
     credentials: &'a Credentials,
     handler: impl Future<Output = Result<impl Into<UnaryResponse> + Send, RpcError>> + Send + 'a,
@@ -319,8 +324,8 @@ impl Drop for QueueKey {
     }
 }
 
-/// Deletes a key that was created at `revision`. It is executed as root: the caller was allowed to create the key, but
-/// its credentials may be invalid now.
+/// Deletes a key that was created at `revision`. It is executed as root: the caller was allowed to
+/// create the key, but its credentials may be invalid now.
 async fn delete_key(queues: Arc<Queues>, key: Bytes, lease: i64, revision: i64) {
     let delete = DeleteRangeRequest {
         key: key.clone(),
@@ -335,8 +340,8 @@ async fn delete_key(queues: Arc<Queues>, key: Bytes, lease: i64, revision: i64) 
         caller: Some(queues.authorizer.caller_for_user(ROOT_USER)),
         request: Some(request),
     };
-    // As in etcd, there is no retry, because the same lease may have acquired the lock again with this key. The key is
-    // deleted with its lease.
+    // As in etcd, there is no retry, because the same lease may have acquired the lock again with
+    // this key. The key is deleted with its lease.
     if queues.node.view().lease(lease).is_some()
         && let Err(error) = queues.node.propose(command).await
     {

@@ -57,7 +57,8 @@ impl MaintenanceService {
             raft_term: status.term,
             raft_applied_index: indexes.applied,
             errors,
-            // In etcd the difference is what a compaction has freed and only a defragmentation returns. Here there is none.
+            // In etcd the difference is what a compaction has freed and only a defragmentation
+            // returns. Here there is none.
             db_size_in_use: size,
             is_learner: status.is_learner,
             storage_version: self.node.storage_version(),

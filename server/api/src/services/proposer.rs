@@ -18,7 +18,8 @@ use crate::metrics::Metrics;
 use crate::response_budget::Reservation;
 use crate::trace::Tracing;
 
-/// Proposes commands in the name of the caller. The state machine checks the permissions when it applies them.
+/// Proposes commands in the name of the caller. The state machine checks the permissions when it
+/// applies them.
 #[derive(Clone)]
 pub(super) struct Proposer {
     node: Node,
@@ -90,14 +91,16 @@ impl Proposer {
                 .propose_for_client(&credentials.connection.proposals, &permit, command)
                 .await;
             self.tracing.add_event("Receive raft result");
-            // As in etcd, a command that was applied and rejected is the client's mistake, not a failure of the member.
+            // As in etcd, a command that was applied and rejected is the client's mistake, not a
+            // failure of the member.
             let is_applied = matches!(result, Ok(_) | Err(metastore_node::Error::Apply(_)));
             self.metrics.record_request(kind, is_applied, since);
             Ok(result?)
         }
     }
 
-    /// Returns the error for a request that has failed before its admission. As in etcd, that of a full store comes first.
+    /// Returns the error for a request that has failed before its admission. As in etcd, that of a
+    /// full store comes first.
     pub(super) fn reject(&self, request: Request, error: RpcError) -> BoxFuture<'_, RpcError> {
         self.reject_command(command(request), error)
     }

@@ -1,8 +1,9 @@
 //! Writes etcd's responses around parts that are already encoded.
 //!
-//! The lower crates return `KeyValue`s and whole bodies as encoded bytes. This module adds the gRPC prefix, the
-//! response header and a few small fields, so that nothing is decoded or encoded twice. Protobuf allows fields in any
-//! order: the small ones come first, so that a large body can follow as a separate buffer.
+//! The lower crates return `KeyValue`s and whole bodies as encoded bytes. This module adds the gRPC
+//! prefix, the response header and a few small fields, so that nothing is decoded or encoded twice.
+//! Protobuf allows fields in any order: the small ones come first, so that a large body can follow
+//! as a separate buffer.
 
 use bytes::Bytes;
 use metastore_grpc::{EncodedMessage, message_buffer};
@@ -10,12 +11,14 @@ use metastore_proto::etcdserverpb::ResponseHeader;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len, message};
 
-/// Maximum size of a body that is copied into the buffer of the header instead of being sent as a separate chunk.
+/// Maximum size of a body that is copied into the buffer of the header instead of being sent as a
+/// separate chunk.
 const MAX_INLINE_BODY_BYTES: usize = 8 * 1024;
 
 /// Writes a response: first the header, then single fields, then encoded ones.
 ///
-/// The fields are collected before they are written, so that the buffer has exactly the required size.
+/// The fields are collected before they are written, so that the buffer has exactly the required
+/// size.
 pub(super) struct ResponseWriter<'a> {
     header: Option<&'a ResponseHeader>,
     fields: [Option<Field<'a>>; FIELDS],
@@ -182,7 +185,8 @@ impl<'a> ResponseWriter<'a> {
         EncodedMessage::from_chunks(self.write(body, 0).into(), pieces)
     }
 
-    /// Returns the start of a response: `body`, after which the caller must send `unread` more bytes of encoded fields.
+    /// Returns the start of a response: `body`, after which the caller must send `unread` more
+    /// bytes of encoded fields.
     pub(super) fn finish_incomplete(self, body: Bytes, unread: usize) -> EncodedMessage {
         EncodedMessage::from_chunks(self.write(body.len() + unread, 0).into(), vec![body])
     }

@@ -1,8 +1,9 @@
 //! The Watch service (`server/etcdserver/api/v3rpc/watch.go`).
 //!
-//! Each stream is one future. It handles the client's requests and the responses of its watches in turn, and sends these when
-//! the connection accepts them. If a client does not read, the future waits, and no work is done for this stream.
-//! Events are sent as the crate `watch` has encoded them.
+//! Each stream is one future. It handles the client's requests and the responses of its watches in
+//! turn, and sends these when the connection accepts them. If a client does not read, the future
+//! waits, and no work is done for this stream. Events are sent as the crate `watch` has encoded
+//! them.
 
 mod authorizer;
 
@@ -74,7 +75,8 @@ impl WatchService {
                         let message = message.inspect_err(failed);
                         match message.map_err(stream_error)? {
                             Some(message) => {
-                                // Requests are rare, and the watches last longer than the future of one.
+                                // Requests are rare, and the watches last longer than the future of
+                                // one.
                                 Box::pin(self.handle_request(credentials, &mut authorizer, &mut stream, sink, message)).await?;
                             }
                             None => listening = false,
@@ -84,8 +86,8 @@ impl WatchService {
                     response = stream.next() => Some(response),
                 }
             };
-            // Check the permissions before sending the response, because it may contain a key that was written after
-            // their revocation.
+            // Check the permissions before sending the response, because it may contain a key that
+            // was written after their revocation.
             let forbidden = authorizer.cancel_unauthorized(&mut stream).await;
             let is_allowed = |response: &WatchResponse| {
                 let watch_id = response.watch_id();
@@ -104,7 +106,8 @@ impl WatchService {
                 };
                 self.send_response(response, sink).await;
             }
-            // Often many watches have events at the same time. Requests are handled after each frame at the latest.
+            // Often many watches have events at the same time. Requests are handled after each
+            // frame at the latest.
             if stream.has_responses() && !sink.is_full() {
                 next = stream.next().now_or_never();
             }
@@ -208,7 +211,8 @@ impl WatchService {
                 let per_event = seconds / events.count().max(1) as f64;
                 metrics.watch_per_event.observe(per_event);
             }
-            // etcd measures requested progress notifications like events, and only periodic ones as progress.
+            // etcd measures requested progress notifications like events, and only periodic ones as
+            // progress.
             WatchResponse::Progress { watch_id, .. } if watch_id == STREAM_PROGRESS_WATCH_ID => {
                 metrics.watch_events.observe(seconds);
             }

@@ -1,5 +1,5 @@
-//! Names and attributes of operation spans, in the order of etcd (`server/etcdserver/{v3_server,tracing}.go`,
-//! `api/v3rpc/watch.go`).
+//! Names and attributes of operation spans, in the order of etcd
+//! (`server/etcdserver/{v3_server,tracing}.go`, `api/v3rpc/watch.go`).
 
 use bytes::Bytes;
 use metastore_proto::etcdserverpb::request_op::Request;
@@ -13,7 +13,8 @@ use prost::Message;
 
 use crate::rpc::Method;
 
-/// Maximum number of bytes of a key in a span. etcd adds the whole key, which can exceed a megabyte.
+/// Maximum number of bytes of a key in a span. etcd adds the whole key, which can exceed a
+/// megabyte.
 pub(super) const KEY_BYTES: usize = 1024;
 
 pub(crate) struct Operation {

@@ -8,7 +8,8 @@ use tokio::time::timeout;
 
 use super::{coroutine, is_entered};
 
-/// As parking_lot's condition variable. In a simulation, a wait can end without a notification, which std's allows too.
+/// As parking_lot's condition variable. In a simulation, a wait can end without a notification,
+/// which std's allows too.
 #[derive(Debug, Default)]
 pub struct Condvar {
     threads: parking_lot::Condvar,

@@ -1,7 +1,8 @@
 //! Functions that can wait without blocking the operating system's thread.
 //!
-//! A wait outside of any coroutine continues the other coroutines of the same runtime until it is over. So a task may
-//! call a function that waits for a thread, as with tokio's `block_in_place`, but no time passes meanwhile.
+//! A wait outside of any coroutine continues the other coroutines of the same runtime until it is
+//! over. So a task may call a function that waits for a thread, as with tokio's `block_in_place`,
+//! but no time passes meanwhile.
 
 use std::cell::RefCell;
 use std::pin::{Pin, pin};
@@ -74,7 +75,8 @@ impl<T> Future for Coroutine<T> {
 
 impl<T> Drop for Coroutine<T> {
     fn drop(&mut self) {
-        // A coroutine that has not ended is unwound, which calls the destructors of its variables. They must not wait.
+        // A coroutine that has not ended is unwound, which calls the destructors of its variables.
+        // They must not wait.
         let suspended = self.stack.suspended.lock().take();
         let _restore = RestoreCurrent(CURRENT.take());
         drop(suspended);

@@ -31,8 +31,8 @@ pub fn spawn_thread(
 }
 
 impl JoinHandle {
-    /// Waits until the thread has ended. In a simulation, only a thread can wait for another one: a task returns
-    /// immediately.
+    /// Waits until the thread has ended. In a simulation, only a thread can wait for another one: a
+    /// task returns immediately.
     ///
     /// # Errors
     /// The thread panicked.
@@ -116,8 +116,8 @@ impl TaskThread {
         &self.handle
     }
 
-    /// Stops the tasks without waiting for them. Dropping this would block until they have stopped, which is not allowed
-    /// in a task of another runtime.
+    /// Stops the tasks without waiting for them. Dropping this would block until they have stopped,
+    /// which is not allowed in a task of another runtime.
     pub fn shutdown_background(self) {
         if let Some(runtime) = self.runtime {
             runtime.shutdown_background();

@@ -6,7 +6,8 @@ use super::import_layout::{FENCE, SUBDIRECTORY};
 use super::staging::STAGING_DIR;
 use super::{DAMAGED_DIR, Location};
 
-/// The file by which a directory of `--backup-dir` is recognized, so that it may be beside `member`.
+/// The file by which a directory of `--backup-dir` is recognized, so that it may be beside
+/// `member`.
 pub const BACKUPS_MARKER: &str = "METASTORE-BACKUPS";
 const RESERVED_NAMES: [&str; 6] = [
     "member",
@@ -23,8 +24,8 @@ pub(crate) fn has_backups(directory: &Path) -> bool {
 }
 
 impl Location {
-    /// Rejects a path for backups that a restore or a repair would replace, or that would prevent them. Reads no file, because
-    /// the directory may hang.
+    /// Rejects a path for backups that a restore or a repair would replace, or that would prevent
+    /// them. Reads no file, because the directory may hang.
     pub fn check_backup_path(&self, backups: &Path) -> Result<(), &'static str> {
         self.check_backups(backups, normalize)
     }

@@ -8,8 +8,8 @@
 //! <data-dir>/proxy                      the fence that stays if `member` is replaced
 //! ```
 //!
-//! Guarantees that `member` is the whole member, as in etcd: nothing outside it has an effect once it was deleted, renamed
-//! or restored. Only a copy from before the import has started is refused.
+//! Guarantees that `member` is the whole member, as in etcd: nothing outside it has an effect once
+//! it was deleted, renamed or restored. Only a copy from before the import has started is refused.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -28,8 +28,8 @@ pub(crate) const SUBDIRECTORY: &str = "metastore";
 pub(crate) const FINGERPRINT_FILE: &str = "ETCD";
 const MARK: &str = "metastore.imported";
 const LINK_TARGET: &str = "member/metastore";
-/// etcd refuses a data directory that has this name beside `member` (`identifyDataDirOrDie` in `server/etcdmain/etcd.go`). Its
-/// v2 proxy has a directory here, and the fence is a file.
+/// etcd refuses a data directory that has this name beside `member` (`identifyDataDirOrDie` in
+/// `server/etcdmain/etcd.go`). Its v2 proxy has a directory here, and the fence is a file.
 pub(super) const FENCE: &str = "proxy";
 const FENCE_TEXT: &str = "This file keeps etcd from starting, because its data lacks the writes since MetaStore imported it.
 Start MetaStore. To return to etcd without these writes, run `metastore import revert` on all members.
@@ -121,15 +121,16 @@ impl Layout {
         )
     }
 
-    /// Returns whether a name in the data directory is left over from a `member` that no longer exists.
+    /// Returns whether a name in the data directory is left over from a `member` that no longer
+    /// exists.
     pub(crate) fn is_leftover(&self, name: &Path) -> bool {
         (name == Path::new(SUBDIRECTORY) && self.has_placeholder())
             || (name == Path::new(FENCE) && self.has_fence())
             || name == Path::new(MARK)
     }
 
-    /// Moves the data that an earlier version has imported into `member`, unless it is there. Returns its directory,
-    /// which stays the same if it is a mount or a link.
+    /// Moves the data that an earlier version has imported into `member`, unless it is there.
+    /// Returns its directory, which stays the same if it is a mount or a link.
     pub(crate) fn move_inside(&self) -> Result<&Path, Error> {
         if !self.has_data_outside() {
             return Ok(&self.inside);
@@ -155,8 +156,8 @@ impl Layout {
         Ok(&self.inside)
     }
 
-    /// Creates the link, without which an earlier version would import etcd's files again. A file in its place stays: it makes
-    /// such a version fail, and `kubeadm upgrade` can copy it.
+    /// Creates the link, without which an earlier version would import etcd's files again. A file
+    /// in its place stays: it makes such a version fail, and `kubeadm upgrade` can copy it.
     pub(crate) fn create_placeholder(&self) -> io::Result<()> {
         if self.outside.is_symlink() || self.outside.is_file() {
             return Ok(());
@@ -165,7 +166,8 @@ impl Layout {
         File::open(&self.data_dir)?.sync_all()
     }
 
-    /// Completes the layout around the imported data in `member`. A member must start even if its disk is full.
+    /// Completes the layout around the imported data in `member`. A member must start even if its
+    /// disk is full.
     pub(crate) fn complete(&self) {
         let mark = self.member.join(MARK);
         let create_mark = || replace_file(&mark, &mark.with_extension("new"), b"");
@@ -176,7 +178,8 @@ impl Layout {
         }
     }
 
-    /// Removes what is left of an import whose `member` was deleted or replaced. Data is only renamed.
+    /// Removes what is left of an import whose `member` was deleted or replaced. Data is only
+    /// renamed.
     pub(crate) fn remove_leftovers(&self) -> io::Result<()> {
         self.remove_leftovers_except_fence()?;
         self.remove_fence()
@@ -200,7 +203,8 @@ impl Layout {
         Ok(())
     }
 
-    /// Removes the marks, the placeholder and the fence, so that etcd's files can be imported again.
+    /// Removes the marks, the placeholder and the fence, so that etcd's files can be imported
+    /// again.
     pub(crate) fn forget_import(&self) -> io::Result<()> {
         remove_file(&self.member.join(MARK))?;
         self.remove_leftovers()
@@ -227,8 +231,8 @@ fn remove_file(path: &Path) -> io::Result<()> {
     metastore_engine::sync_parent(path)
 }
 
-/// Returns the directory of MetaStore's log for a `--wal-dir`. It is the given directory if that contains such a log,
-/// which is the case if the flag names the subdirectory itself.
+/// Returns the directory of MetaStore's log for a `--wal-dir`. It is the given directory if that
+/// contains such a log, which is the case if the flag names the subdirectory itself.
 pub(crate) fn log_directory(directory: &Path) -> Result<PathBuf, Error> {
     let is_metastore_log = |name: &String| name.ends_with(".wal") && !name.contains('-');
     Ok(if names(directory)?.iter().any(is_metastore_log) {

@@ -1,7 +1,8 @@
 //! Checks that the log is where the member last used it.
 //!
-//! Guarantees that a member that was started without its `--wal-dir` does not continue with another log while its own
-//! still exists, and that a log is only reported as lost if it cannot be elsewhere. A given flag is trusted.
+//! Guarantees that a member that was started without its `--wal-dir` does not continue with another
+//! log while its own still exists, and that a log is only reported as lost if it cannot be
+//! elsewhere. A given flag is trusted.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -15,8 +16,9 @@ use super::{Error, names};
 /// The default directory of the log, in the directory `member`.
 pub(super) const DEFAULT_LOG_DIR: &str = "log";
 
-/// Rejects the log of another member, and a path without a log if the marker file of `member` records one. Without
-/// `--wal-dir`, also rejects a new path while the former one still contains a log.
+/// Rejects the log of another member, and a path without a log if the marker file of `member`
+/// records one. Without `--wal-dir`, also rejects a new path while the former one still contains a
+/// log.
 pub(super) fn check_log_path(
     log: &Path,
     has_log_flag: bool,
@@ -62,8 +64,8 @@ fn has_log_at_former_path(former: &Path, log: &Path) -> Result<bool, Error> {
     }
 }
 
-/// Returns whether a directory contains a log, even a corrupt one. An empty log does not count, because earlier
-/// versions created one when the flag was missing.
+/// Returns whether a directory contains a log, even a corrupt one. An empty log does not count,
+/// because earlier versions created one when the flag was missing.
 pub(super) fn contains_log(directory: &Path) -> Result<bool, Error> {
     Ok(has_segment(directory)? && !wal::is_blank(directory).unwrap_or(false))
 }
@@ -72,8 +74,8 @@ pub(crate) fn has_segment(directory: &Path) -> Result<bool, Error> {
     Ok(names(directory)?.iter().any(|name| name.ends_with(".wal")))
 }
 
-/// Returns the path of an existing log as the marker file of `member` records it: [`DEFAULT_LOG_DIR`], or the full path
-/// if it is another one, or behind a link or a mount.
+/// Returns the path of an existing log as the marker file of `member` records it:
+/// [`DEFAULT_LOG_DIR`], or the full path if it is another one, or behind a link or a mount.
 pub(super) fn relative_log_path(log: &Path, member: &Path) -> io::Result<PathBuf> {
     let log = log.canonicalize()?;
     let member = member.canonicalize()?;
@@ -108,7 +110,8 @@ mod tests {
     /// The marker file of an earlier version, which did not record the log's path.
     const EARLIER_MARKER: &str = r#"{"format":1,"engine":"memory"}"#;
 
-    /// Returns a member with its log inside, and the same one with its log in the existing directory `log` beside it.
+    /// Returns a member with its log inside, and the same one with its log in the existing
+    /// directory `log` beside it.
     fn log_locations() -> (TempDir, Location, Location, PathBuf) {
         let (root, default_log) = new_location();
         let log = root.path().canonicalize().expect("a path").join("log");

@@ -1,4 +1,5 @@
-//! The marker file `METASTORE`, which identifies a member's data directory. It is the first file that is written there.
+//! The marker file `METASTORE`, which identifies a member's data directory. It is the first file
+//! that is written there.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -22,8 +23,9 @@ pub(super) const MARKER_TEMPORARY: &str = "METASTORE.tmp";
 pub(super) struct Marker {
     format: u32,
     pub(super) engine: String,
-    /// The path of the log when it was last opened, as [`relative_log_path`](super::log_path::relative_log_path)
-    /// returns it. Earlier versions did not record it.
+    /// The path of the log when it was last opened, as
+    /// [`relative_log_path`](super::log_path::relative_log_path) returns it. Earlier versions did
+    /// not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     log: Option<String>,
     /// The random number of that log, in hexadecimal. Earlier versions did not record it.
@@ -61,8 +63,8 @@ impl LogUser {
         })
     }
 
-    /// Returns whether `member` is this directory, in its place or renamed. An image of a volume has
-    /// the same inodes on another device, and a reboot can give the same device another number.
+    /// Returns whether `member` is this directory, in its place or renamed. An image of a volume
+    /// has the same inodes on another device, and a reboot can give the same device another number.
     fn is(&self, member: &Path) -> bool {
         let Some(actual) = Self::of(member) else {
             return false;
@@ -126,7 +128,8 @@ impl Marker {
         self.log.as_deref() == Some(DEFAULT_LOG_DIR)
     }
 
-    /// Returns the directory of which `member` is known to be a copy, if that has a log outside itself.
+    /// Returns the directory of which `member` is known to be a copy, if that has a log outside
+    /// itself.
     pub(super) fn find_original(&self, member: &Path) -> Option<PathBuf> {
         let user = self.log_user.as_ref()?;
         if user.is(member) {
@@ -135,7 +138,8 @@ impl Marker {
         Some(PathBuf::from(&user.path))
     }
 
-    /// Returns whether a directory contains a log that is known to be another one than this member's.
+    /// Returns whether a directory contains a log that is known to be another one than this
+    /// member's.
     pub(super) fn is_other_log(&self, log: &Path) -> bool {
         let ids = self.log_id.as_ref().zip(read_log_id(log));
         ids.is_some_and(|(recorded, found)| *recorded != found)

@@ -31,8 +31,9 @@ fn path_beside(log: &Path) -> PathBuf {
     log.with_file_name(name)
 }
 
-/// Moves the log after `member` was renamed, and deletes the staging directories. Also called when a member starts, because
-/// the process that built the data directory may have been killed in between.
+/// Moves the log after `member` was renamed, and deletes the staging directories. Also called when
+/// a member starts, because the process that built the data directory may have been killed in
+/// between.
 pub(crate) fn finish_interrupted_rename(location: &Location) -> io::Result<()> {
     let staged = location.directory.join(STAGING_DIR);
     if !staged.exists() {

@@ -1,4 +1,5 @@
-//! The files of a member that has failed before it had an identity, for example because it could not join.
+//! The files of a member that has failed before it had an identity, for example because it could
+//! not join.
 //!
 //! They hold no data, so they must not keep a later etcd in the same directory from being imported.
 
@@ -14,7 +15,8 @@ use super::{DataDirectory, Error, LOCK, failure, lock};
 use crate::identity::Identity;
 
 impl DataDirectory {
-    /// Returns whether a directory has a marker file, but has never had an identity, a log or a state.
+    /// Returns whether a directory has a marker file, but has never had an identity, a log or a
+    /// state.
     pub(crate) fn is_unused(directory: &Path) -> bool {
         let member = directory.join("member");
         matches!(read_marker(&member), Ok(Some(marker)) if !marker.has_had_log())
@@ -22,8 +24,8 @@ impl DataDirectory {
             && matches!(has_segment(&member.join("log")), Ok(false))
     }
 
-    /// Returns whether this member has no data, and is not about to join a cluster. A start that has
-    /// failed can have left an identity and an empty state.
+    /// Returns whether this member has no data, and is not about to join a cluster. A start that
+    /// has failed can have left an identity and an empty state.
     pub fn is_empty(&self, engine: Kind) -> Result<bool, Error> {
         if self.marker.has_had_log() || contains_log(&self.log)? {
             return Ok(false);

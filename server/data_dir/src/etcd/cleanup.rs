@@ -1,7 +1,7 @@
 //! Finishes an import by deleting etcd's files, or reverts to them.
 //!
-//! Guarantees that the data of etcd is given up only while that of MetaStore exists, and vice versa. Both operations are
-//! idempotent, so they can be repeated after an interruption.
+//! Guarantees that the data of etcd is given up only while that of MetaStore exists, and vice
+//! versa. Both operations are idempotent, so they can be repeated after an interruption.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,8 @@ use super::{EtcdFiles, waiting};
 use crate::directory::import_layout::{Layout, SUBDIRECTORY, set_aside};
 use crate::directory::{DataDirectory, Error, names};
 
-/// Deletes the files of etcd in a data directory that was imported. The member may be running. Returns what was deleted.
+/// Deletes the files of etcd in a data directory that was imported. The member may be running.
+/// Returns what was deleted.
 ///
 /// # Errors
 /// There is no imported data, the member still waits for a majority, or etcd is running.
@@ -104,7 +105,8 @@ pub struct Reverted {
     pub was_fenced: bool,
 }
 
-/// Renames the imported data of a stopped member and removes the fences, so that the directory is again as etcd has left it.
+/// Renames the imported data of a stopped member and removes the fences, so that the directory is
+/// again as etcd has left it.
 ///
 /// # Errors
 /// The files of etcd are missing, or the member is running.

@@ -1,8 +1,9 @@
 //! Detects whether etcd has run since its data was imported, or whether its files were replaced.
 //!
-//! Each entry that etcd applies raises the index in its database, and each change of raft's state is appended to its log.
-//! Tools such as `etcdutl defrag` change neither. But all restores with the same flags have the same index and the same log,
-//! so these are told apart by the time of the log's file.
+//! Each entry that etcd applies raises the index in its database, and each change of raft's state
+//! is appended to its log. Tools such as `etcdutl defrag` change neither. But all restores with the
+//! same flags have the same index and the same log, so these are told apart by the time of the
+//! log's file.
 
 use std::fs::File;
 use std::io;
@@ -37,8 +38,8 @@ pub(super) struct EtcdFingerprint {
     /// The last log entry that the database includes.
     term: u64,
     index: u64,
-    /// When a log was written that etcd has never used, in nanoseconds since the Unix epoch. This file gets the same time: if it has
-    /// another one, the directory was copied without its times.
+    /// When a log was written that etcd has never used, in nanoseconds since the Unix epoch. This
+    /// file gets the same time: if it has another one, the directory was copied without its times.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     restored: Option<u64>,
 }
@@ -109,7 +110,8 @@ impl EtcdFingerprint {
         )
     }
 
-    /// Records the time of an unchanged, restored log again if `directory` was copied without its times.
+    /// Records the time of an unchanged, restored log again if `directory` was copied without its
+    /// times.
     pub(super) fn update_time(directory: &Path, files: &EtcdFiles) -> anyhow::Result<()> {
         let member = directory.join("member");
         let mut imported = Self::load(&member)?;
@@ -125,8 +127,8 @@ impl EtcdFingerprint {
         self.restored.is_some() && modified(&member.join(FINGERPRINT_FILE)) == self.restored
     }
 
-    /// Returns whether the log ends where it did. A missing one has been deleted, or `--wal-dir` is another directory now,
-    /// which is noticed when the log of MetaStore is opened.
+    /// Returns whether the log ends where it did. A missing one has been deleted, or `--wal-dir` is
+    /// another directory now, which is noticed when the log of MetaStore is opened.
     pub(super) fn has_log_of(&self, files: &EtcdFiles) -> anyhow::Result<bool> {
         let Some(segment) = last_segment(&files.wal)? else {
             return Ok(true);
@@ -155,8 +157,8 @@ fn modified(path: &Path) -> Option<u64> {
         .ok()
 }
 
-/// Returns the checksum of up to [`LOG_BYTES`] from `offset` on. Preallocated space equals missing bytes, because etcd
-/// truncates its log after a torn record.
+/// Returns the checksum of up to [`LOG_BYTES`] from `offset` on. Preallocated space equals missing
+/// bytes, because etcd truncates its log after a torn record.
 fn log_checksum(path: &Path, offset: u64) -> anyhow::Result<u32> {
     let next = read_at(path, offset).with_context(|| format!("read {}", path.display()))?;
     Ok(crc32c::crc32c(&next))

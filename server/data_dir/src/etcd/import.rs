@@ -1,6 +1,7 @@
 //! Reads the state of a stopped etcd, and writes it to a new data directory.
 //!
-//! etcd counts the entries of its log from 1, and the log of MetaStore from 0, so that both have equal indexes.
+//! etcd counts the entries of its log from 1, and the log of MetaStore from 0, so that both have
+//! equal indexes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -236,8 +237,8 @@ pub(super) fn open_database(path: &Path) -> anyhow::Result<(SnapshotFile, EtcdCl
     Ok((database, cluster))
 }
 
-/// Makes the members of a database equal to those of raft. etcd 3.5 reads them from its v2 store, and its database can
-/// contain removed members, and voters as learners.
+/// Makes the members of a database equal to those of raft. etcd 3.5 reads them from its v2 store,
+/// and its database can contain removed members, and voters as learners.
 fn correct_members(members: &mut Vec<Member>, raft: &Configuration) {
     let is_voter = |member: &Member| raft.voters.contains(&member.id);
     members.retain(|member| is_voter(member) || raft.learners.contains(&member.id));
@@ -272,8 +273,8 @@ fn convert_log(
         .iter()
         .rfind(|entry| entry.index <= hard_state.commit)
         .map(|entry| log_position(entry.term, entry.index));
-    // A crash can have lost the state that was written after the last entry. Then this member accepted a leader in that
-    // term, and must not vote for another one.
+    // A crash can have lost the state that was written after the last entry. Then this member
+    // accepted a leader in that term, and must not vote for another one.
     let last_term = entries.last().map_or(applied.term, |entry| entry.term);
     let vote_for = if hard_state.term >= last_term {
         hard_state.vote

@@ -1,5 +1,5 @@
-//! Reads from the data directory of an etcd, which may be running, what decides whether it can be imported. Changes nothing,
-//! and takes no lock.
+//! Reads from the data directory of an etcd, which may be running, what decides whether it can be
+//! imported. Changes nothing, and takes no lock.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -27,7 +27,8 @@ pub struct EtcdInspection {
     pub cluster_version: Option<String>,
     /// What the member would know at the start of its wait.
     pub record: WaitRecord,
-    /// Whether etcdutl has restored the files, and etcd has not used them. Such a member does not wait.
+    /// Whether etcdutl has restored the files, and etcd has not used them. Such a member does not
+    /// wait.
     pub is_restored: bool,
     pub database_bytes: u64,
     pub free_bytes: u64,
@@ -67,7 +68,8 @@ impl EtcdInspection {
         })
     }
 
-    /// Returns the disk space for the import, and for the snapshot that replaces it if the member has to wait for others.
+    /// Returns the disk space for the import, and for the snapshot that replaces it if the member
+    /// has to wait for others.
     pub fn needed_bytes(&self) -> u64 {
         let copies = if self.record.voters.len() > 1 { 2 } else { 1 };
         self.database_bytes.saturating_mul(copies) + RESERVE_BYTES

@@ -58,7 +58,8 @@ pub(super) enum State {
 
 impl Facts {
     pub(super) fn state(self) -> State {
-        // A crash can leave the record beside the fence, and a version that does not wait leaves it beside its mark.
+        // A crash can leave the record beside the fence, and a version that does not wait leaves it
+        // beside its mark.
         let has_started =
             !self.has_wait_record || self.has_log_fence || self.has_mark || self.has_earlier_mark;
         if self.is_native {
@@ -88,7 +89,8 @@ impl Facts {
     fn state_of_started_import(self) -> State {
         match self.etcd {
             EtcdData::Missing | EtcdData::Unchanged => State::Started,
-            // etcd cannot have run: its files are damaged, or a tool has copied its backup over them.
+            // etcd cannot have run: its files are damaged, or a tool has copied its backup over
+            // them.
             EtcdData::Other | EtcdData::Unreadable if self.has_log_fence => State::Started,
             EtcdData::Unreadable => State::Unverified { has_started: true },
             EtcdData::Newer | EtcdData::Restored | EtcdData::Other => State::Diverged,
@@ -97,7 +99,8 @@ impl Facts {
 
     fn state_of_unused_import(self) -> State {
         match self.etcd {
-            // That fence is created after the record is deleted, so `member` is a copy from the time of the wait.
+            // That fence is created after the record is deleted, so `member` is a copy from the
+            // time of the wait.
             _ if self.has_outer_fence => State::Lost,
             EtcdData::Missing | EtcdData::Unchanged => State::Waiting,
             EtcdData::Unreadable => State::Unverified { has_started: false },
@@ -116,7 +119,8 @@ mod tests {
     const UNUSED: State = State::Unverified { has_started: false };
     const COLUMNS: [EtcdData; 6] = [Missing, Unchanged, Newer, Restored, Other, Unreadable];
 
-    /// A pattern has the flags of [`Facts`] in their order: a letter if it is set, `-` if not, and `?` for both.
+    /// A pattern has the flags of [`Facts`] in their order: a letter if it is set, `-` if not, and
+    /// `?` for both.
     #[rustfmt::skip]
     const TABLE: [(&[&str], [State; 6]); 8] = [
         (&["N???????"],                         [Native; 6]),

@@ -1,4 +1,5 @@
-//! Reads the facts about the stores in a data directory, and says why one cannot be used. Changes nothing, and takes no lock.
+//! Reads the facts about the stores in a data directory, and says why one cannot be used. Changes
+//! nothing, and takes no lock.
 
 use std::path::{Path, PathBuf};
 
@@ -107,7 +108,8 @@ impl Stores {
     }
 }
 
-/// Returns the data directory of MetaStore that has the current data of a stopped member: `data_dir`, or the import in it.
+/// Returns the data directory of MetaStore that has the current data of a stopped member:
+/// `data_dir`, or the import in it.
 ///
 /// # Errors
 /// The current data is etcd's, is elsewhere, or cannot be determined.
@@ -126,7 +128,8 @@ pub fn current_data_dir(data_dir: &Path) -> anyhow::Result<PathBuf> {
     }
 }
 
-/// Returns a warning if a file is the database of etcd in a data directory, and may lack writes of that member.
+/// Returns a warning if a file is the database of etcd in a data directory, and may lack writes of
+/// that member.
 pub fn database_warning(path: &Path) -> Option<String> {
     let database = path.canonicalize().ok();
     let database = database.filter(|path| path.ends_with("member/snap/db"))?;
@@ -150,7 +153,8 @@ pub fn database_warning(path: &Path) -> Option<String> {
     }
 }
 
-/// Returns the `--wal-dir` in which an import has last had its log. Opening the import reports a corrupt record.
+/// Returns the `--wal-dir` in which an import has last had its log. Opening the import reports a
+/// corrupt record.
 fn recorded_wal_dir(import: &Path) -> Option<PathBuf> {
     let log = recorded_log(import).ok().flatten();
     let log = log.filter(|log| log.ends_with(SUBDIRECTORY))?;

@@ -14,8 +14,8 @@ use crate::directory::import_layout::{Layout, SUBDIRECTORY};
 
 /// The file in the directory `member` of the import that contains the [`WaitRecord`].
 const WAITING_FILE: &str = "WAITING";
-/// A directory among the segments of etcd's log. etcd takes it for the last segment, and fails to read it with an error that shows
-/// this name (`parseWALName` in `server/storage/wal/util.go`).
+/// A directory among the segments of etcd's log. etcd takes it for the last segment, and fails to
+/// read it with an error that shows this name (`parseWALName` in `server/storage/wal/util.go`).
 pub(super) const FENCE: &str = "ffffffffffffffff-ffffffffffffffff.wal.switched-to-metastore.wal";
 
 /// Stores the record in the directory `member` of an import.
@@ -47,8 +47,8 @@ pub(super) fn delete_record(layout: &Layout) -> anyhow::Result<()> {
     deleted.with_context(|| format!("delete {}", path.display()))
 }
 
-/// Deletes the import of a waiting member, which contains nothing that etcd's files lack. The record goes last, so the next
-/// start completes an interrupted deletion.
+/// Deletes the import of a waiting member, which contains nothing that etcd's files lack. The
+/// record goes last, so the next start completes an interrupted deletion.
 pub(super) fn discard_import(layout: &Layout, files: &EtcdFiles) -> anyhow::Result<()> {
     let discarded = discarded_path(layout);
     let discard = || -> io::Result<()> {
@@ -71,7 +71,8 @@ impl EtcdFiles {
         self.wal.join(FENCE).exists()
     }
 
-    /// Makes etcd refuse its log, durably. A directory without one may be the log of MetaStore, and is not changed.
+    /// Makes etcd refuse its log, durably. A directory without one may be the log of MetaStore, and
+    /// is not changed.
     pub(super) fn create_fence(&self) -> anyhow::Result<()> {
         if self.has_fence() || last_segment(&self.wal)?.is_none() {
             return Ok(());

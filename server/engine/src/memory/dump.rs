@@ -7,8 +7,9 @@
 //! end      a block of keyspace 255 without rows: blocks before it (u64), rows of each keyspace (3 u64)
 //! ```
 //!
-//! Numbers are little-endian. Blocks are ordered by keyspace, and their rows by key. Guarantees: a file under its final
-//! name is complete and durable; reading a corrupt file returns an error that names the cause.
+//! Numbers are little-endian. Blocks are ordered by keyspace, and their rows by key. Guarantees: a
+//! file under its final name is complete and durable; reading a corrupt file returns an error that
+//! names the cause.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
@@ -34,7 +35,8 @@ const SYNC_BYTES: usize = 8 << 20;
 const SUFFIX: &str = ".dump";
 const TEMPORARY_SUFFIX: &str = ".dump.tmp";
 
-/// Writes `spaces` as dump number `generation` and deletes older dumps. After an error the previous dump is unchanged.
+/// Writes `spaces` as dump number `generation` and deletes older dumps. After an error the previous
+/// dump is unchanged.
 pub(super) fn write(directory: &Path, generation: u64, spaces: &Keyspaces) -> Result<(), Error> {
     let temporary = directory.join(format!("{generation:016x}{TEMPORARY_SUFFIX}"));
     let name = file_name(directory, generation);
@@ -42,7 +44,8 @@ pub(super) fn write(directory: &Path, generation: u64, spaces: &Keyspaces) -> Re
         .map_err(Error::io("write", &temporary))
         .and_then(|()| fs::rename(&temporary, &name).map_err(Error::io("rename", &temporary)));
     if let Err(error) = result {
-        // The disk may be full because of this file. If it cannot be removed here, the next open removes it.
+        // The disk may be full because of this file. If it cannot be removed here, the next open
+        // removes it.
         let _ = fs::remove_file(&temporary);
         return Err(error);
     }
@@ -50,8 +53,8 @@ pub(super) fn write(directory: &Path, generation: u64, spaces: &Keyspaces) -> Re
     remove_older_dumps(directory, generation)
 }
 
-/// Loads the newest dump and removes older and incomplete ones. Returns generation 0 and an empty state if there is no
-/// dump.
+/// Loads the newest dump and removes older and incomplete ones. Returns generation 0 and an empty
+/// state if there is no dump.
 pub(super) fn read(directory: &Path) -> Result<(u64, Keyspaces), Error> {
     let newest = generations(directory)?.into_iter().max().unwrap_or(0);
     let spaces = match newest {
@@ -148,7 +151,8 @@ fn push_leaf(leaves: &mut Vec<Leaf>, block: Block) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Verifies about `max_bytes` of a dump, and advances `offset`. At the end it returns true, and `offset` is 0 again.
+/// Verifies about `max_bytes` of a dump, and advances `offset`. At the end it returns true, and
+/// `offset` is 0 again.
 pub(super) fn verify(
     directory: &Path,
     generation: u64,

@@ -1,17 +1,20 @@
 //! A leaf of the memory engine's tree: up to a few dozen rows in one buffer.
 //!
-//! Guarantees: rows are ordered by key. A row needs its own bytes, two to six bytes for its lengths, and eight for its
-//! slot. Replaced and deleted rows leave garbage, which never exceeds a quarter of the buffer.
+//! Guarantees: rows are ordered by key. A row needs its own bytes, two to six bytes for its
+//! lengths, and eight for its slot. Replaced and deleted rows leave garbage, which never exceeds a
+//! quarter of the buffer.
 
 use std::ops::Range;
 
 /// Maximum size of a leaf. A larger row has a separate leaf.
 pub(super) const LEAF_BYTES: usize = if cfg!(test) { 256 } else { 32 << 10 };
 
-/// Length of the key prefix before the hint. In a revision, these bytes change only once in four billion.
+/// Length of the key prefix before the hint. In a revision, these bytes change only once in four
+/// billion.
 const PREFIX_BYTES: usize = 4;
 
-/// The position of a row in the buffer, and a part of its key. Most comparisons need only that part.
+/// The position of a row in the buffer, and a part of its key. Most comparisons need only that
+/// part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Slot {
     at: u32,
@@ -22,12 +25,13 @@ struct Slot {
 /// Rows in ascending order of their keys.
 #[derive(Debug, Default)]
 pub(super) struct Leaf {
-    /// Rows in the order in which they were written: key length, value length (both LEB128), key, value.
+    /// Rows in the order in which they were written: key length, value length (both LEB128), key,
+    /// value.
     bytes: Vec<u8>,
     /// The positions of the rows, in the order of their keys.
     slots: Vec<Slot>,
-    /// Whether all keys have the same first [`PREFIX_BYTES`] bytes, so that comparing hints gives the order of the
-    /// keys.
+    /// Whether all keys have the same first [`PREFIX_BYTES`] bytes, so that comparing hints gives
+    /// the order of the keys.
     has_hints: bool,
     /// Bytes of replaced and deleted rows.
     garbage: usize,

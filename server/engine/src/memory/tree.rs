@@ -1,7 +1,7 @@
 //! The ordered map of the memory engine: a copy-on-write B+tree.
 //!
-//! Guarantees: a clone costs one reference count and is immutable; a write copies only the nodes that a clone shares.
-//! Leaves become full if keys are appended in ascending order.
+//! Guarantees: a clone costs one reference count and is immutable; a write copies only the nodes
+//! that a clone shares. Leaves become full if keys are appended in ascending order.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -39,8 +39,8 @@ enum Node {
     Inner(Inner),
 }
 
-/// Child `i` contains the keys from `firsts[i]` up to `firsts[i + 1]`. The first child has no lower bound. All leaves
-/// have the same depth.
+/// Child `i` contains the keys from `firsts[i]` up to `firsts[i + 1]`. The first child has no lower
+/// bound. All leaves have the same depth.
 #[derive(Clone, Debug, Default)]
 struct Inner {
     firsts: Vec<ChildBound>,
@@ -172,7 +172,8 @@ impl Size {
         self.allocated -= leaf.allocated_bytes() + LEAF_OVERHEAD;
     }
 
-    /// Subtracts the size of a leaf before it is changed, because a copy can need less memory than the original.
+    /// Subtracts the size of a leaf before it is changed, because a copy can need less memory than
+    /// the original.
     fn subtract_leaf(&mut self, node: &Node) {
         match node {
             // The root of an empty tree is not included in the sizes.
@@ -245,7 +246,8 @@ impl Inner {
         }
     }
 
-    /// Merges child `left` with the next one if together they fill at most three quarters of a node.
+    /// Merges child `left` with the next one if together they fill at most three quarters of a
+    /// node.
     fn merge(&mut self, left: usize, size: &mut Size) -> bool {
         let right = left + 1;
         let fits = match (&*self.children[left], &*self.children[right]) {

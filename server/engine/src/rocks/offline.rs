@@ -1,7 +1,7 @@
 //! Reads a database that is not open.
 //!
-//! When RocksDB opens a database for writing, it deletes each table that its manifest does not list. It also accepts a
-//! truncated manifest, and starts a new one if `CURRENT` is missing.
+//! When RocksDB opens a database for writing, it deletes each table that its manifest does not
+//! list. It also accepts a truncated manifest, and starts a new one if `CURRENT` is missing.
 
 mod manifest;
 
@@ -93,8 +93,8 @@ fn salvaged_rows(db: DB, path: &Path, has_manifest: bool) -> SalvagedRows {
     }
 }
 
-/// Returns the database and the sorted names of the tables in its folder; none if there are no tables. Only then can a
-/// crash have interrupted its creation.
+/// Returns the database and the sorted names of the tables in its folder; none if there are no
+/// tables. Only then can a crash have interrupted its creation.
 fn open_with_tables(folder: &Path) -> Result<Option<(DB, Vec<String>)>, Error> {
     let mut tables = names(folder)?;
     tables.retain(|name| name.ends_with(".sst"));

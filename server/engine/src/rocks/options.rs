@@ -1,7 +1,7 @@
 //! RocksDB options for rows that are appended in order, rarely read and deleted once.
 //!
-//! Guarantees: memtables and block cache share the memory budget. Background work is limited in threads and bandwidth.
-//! Writes are blocked only if the disk fails.
+//! Guarantees: memtables and block cache share the memory budget. Background work is limited in
+//! threads and bandwidth. Writes are blocked only if the disk fails.
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, LogLevel, Options as Rocks,
@@ -10,12 +10,13 @@ use rocksdb::{
 
 use crate::{Keyspace, Options};
 
-/// A flush starts when the memtable of one column family reaches this fraction of the budget, or all of them together
-/// reach twice as much. RocksDB resumes after a full disk only when as much disk space is available.
+/// A flush starts when the memtable of one column family reaches this fraction of the budget, or
+/// all of them together reach twice as much. RocksDB resumes after a full disk only when as much
+/// disk space is available.
 const WRITE_BUFFER_SHARE: usize = 4;
 
-/// The memtables of a small database are flushed earlier: at this fraction of its SST files, but not below the minimum.
-/// So it needs less memory, and still has few files.
+/// The memtables of a small database are flushed earlier: at this fraction of its SST files, but
+/// not below the minimum. So it needs less memory, and still has few files.
 const SST_BYTES_PER_MEMTABLE_BYTE: u64 = 8;
 const MIN_FLUSH_BYTES: usize = 6 << 20;
 /// Memtables grow in steps of this size, which count as used.
@@ -24,19 +25,21 @@ const ARENA_BLOCK_BYTES: usize = 256 << 10;
 /// Number of memtables per column family at which RocksDB blocks writes. The engine waits earlier.
 const WRITE_BUFFERS: i32 = 16;
 
-/// Number of level 0 files that trigger a compaction. Appended rows do not overlap, so RocksDB only moves their files.
-/// Merging tombstones with the rows that they delete costs less in larger batches.
+/// Number of level 0 files that trigger a compaction. Appended rows do not overlap, so RocksDB only
+/// moves their files. Merging tombstones with the rows that they delete costs less in larger
+/// batches.
 const LEVEL0_COMPACTION_TRIGGER: u32 = 8;
-/// The same for records. Their tombstones are scattered, so that a compaction rewrites nearly all values of the next level.
-/// Level 0 is also compacted when it has [`LEVEL_BYTES`], which limits the disk space that waiting costs.
+/// The same for records. Their tombstones are scattered, so that a compaction rewrites nearly all
+/// values of the next level. Level 0 is also compacted when it has [`LEVEL_BYTES`], which limits
+/// the disk space that waiting costs.
 const RECORD_LEVEL0_COMPACTION_TRIGGER: u32 = 32;
 
 /// Level 0 files that do not overlap are cheap to read, so writes are delayed late.
 const LEVEL0_SLOWDOWN: i32 = 400;
 const LEVEL0_STOP: i32 = 800;
 
-/// Records are read individually. Reading a small block takes a third of the time of a block of 16 KiB. The rows of the
-/// other keyspaces are scanned.
+/// Records are read individually. Reading a small block takes a third of the time of a block of 16
+/// KiB. The rows of the other keyspaces are scanned.
 const RECORD_BLOCK_BYTES: usize = 4 << 10;
 const BLOCK_BYTES: usize = 16 << 10;
 
@@ -54,12 +57,13 @@ const BYTES_PER_SYNC: u64 = 512 << 10;
 const INFO_LOG_BYTES: usize = 1 << 20;
 const MANIFEST_BYTES: usize = 16 << 20;
 
-/// The rate limiter grants the bandwidth in ten portions per second. One of ten goes to compactions first, the others
-/// to flushes first.
+/// The rate limiter grants the bandwidth in ten portions per second. One of ten goes to compactions
+/// first, the others to flushes first.
 const RATE_REFILL_MICROS: i64 = 100_000;
 const RATE_FAIRNESS: i32 = 10;
 
-/// Creates the object that limits the memory of the memtables, charges it to `cache` and triggers flushes.
+/// Creates the object that limits the memory of the memtables, charges it to `cache` and triggers
+/// flushes.
 pub(super) fn write_buffer_manager(options: &Options, cache: &Cache) -> WriteBufferManager {
     let bytes = flush_bytes(options, 0);
     WriteBufferManager::new_write_buffer_manager_with_cache(bytes, false, cache.clone())
@@ -94,15 +98,17 @@ pub(super) fn db_options(options: &Options, memtables: &WriteBufferManager) -> R
     // Each shard closes files at its own share of the limit.
     rocks.set_table_cache_num_shard_bits(1);
     rocks.set_skip_stats_update_on_db_open(true);
-    // RocksDB aborts the process if it cannot start a thread, and a running member opens a database for each snapshot.
+    // RocksDB aborts the process if it cannot start a thread, and a running member opens a database
+    // for each snapshot.
     rocks.set_max_file_opening_threads(1);
 
-    // There is only one writer, and its rows are in order, so the memtable finds the insert position immediately.
+    // There is only one writer, and its rows are in order, so the memtable finds the insert
+    // position immediately.
     rocks.set_allow_concurrent_memtable_write(false);
     rocks.set_enable_write_thread_adaptive_yield(false);
 
-    // One flush and one compaction. Their threads have normal priority, because readers wait for locks that they hold;
-    // their disk bandwidth is limited instead.
+    // One flush and one compaction. Their threads have normal priority, because readers wait for
+    // locks that they hold; their disk bandwidth is limited instead.
     rocks.set_max_background_jobs(2);
     rocks.set_avoid_unnecessary_blocking_io(true);
     rocks.set_bytes_per_sync(BYTES_PER_SYNC);
@@ -163,8 +169,8 @@ fn write_buffer_bytes(options: &Options) -> usize {
     options.memory_budget_bytes / WRITE_BUFFER_SHARE
 }
 
-/// Returns the options of SST files. Their indexes are partitioned and cached, so that memory usage does not grow with
-/// the store.
+/// Returns the options of SST files. Their indexes are partitioned and cached, so that memory usage
+/// does not grow with the store.
 fn block_based_options(cache: &Cache, space: Keyspace) -> BlockBasedOptions {
     let mut tables = BlockBasedOptions::default();
     tables.set_block_cache(cache);

@@ -1,11 +1,12 @@
 //! Transactions that are written in several parts.
 //!
-//! RocksDB can flush between two parts, so after a crash the files may contain only some of them. While a transaction
-//! is open, a row in the default column family contains its first key. Every flush includes that row, and the last part
-//! deletes it. If [`roll_back`] finds the row when the engine is opened, it deletes the transaction's rows.
+//! RocksDB can flush between two parts, so after a crash the files may contain only some of them.
+//! While a transaction is open, a row in the default column family contains its first key. Every
+//! flush includes that row, and the last part deletes it. If [`roll_back`] finds the row when the
+//! engine is opened, it deletes the transaction's rows.
 //!
-//! A binary that does not support this row must not open such files. Therefore the FORMAT file contains version 2 from
-//! before the first part until the last one is durable.
+//! A binary that does not support this row must not open such files. Therefore the FORMAT file
+//! contains version 2 from before the first part until the last one is durable.
 
 use std::sync::Arc;
 
@@ -18,7 +19,8 @@ use crate::batch::Operation;
 use crate::directory::Directory;
 use crate::{Batch, Error, Keyspace};
 
-/// The key of the row in the default column family. Its value is the first key of the open transaction.
+/// The key of the row in the default column family. Its value is the first key of the open
+/// transaction.
 const FIRST_KEY: &[u8] = b"partial transaction";
 
 #[derive(Default)]
@@ -64,7 +66,8 @@ impl Parts {
         Ok(())
     }
 
-    /// Adds the row that describes the open transaction to one of its parts. The last part deletes it.
+    /// Adds the row that describes the open transaction to one of its parts. The last part deletes
+    /// it.
     pub(super) fn mark(&self, part: &mut WriteBatch, is_last: bool) {
         match &self.state.lock().open {
             Some(open) if !is_last => part.put(FIRST_KEY, &open.first_key),
@@ -83,14 +86,15 @@ impl Parts {
         state.open.as_ref().map(|open| Arc::clone(&open.snapshot))
     }
 
-    /// Returns which transaction a flush that starts now makes durable. Pass it to [`Parts::flushed`].
+    /// Returns which transaction a flush that starts now makes durable. Pass it to
+    /// [`Parts::flushed`].
     pub(super) fn committed(&self) -> Option<u64> {
         let state = self.state.lock();
         (state.is_marked && state.open.is_none()).then_some(state.started)
     }
 
-    /// Allows older binaries to read the files after a flush, unless another transaction has started. If FORMAT cannot
-    /// be written, the next flush tries again.
+    /// Allows older binaries to read the files after a flush, unless another transaction has
+    /// started. If FORMAT cannot be written, the next flush tries again.
     pub(super) fn flushed(&self, committed: Option<u64>, directory: &Directory) {
         let mut state = self.state.lock();
         if committed == Some(state.started) && directory.set_partial(false).is_ok() {

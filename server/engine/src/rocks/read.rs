@@ -1,7 +1,7 @@
 //! Reads from RocksDB: from the current state or from a snapshot.
 //!
-//! Guarantees: every read verifies the checksums of the blocks. A scan does not evict the blocks of single reads from
-//! the cache.
+//! Guarantees: every read verifies the checksums of the blocks. A scan does not evict the blocks of
+//! single reads from the cache.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -44,8 +44,8 @@ impl RocksReader<'_> {
         options
     }
 
-    /// Reads the first of `keys` by iterating over the rows, and continues while enough keys are adjacent. This costs a
-    /// fifth of a separate lookup for each key.
+    /// Reads the first of `keys` by iterating over the rows, and continues while enough keys are
+    /// adjacent. This costs a fifth of a separate lookup for each key.
     fn get_adjacent(
         &self,
         space: Keyspace,
@@ -82,7 +82,8 @@ impl RocksReader<'_> {
             .map_err(|error| self.read_error(space, keys[0], error))
     }
 
-    /// Reads the first key of up to `max_tables` SST files of records. A store reads the other keyspaces when it is opened.
+    /// Reads the first key of up to `max_tables` SST files of records. A store reads the other
+    /// keyspaces when it is opened.
     pub(super) fn open_tables(&self, max_tables: usize) {
         let space = Keyspace::Record;
         let tables = self.db.live_files().into_iter().flatten();

@@ -1,7 +1,7 @@
 //! Releases disk space: compacts tombstones together with the rows that they delete.
 //!
-//! Guarantees: one key range of limited size is compacted at a time, concurrently with reads, writes and RocksDB's own
-//! compactions. Files that no tombstone covers are not rewritten.
+//! Guarantees: one key range of limited size is compacted at a time, concurrently with reads,
+//! writes and RocksDB's own compactions. Files that no tombstone covers are not rewritten.
 
 use std::ops::ControlFlow;
 
@@ -16,7 +16,8 @@ const RANGE_BYTES: usize = 64 << 20;
 /// With fewer tombstones, the deleted rows are left to RocksDB and to the next run.
 const MIN_TOMBSTONES: u64 = 200_000;
 
-/// Minimum fraction of tombstones for which reclaiming is worth the work: one in this number of entries.
+/// Minimum fraction of tombstones for which reclaiming is worth the work: one in this number of
+/// entries.
 const ENTRIES_PER_TOMBSTONE: u64 = 4;
 
 /// A key range of a keyspace, including both ends. None stands for the last key.
@@ -80,15 +81,17 @@ pub(super) fn measure_records(db: &DB, file_bytes: u64) -> Option<StoredRecords>
     })
 }
 
-/// Returns whether there are so many tombstones that their rows should be deleted now. RocksDB alone would wait too
-/// long: it considers the size of the files, and a tombstone is smaller than the row that it deletes.
+/// Returns whether there are so many tombstones that their rows should be deleted now. RocksDB
+/// alone would wait too long: it considers the size of the files, and a tombstone is smaller than
+/// the row that it deletes.
 pub(super) fn has_enough_tombstones(files: &[LiveFile]) -> bool {
     let tombstones: u64 = files.iter().map(|file| file.num_deletions).sum();
     let entries: u64 = files.iter().map(|file| file.num_entries).sum();
     tombstones >= MIN_TOMBSTONES && tombstones * ENTRIES_PER_TOMBSTONE >= entries
 }
 
-/// Splits the keys of a keyspace into ranges of about [`RANGE_BYTES`]. Each range ends where a file ends.
+/// Splits the keys of a keyspace into ranges of about [`RANGE_BYTES`]. Each range ends where a file
+/// ends.
 fn ranges(space: Keyspace, files: &[LiveFile]) -> Vec<Range> {
     let mut tables: Vec<(&[u8], usize)> = files
         .iter()

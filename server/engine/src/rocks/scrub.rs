@@ -1,4 +1,5 @@
-//! Verifies the SST files in steps. An iterator reads every block in its range, also those with only deleted rows.
+//! Verifies the SST files in steps. An iterator reads every block in its range, also those with
+//! only deleted rows.
 //!
 //! A position is the number of a keyspace, followed by a key.
 

@@ -1,8 +1,9 @@
 //! Merges small SST files and reclaims disk space, in a separate thread.
 //!
-//! Each flush creates one SST file in each column family. The rows are appended in order, so RocksDB moves these files
-//! to lower levels without ever merging them. This thread merges runs of adjacent small files in steps of one file of
-//! full size, and never rewrites files of full size. If many rows were deleted, it also reclaims their disk space.
+//! Each flush creates one SST file in each column family. The rows are appended in order, so
+//! RocksDB moves these files to lower levels without ever merging them. This thread merges runs of
+//! adjacent small files in steps of one file of full size, and never rewrites files of full size.
+//! If many rows were deleted, it also reclaims their disk space.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -32,7 +33,8 @@ pub(super) struct SstMerger {
     flushes: AtomicU32,
     is_stopping: Arc<AtomicBool>,
     database: Arc<Database>,
-    /// Starts with the first check, so that an engine for a snapshot can be opened while there are no new threads.
+    /// Starts with the first check, so that an engine for a snapshot can be opened while there are
+    /// no new threads.
     thread: Mutex<Option<(SyncSender<()>, JoinHandle<()>)>>,
 }
 
@@ -98,8 +100,8 @@ impl Drop for SstMerger {
     }
 }
 
-/// Reclaims disk space and merges small files once. Errors are ignored here: RocksDB returns them again at the next
-/// write or flush.
+/// Reclaims disk space and merges small files once. Errors are ignored here: RocksDB returns them
+/// again at the next write or flush.
 fn merge_once(db: &DB, is_stopping: &AtomicBool) {
     let Ok(files) = db.live_files() else {
         return;
@@ -136,8 +138,8 @@ pub(super) fn merge_small_ssts(db: &DB, is_stopping: &dyn Fn() -> bool) {
     }
 }
 
-/// Returns the runs of small files in one column family that should be merged. Each has about the size of one full
-/// file.
+/// Returns the runs of small files in one column family that should be merged. Each has about the
+/// size of one full file.
 fn find_sst_runs(family: &str, files: &[LiveFile]) -> Vec<SstRun> {
     let mut tables: Vec<(&[u8], &[u8], usize)> = files
         .iter()

@@ -13,7 +13,8 @@ const HEADER_COST_BYTES: usize = 128;
 /// The number of headers above which that memory alone matters.
 pub(super) const MAX_FEW_HEADERS: usize = 32;
 
-/// Bytes that have already arrived, so that a delay cannot limit them. They are released when this is dropped.
+/// Bytes that have already arrived, so that a delay cannot limit them. They are released when this
+/// is dropped.
 pub struct Charge {
     connection: ConnectionBudget,
     bytes: usize,
@@ -84,7 +85,8 @@ impl AsRef<[u8]> for ChargedValue {
     }
 }
 
-/// Counts the headers of a request if they are long, as long as the request or one of their values exists.
+/// Counts the headers of a request if they are long, as long as the request or one of their values
+/// exists.
 #[cold]
 pub(super) fn charge_headers<B>(
     connection: &ConnectionBudget,

@@ -1,4 +1,5 @@
-//! Decides which messages are admitted, reset or refused, and which connections are paused or closed. Reads no clock.
+//! Decides which messages are admitted, reset or refused, and which connections are paused or
+//! closed. Reads no clock.
 
 mod eviction;
 #[cfg(test)]
@@ -16,8 +17,8 @@ pub(super) use eviction::CHECK_INTERVAL;
 
 /// A connection makes progress each time that its admitted messages have grown by this size.
 const PROGRESS_BYTES: usize = 64 << 10;
-/// Unserved connections get an eighth of a part beyond their half for messages up to this size. Otherwise a few slow uploads
-/// would hold up each new client.
+/// Unserved connections get an eighth of a part beyond their half for messages up to this size.
+/// Otherwise a few slow uploads would hold up each new client.
 const MAX_SHORT_BYTES: usize = 256 << 10;
 
 pub(super) type ClaimId = u64;
@@ -279,8 +280,8 @@ impl Ledger {
         });
     }
 
-    /// Returns whether a request must fail because the charges of all requests are too high. They leave room for the data
-    /// that completes them.
+    /// Returns whether a request must fail because the charges of all requests are too high. They
+    /// leave room for the data that completes them.
     pub(super) fn refuses_charge(&mut self, client: &Client) -> bool {
         let Some(account) = self.accounts.get(&client.id) else {
             return false;
@@ -293,13 +294,14 @@ impl Ledger {
         is_refused
     }
 
-    /// Returns whether a connection must not be read for now. If so, `waker` is woken when its own bytes decrease, and the
-    /// caller asks again after [`CHECK_INTERVAL`] at the latest.
+    /// Returns whether a connection must not be read for now. If so, `waker` is woken when its own
+    /// bytes decrease, and the caller asks again after [`CHECK_INTERVAL`] at the latest.
     pub(super) fn pauses(&mut self, client: &Client, waker: &Waker, now: Instant) -> bool {
         let Some(account) = self.accounts.get(&client.id) else {
             return false;
         };
-        // A single connection is never paused, so that it can receive a message of any size over a WebSocket.
+        // A single connection is never paused, so that it can receive a message of any size over a
+        // WebSocket.
         let own = account.usage.buffered.total;
         let others = self.usage(account.standing).buffered.total - own;
         if others + own.min(self.half_part() / 2) <= self.half_part() {
@@ -316,7 +318,8 @@ impl Ledger {
             let Some(claim) = self.claims.get_mut(&id) else {
                 return;
             };
-            // No later message overtakes this one. One that exceeds the budget waits until half of it is free.
+            // No later message overtakes this one. One that exceeds the budget waits until half of
+            // it is free.
             if claim.bytes.min(self.part_bytes / 2) > free {
                 return;
             }
@@ -331,14 +334,16 @@ impl Ledger {
         }
     }
 
-    /// Returns the message whose turn it is: the oldest one of the connection that has the least admitted bytes.
+    /// Returns the message whose turn it is: the oldest one of the connection that has the least
+    /// admitted bytes.
     fn next_waiting(&self) -> Option<(ClientId, ClaimId)> {
         let accounts = self.queued.iter().map(|client| &self.accounts[client]);
         let within_share = accounts.filter(|account| self.is_within_share(account));
         let next = within_share.min_by_key(|account| {
             let order = match account.standing {
                 Standing::Served => account.queue[0],
-                // Abandoned messages accumulate at the front, and each would have to stall before a new client's turn.
+                // Abandoned messages accumulate at the front, and each would have to stall before a
+                // new client's turn.
                 Standing::Unserved => ClaimId::MAX - account.queue[0],
             };
             (account.usage.admitted, account.standing, order)
@@ -366,7 +371,8 @@ impl Ledger {
         account.usage.waiting > self.max_connection_waiting || self.waiting() > self.part_bytes
     }
 
-    /// Returns the room for messages. A huge message of an unserved connection takes no more than the half of its kind.
+    /// Returns the room for messages. A huge message of an unserved connection takes no more than
+    /// the half of its kind.
     fn free_bytes(&self) -> usize {
         let admitted = self.served.admitted + self.unserved.admitted.min(self.half_part());
         self.part_bytes.saturating_sub(admitted)

@@ -1,15 +1,19 @@
-//! Estimates the bytes that hyper holds for one connection, from what it reads and what it passes on.
+//! Estimates the bytes that hyper holds for one connection, from what it reads and what it passes
+//! on.
 //!
-//! hyper reports neither its buffers nor the data that it discards. So the estimate for HTTP/2 is limited by the windows of
-//! the bodies that are not known to be empty, and an error does not outlast them.
+//! hyper reports neither its buffers nor the data that it discards. So the estimate for HTTP/2 is
+//! limited by the windows of the bodies that are not known to be empty, and an error does not
+//! outlast them.
 
 use super::MAX_SMALL_BYTES;
 use super::ledger::Buffered;
 
-/// The ledger learns of changes of this size. Smaller amounts are not counted, so that most requests never lock it.
+/// The ledger learns of changes of this size. Smaller amounts are not counted, so that most
+/// requests never lock it.
 const REPORT_BYTES: usize = 32 << 10;
 
-/// Maximum size of a read from a connection with HTTP/1.1. hyper would keep a buffer of up to 408 KiB for larger ones.
+/// Maximum size of a read from a connection with HTTP/1.1. hyper would keep a buffer of up to 408
+/// KiB for larger ones.
 pub(super) const MAX_HTTP1_READ_BYTES: usize = 16 << 10;
 /// What hyper reads ahead of a body with such reads.
 const HTTP1_WINDOW_BYTES: usize = 4 * MAX_HTTP1_READ_BYTES;
@@ -25,7 +29,8 @@ const CONTINUATION: u8 = 9;
 /// Flags of frames.
 const END_HEADERS: u8 = 4;
 const PADDED: u8 = 8;
-/// The memory of an unread frame besides its data. It is counted for frames that are smaller than that, as by h2.
+/// The memory of an unread frame besides its data. It is counted for frames that are smaller than
+/// that, as by h2.
 const FRAME_COST_BYTES: usize = 256;
 /// Compressed headers up to this size cannot be long, unless they are many.
 const MAX_SHORT_BLOCK_BYTES: usize = MAX_SMALL_BYTES / 2;
@@ -52,11 +57,13 @@ pub(super) struct Meter {
     /// Data that was read from the socket, and not yet from its body.
     unread_bytes: usize,
     unread_small_frames: usize,
-    /// The highest value of the unread bytes with HTTP/1.1. The libraries never shrink their buffers.
+    /// The highest value of the unread bytes with HTTP/1.1. The libraries never shrink their
+    /// buffers.
     peak_bytes: usize,
     /// Bodies that may have unread data.
     unread_bodies: usize,
-    /// Those of them whose message waits for admission, and their windows, which the ledger counts separately.
+    /// Those of them whose message waits for admission, and their windows, which the ledger counts
+    /// separately.
     waiting_bodies: usize,
     waiting_bytes: usize,
     charged_bytes: usize,
@@ -159,7 +166,8 @@ impl Meter {
         }
     }
 
-    /// Forgets data that was discarded. All requests that were read from the socket must have begun.
+    /// Forgets data that was discarded. All requests that were read from the socket must have
+    /// begun.
     pub(super) fn forget_discarded(&mut self) {
         if self.protocol == Protocol::Http2 {
             let windows = self.unread_bodies * self.stream_window;

@@ -18,7 +18,8 @@ use crate::status::Status;
 
 type NextFrame = Option<hyper::Result<Frame<Bytes>>>;
 
-/// A body that tells the meter of its connection what it has delivered, and whether it may have more.
+/// A body that tells the meter of its connection what it has delivered, and whether it may have
+/// more.
 pub struct MeteredBody {
     body: Incoming,
     connection: ConnectionBudget,
@@ -26,13 +27,15 @@ pub struct MeteredBody {
 }
 
 enum State {
-    /// The body was never empty, and counts as unread. Most are complete by then, and need no waker of their own.
+    /// The body was never empty, and counts as unread. Most are complete by then, and need no waker
+    /// of their own.
     New,
     Watched(Arc<Arrivals>, Waker),
     Ended,
 }
 
-/// The waker of an empty body. It notices data even if the request is blocked, and does not read it.
+/// The waker of an empty body. It notices data even if the request is blocked, and does not read
+/// it.
 struct Arrivals {
     connection: ConnectionBudget,
     /// Whether the body counts as unread. It changes only while the meter is locked.

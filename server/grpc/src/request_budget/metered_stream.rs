@@ -12,7 +12,8 @@ use super::ConnectionBudget;
 use super::ledger::CHECK_INTERVAL;
 use super::meter::MAX_HTTP1_READ_BYTES;
 
-/// Maximum size of the reads before the requests get a turn. h2 reads as long as it can, and only then passes anything on.
+/// Maximum size of the reads before the requests get a turn. h2 reads as long as it can, and only
+/// then passes anything on.
 const TURN_BYTES: usize = 256 << 10;
 
 /// Counts what hyper reads from a connection.

@@ -14,7 +14,8 @@ use crate::status::Status;
 /// What a request holds while its message waits for admission.
 #[derive(Clone, Copy, Debug)]
 pub enum WhileWaiting {
-    /// The caller does not read the body, so the client can fill its window, unless the whole body is shorter than this.
+    /// The caller does not read the body, so the client can fill its window, unless the whole body
+    /// is shorter than this.
     Unread { max_bytes: usize },
     /// The caller continues to read, and fails the request if more than this arrives.
     Read { max_bytes: usize },
@@ -112,8 +113,8 @@ impl Reservation {
         }
     }
 
-    /// Returns an error if the message has stalled while others need its memory. The caller has `received_bytes` of it, and
-    /// waits for more.
+    /// Returns an error if the message has stalled while others need its memory. The caller has
+    /// `received_bytes` of it, and waits for more.
     pub fn poll_reset(&mut self, context: &mut Context<'_>, received_bytes: usize) -> Poll<Status> {
         let mut ledger = self.connection.ledger().lock();
         if ledger.state(self.claim) == ClaimState::Reset {

@@ -37,7 +37,8 @@ impl ChangeScan {
         Self {
             from,
             to,
-            // The previous compaction kept deletions that were written at `from`. This one removes them.
+            // The previous compaction kept deletions that were written at `from`. This one removes
+            // them.
             next: Some(Revision::start_of(from.max(0))),
             rows_max: rows_max.max(1),
             keys: Vec::new(),

@@ -1,7 +1,7 @@
 //! Moves the cursors that a compaction passes from the index to a snapshot of the engine.
 //!
-//! Guarantees: such a cursor returns the same result, and does not delay the compaction. The memory and the disk space of all
-//! detached cursors are limited.
+//! Guarantees: such a cursor returns the same result, and does not delay the compaction. The memory
+//! and the disk space of all detached cursors are limited.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// For each cursor that did not fit, the number of keys that were free.
 type Oversized = BTreeMap<*const OpenCursor, usize>;
 
-/// Detaches the cursors below `revision`, which the engine must contain. At a limit it waits for others to end, until `deadline`.
+/// Detaches the cursors below `revision`, which the engine must contain. At a limit it waits for
+/// others to end, until `deadline`.
 pub(super) fn detach_cursors(shared: &StoreInner, revision: i64, deadline: Instant) {
     let mut oversized = Oversized::new();
     loop {

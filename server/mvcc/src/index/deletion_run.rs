@@ -1,11 +1,12 @@
 //! Neighbouring keys that a transaction has deleted one after the other.
 //!
-//! A request of a few bytes can delete every key. An event for each of them would need more memory than the keys have in
-//! the index, and more time than their deletion. A run stands for the events of many deletions. The persister, watchers
-//! and hashes create these events from the index when they need them.
+//! A request of a few bytes can delete every key. An event for each of them would need more memory
+//! than the keys have in the index, and more time than their deletion. A run stands for the events
+//! of many deletions. The persister, watchers and hashes create these events from the index when
+//! they need them.
 //!
-//! Guarantees: the events are the same as if they had been created by the transaction. This holds until a compaction at
-//! or after the run's revision; it evicts the run first.
+//! Guarantees: the events are the same as if they had been created by the transaction. This holds
+//! until a compaction at or after the run's revision; it evicts the run first.
 
 use std::ops::ControlFlow;
 
@@ -68,8 +69,8 @@ pub(crate) fn deletion_event(
 }
 
 impl Index {
-    /// Visits the deletions of a run from revision `from` on, in order. Returns false if some are missing, because a
-    /// compaction has removed them.
+    /// Visits the deletions of a run from revision `from` on, in order. Returns false if some are
+    /// missing, because a compaction has removed them.
     pub(crate) fn visit_run(
         &self,
         run: &DeletionRun,
@@ -86,7 +87,8 @@ impl Index {
                 for at in range {
                     let entry = &leaf.entries()[at];
                     let deletion = entry.before(end).map(|version| version.revision());
-                    // Other keys in the range were not deleted by this transaction, or not in this run.
+                    // Other keys in the range were not deleted by this transaction, or not in this
+                    // run.
                     if deletion == Some(next) {
                         visit(leaf.key(at), next, entry);
                         next = next.next();

@@ -1,4 +1,5 @@
-//! The versions of one key in the index: the current one, and those that were superseded since the last compaction.
+//! The versions of one key in the index: the current one, and those that were superseded since the
+//! last compaction.
 
 use std::sync::Arc;
 
@@ -104,8 +105,9 @@ impl KeyVersions {
         self.older.as_ref()?.before(revision)
     }
 
-    /// Returns the previous key-value that a watcher receives for an event of transaction `main`. It ignores what the
-    /// transaction itself wrote, because etcd reads it at the previous revision.
+    /// Returns the previous key-value that a watcher receives for an event of transaction `main`.
+    /// It ignores what the transaction itself wrote, because etcd reads it at the previous
+    /// revision.
     pub(crate) fn prev_for_transaction(&self, main: i64) -> PrevKv {
         match self.before(Revision::start_of(main)) {
             Some(version) if version.is_live() => PrevKv::Stored(version.revision()),
@@ -123,13 +125,13 @@ impl KeyVersions {
         }
     }
 
-    /// Removes up to `max` versions that a compaction at main revision `at` does not keep and that were written before
-    /// `below`, oldest first. Returns whether there are no more. If no version is kept, `current` remains: see
-    /// [`KeyVersions::is_garbage`].
+    /// Removes up to `max` versions that a compaction at main revision `at` does not keep and that
+    /// were written before `below`, oldest first. Returns whether there are no more. If no version
+    /// is kept, `current` remains: see [`KeyVersions::is_garbage`].
     ///
-    /// A compaction keeps the newest version at or before `at`, and all later ones. It keeps a deletion only if it was
-    /// written at `at`, so that a watcher that starts there receives it (etcd's `key_index.go`). Only the engine needs such
-    /// a deletion.
+    /// A compaction keeps the newest version at or before `at`, and all later ones. It keeps a
+    /// deletion only if it was written at `at`, so that a watcher that starts there receives it
+    /// (etcd's `key_index.go`). Only the engine needs such a deletion.
     pub(crate) fn drain_garbage(
         &mut self,
         (at, below): (i64, Revision),
@@ -163,7 +165,8 @@ impl KeyVersions {
         version.is_some_and(|version| version.revision() == revision)
     }
 
-    /// Returns whether the key does not exist from a compaction at `at` on, and its last change was made before `below`.
+    /// Returns whether the key does not exist from a compaction at `at` on, and its last change was
+    /// made before `below`.
     pub(crate) fn is_garbage(&self, (at, below): (i64, Revision)) -> bool {
         !self.is_live()
             && self.current.main <= at

@@ -1,12 +1,14 @@
-//! The sorted keys of one node in a compact format: their common prefix is stored once, followed by the suffixes.
+//! The sorted keys of one node in a compact format: their common prefix is stored once, followed by
+//! the suffixes.
 //!
-//! For each key, the first eight bytes of its suffix are also stored as a big-endian number. A search compares the key
-//! with every eighth of these numbers, and then with eight adjacent ones. The memory accesses are independent, so for a node
-//! that is not in the processor's cache this takes as long as one access; a binary search takes as long as four. The rest
-//! of a suffix is compared only if numbers are equal.
+//! For each key, the first eight bytes of its suffix are also stored as a big-endian number. A
+//! search compares the key with every eighth of these numbers, and then with eight adjacent ones.
+//! The memory accesses are independent, so for a node that is not in the processor's cache this
+//! takes as long as one access; a binary search takes as long as four. The rest of a suffix is
+//! compared only if numbers are equal.
 //!
-//! Guarantees: the result equals that of a binary search over the keys. A key needs its suffix and twelve bytes,
-//! without a separate allocation.
+//! Guarantees: the result equals that of a binary search over the keys. A key needs its suffix and
+//! twelve bytes, without a separate allocation.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -15,7 +17,8 @@ use std::ops::Range;
 pub(crate) const MAX_KEYS: usize = 64;
 /// Number of heads that fill a line of the processor's cache.
 const LINE_HEADS: usize = 8;
-/// Maximum number of unused bytes after keys were removed, in addition to the size of the remaining keys.
+/// Maximum number of unused bytes after keys were removed, in addition to the size of the remaining
+/// keys.
 const MAX_UNUSED_BYTES: usize = 1 << 10;
 
 /// Sorted keys without duplicates: at most [`MAX_KEYS`] and less than 4 GiB.
@@ -148,7 +151,8 @@ impl PackedKeys {
         }
     }
 
-    /// Inserts a key at `at`, which must be its position. There must be fewer than [`MAX_KEYS`] keys.
+    /// Inserts a key at `at`, which must be its position. There must be fewer than [`MAX_KEYS`]
+    /// keys.
     pub(crate) fn insert(&mut self, at: usize, key: &[u8]) {
         debug_assert!(self.len < MAX_KEYS);
         if self.len == 0 || !key.starts_with(&self.bytes[..self.shared]) {
@@ -309,7 +313,8 @@ fn shared_prefix(a: PackedKey<'_>, b: PackedKey<'_>) -> usize {
     a.zip(b).take_while(|(x, y)| x == y).count()
 }
 
-/// Returns the first eight bytes as a number with the same order. Shorter keys are padded with zeros.
+/// Returns the first eight bytes as a number with the same order. Shorter keys are padded with
+/// zeros.
 pub(crate) fn sort_prefix(rest: &[u8]) -> u64 {
     if let Some(bytes) = rest.first_chunk::<8>() {
         return u64::from_be_bytes(*bytes);

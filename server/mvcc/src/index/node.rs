@@ -1,7 +1,9 @@
-//! The nodes of the tree: leaves with up to 64 keys and their versions, inner nodes with up to 64 children.
+//! The nodes of the tree: leaves with up to 64 keys and their versions, inner nodes with up to 64
+//! children.
 //!
-//! Guarantees: a leaf stores in one bit per key whether it exists. Every node stores the main revision at which one of
-//! its keys was last created or deleted. A leaf has upper bounds for the size and the number of versions of its keys.
+//! Guarantees: a leaf stores in one bit per key whether it exists. Every node stores the main
+//! revision at which one of its keys was last created or deleted. A leaf has upper bounds for the
+//! size and the number of versions of its keys.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
@@ -15,8 +17,8 @@ pub(crate) const MAX_LEAF_ENTRIES: usize = MAX_KEYS;
 pub(crate) const MAX_CHILDREN: usize = MAX_KEYS;
 /// Neighbours are merged if together they have at most this number of entries.
 const MERGE_THRESHOLD: usize = 48;
-/// Maximum total length of a node's keys. Nodes with long keys have fewer of them, so that an insertion moves few
-/// bytes.
+/// Maximum total length of a node's keys. Nodes with long keys have fewer of them, so that an
+/// insertion moves few bytes.
 pub(crate) const NODE_BYTES: usize = 32 << 10;
 /// Neighbours are merged if together their keys have at most this length.
 const MERGE_THRESHOLD_BYTES: usize = 24 << 10;
@@ -38,15 +40,16 @@ pub(crate) struct Leaf {
     entries: Vec<KeyVersions>,
     /// Bit i is set if key i exists, that is, its newest version is not a deletion.
     live: u64,
-    /// The newest main revision at which a key of the leaf was created or deleted. After an entry was removed, it can
-    /// be greater than necessary.
+    /// The newest main revision at which a key of the leaf was created or deleted. After an entry
+    /// was removed, it can be greater than necessary.
     existence_changed_at: i64,
-    /// Bit i is set if the cached value of entry i was read since the last pass of the clock hand. Readers set it.
+    /// Bit i is set if the cached value of entry i was read since the last pass of the clock hand.
+    /// Readers set it.
     read_marks: AtomicU64,
     /// The index after the last insertion. Keys that arrive in order are inserted here.
     next: usize,
-    /// Upper bounds for [`KeyVersions::live_record_len`] and [`KeyVersions::version_count`]. Writes raise them, and
-    /// readers lower them to the maximum.
+    /// Upper bounds for [`KeyVersions::live_record_len`] and [`KeyVersions::version_count`]. Writes
+    /// raise them, and readers lower them to the maximum.
     record_len_bound: AtomicU32,
     version_count_bound: AtomicU32,
 }
@@ -54,7 +57,8 @@ pub(crate) struct Leaf {
 /// Subtrees sorted by key.
 #[derive(Debug)]
 pub(crate) struct Inner {
-    /// Separator i is greater than all keys of child i, and not greater than any key of child i + 1.
+    /// Separator i is greater than all keys of child i, and not greater than any key of child
+    /// i + 1.
     separators: PackedKeys,
     pub(crate) children: Vec<Node>,
     /// Number of existing keys in each child.
@@ -207,7 +211,8 @@ impl Leaf {
         self.version_count_bound.load(Relaxed)
     }
 
-    /// Sets the bounds to the maximum. No writer can interfere, because it changes a copy of a leaf that is being read.
+    /// Sets the bounds to the maximum. No writer can interfere, because it changes a copy of a leaf
+    /// that is being read.
     pub(crate) fn recompute_bounds(&self) {
         let record_len = self.entries.iter().map(KeyVersions::live_record_len).max();
         let versions = self.entries.iter().map(KeyVersions::version_count).max();
@@ -227,7 +232,8 @@ impl Leaf {
         self.raise_bounds(entry.live_record_len(), entry.version_count() as u32);
     }
 
-    /// Updates the leaf after a write of an entry. Returns the change of the number of existing keys.
+    /// Updates the leaf after a write of an entry. Returns the change of the number of existing
+    /// keys.
     pub(crate) fn update_after_write(&mut self, at: usize) -> i64 {
         self.raise_bounds_for(at);
         let before = self.live >> at & 1;
@@ -239,8 +245,8 @@ impl Leaf {
         now as i64 - before as i64
     }
 
-    /// Deletes the existing keys with these bits in ascending order. `delete` must add a deletion at main revision
-    /// `main` to the versions of each.
+    /// Deletes the existing keys with these bits in ascending order. `delete` must add a deletion
+    /// at main revision `main` to the versions of each.
     pub(crate) fn delete_keys(
         &mut self,
         bits: u64,
@@ -276,8 +282,8 @@ impl Leaf {
                 self.split(right)
             });
         }
-        // If keys are inserted in order, anywhere in the tree, they leave full leaves: the split moves only the entries
-        // after the insertion point to the new leaf.
+        // If keys are inserted in order, anywhere in the tree, they leave full leaves: the split
+        // moves only the entries after the insertion point to the new leaf.
         let in_order = at == MAX_LEAF_ENTRIES || at == self.next && at >= MAX_LEAF_ENTRIES / 2;
         let middle = if in_order { at } else { MAX_LEAF_ENTRIES / 2 };
         let mut right = self.split_off(middle);
@@ -385,8 +391,8 @@ impl Inner {
         (child < self.separators.len()).then(|| self.separators.get(child))
     }
 
-    /// Returns whether all keys of `child`, which is not the first child, are outside of a range that ends before `to`.
-    /// Without `to` there is no upper bound.
+    /// Returns whether all keys of `child`, which is not the first child, are outside of a range
+    /// that ends before `to`. Without `to` there is no upper bound.
     #[inline]
     pub(crate) fn is_past_end(&self, child: usize, to: Option<&[u8]>) -> bool {
         to.is_some_and(|to| {

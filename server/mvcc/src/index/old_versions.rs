@@ -1,8 +1,8 @@
 //! The superseded versions of one key, oldest first.
 //!
-//! Guarantees: appending takes O(1) and never copies many versions, finding one takes O(log n), and the cost of
-//! removing the oldest depends only on the number of removed versions. A key with a million versions is as fast as one
-//! with ten.
+//! Guarantees: appending takes O(1) and never copies many versions, finding one takes O(log n), and
+//! the cost of removing the oldest depends only on the number of removed versions. A key with a
+//! million versions is as fast as one with ten.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,7 +25,8 @@ pub(crate) enum OldVersions {
     Many(Chunks),
 }
 
-/// Chunks of versions. The first `skip` versions of the first chunk are removed. Clones share the chunks.
+/// Chunks of versions. The first `skip` versions of the first chunk are removed. Clones share the
+/// chunks.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Chunks {
     chunks: VecDeque<Arc<Vec<Version>>>,
@@ -95,7 +96,8 @@ impl OldVersions {
         self.newest_where(|version| version.revision() < revision)
     }
 
-    /// Moves up to `max` versions that were written before `keep_from` to `out`. Returns whether there are no more.
+    /// Moves up to `max` versions that were written before `keep_from` to `out`. Returns whether
+    /// there are no more.
     pub(crate) fn drain_before(
         &mut self,
         keep_from: Revision,
@@ -123,7 +125,8 @@ impl OldVersions {
         }
     }
 
-    /// Returns the newest version for which `is_before` is true. All older versions must fulfil it too.
+    /// Returns the newest version for which `is_before` is true. All older versions must fulfil it
+    /// too.
     fn newest_where(&self, is_before: impl Fn(&Version) -> bool) -> Option<&Version> {
         let last_of = |versions: &'_ [Version]| {
             versions

@@ -1,9 +1,9 @@
-//! A B+tree of keys and their versions. It stores the number of existing keys in each subtree, so that it can count the
-//! keys before any key.
+//! A B+tree of keys and their versions. It stores the number of existing keys in each subtree, so
+//! that it can count the keys before any key.
 //!
-//! Guarantees: finding, inserting and counting take O(log n). Counting at an older revision visits only the leaves in
-//! which keys were created or deleted since then. A walk can skip subtrees without existing keys. Insertions in order
-//! leave full nodes.
+//! Guarantees: finding, inserting and counting take O(log n). Counting at an older revision visits
+//! only the leaves in which keys were created or deleted since then. A walk can skip subtrees
+//! without existing keys. Insertions in order leave full nodes.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -30,8 +30,8 @@ pub(crate) enum SkipPolicy {
 
 /// Called by a walk with each leaf and the range of its entries that are in the requested range.
 pub(crate) type LeafVisitor<'v> = dyn FnMut(&Arc<Leaf>, Range<usize>) -> ControlFlow<()> + 'v;
-/// Called by an edit with the entry of the key, or with None if there is no entry. In that case it can return a new
-/// one.
+/// Called by an edit with the entry of the key, or with None if there is no entry. In that case it
+/// can return a new one.
 pub(crate) type EntryEditor<'e> = dyn FnMut(Option<&mut KeyVersions>) -> Option<KeyVersions> + 'e;
 /// Called by a deletion with a leaf and the range of its entries that are in the requested range.
 pub(crate) type LeafEditor<'e> = dyn FnMut(&mut Leaf, Range<usize>) + 'e;
@@ -157,9 +157,9 @@ impl Tree {
         }
     }
 
-    /// Calls `edit` with the first leaf that has existing keys with `from <= key < to`. Without `to` there is no upper
-    /// bound. `edit` can delete keys of the leaf, but not insert or remove entries. Returns false if there is no such
-    /// leaf.
+    /// Calls `edit` with the first leaf that has existing keys with `from <= key < to`. Without
+    /// `to` there is no upper bound. `edit` can delete keys of the leaf, but not insert or remove
+    /// entries. Returns false if there is no such leaf.
     pub(crate) fn delete_in_first_leaf(
         &mut self,
         from: &[u8],
@@ -183,8 +183,8 @@ impl Tree {
         removed
     }
 
-    /// Visits the leaves with entries in `from <= key < to` in ascending order. Without `to` there is no upper bound.
-    /// Breaks if `visit` does.
+    /// Visits the leaves with entries in `from <= key < to` in ascending order. Without `to` there
+    /// is no upper bound. Breaks if `visit` does.
     pub(crate) fn walk(
         &self,
         from: &[u8],
@@ -195,9 +195,10 @@ impl Tree {
         to_control_flow(walk_below(&self.root, Some(from), to, policy, visit))
     }
 
-    /// Counts the keys with `from <= key < to` that existed at main revision `at`. Without `to` there is no upper
-    /// bound. Subtrees in which no key was created or deleted since `at` are counted here; the leaves of the others are
-    /// visited in ascending order. If `visit` breaks, the result includes everything before that leaf.
+    /// Counts the keys with `from <= key < to` that existed at main revision `at`. Without `to`
+    /// there is no upper bound. Subtrees in which no key was created or deleted since `at` are
+    /// counted here; the leaves of the others are visited in ascending order. If `visit` breaks,
+    /// the result includes everything before that leaf.
     pub(crate) fn count_live_at(
         &self,
         (from, to): (&[u8], Option<&[u8]>),
@@ -425,8 +426,8 @@ fn walk_below(
     ControlFlow::Continue(())
 }
 
-/// Does the same as [`walk_below`], but counts subtrees within the range in which no key was created or deleted since
-/// `at`, instead of visiting them.
+/// Does the same as [`walk_below`], but counts subtrees within the range in which no key was
+/// created or deleted since `at`, instead of visiting them.
 fn count_below(
     node: &Node,
     (from, to): (Option<&[u8]>, Option<&[u8]>),

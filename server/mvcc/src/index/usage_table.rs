@@ -1,6 +1,7 @@
 //! The usage of each group and of the tracked prefixes, which every change of the index updates.
 //!
-//! Guarantees: each revision is counted in exactly one group, so the groups add up to the size of the store.
+//! Guarantees: each revision is counted in exactly one group, so the groups add up to the size of
+//! the store.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,8 @@ pub(crate) struct UsageTable {
     slots: BTreeMap<Box<[u8]>, usize>,
     groups: Vec<Usage>,
     free: Vec<usize>,
-    /// The slot of all keys that start with `last_prefix`. Neighbouring writes are usually in the same group.
+    /// The slot of all keys that start with `last_prefix`. Neighbouring writes are usually in the
+    /// same group.
     last_slot: Option<usize>,
     last_prefix: Vec<u8>,
     tracked: Vec<(Box<[u8]>, Usage)>,
@@ -69,7 +71,8 @@ impl UsageTable {
         });
     }
 
-    /// Counts the removal of a superseded version or a deletion. A group ends with its last revision.
+    /// Counts the removal of a superseded version or a deletion. A group ends with its last
+    /// revision.
     pub(crate) fn count_removal(&mut self, key: &[u8], version: &Version) {
         let bytes = revision_bytes(version.record_len);
         let slot = self.update(key.into(), |usage| usage.history_bytes -= bytes);
@@ -115,7 +118,8 @@ impl UsageTable {
         tracked.map(|(_, usage)| *usage)
     }
 
-    /// Changes the usage of a key's group and of its tracked prefixes. Returns the slot of the group.
+    /// Changes the usage of a key's group and of its tracked prefixes. Returns the slot of the
+    /// group.
     fn update(&mut self, key: PackedKey<'_>, change: impl Fn(&mut Usage)) -> usize {
         let slot = match self.last_slot {
             Some(slot) if key.starts_with(&self.last_prefix) => slot,

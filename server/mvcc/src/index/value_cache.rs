@@ -96,8 +96,8 @@ impl Index {
         self.evict_for(bytes);
     }
 
-    /// Visits one leaf: keeps the values that were read since the last visit and evicts the others. Skips a leaf that a
-    /// reader is using.
+    /// Visits one leaf: keeps the values that were read since the last visit and evicts the others.
+    /// Skips a leaf that a reader is using.
     pub(crate) fn advance_clock_hand(&mut self) {
         let (leaf, fence) = self.tree.leaf_mut(&self.cache.hand);
         self.cache.hand = fence.unwrap_or_default();

@@ -148,8 +148,8 @@ impl Index {
             .filter(|replaced| replaced.version.is_live());
         let meta = live.map(ReplacedVersion::meta);
         let txn_sub = live.and_then(ReplacedVersion::replaced_in_txn);
-        // If this revision creates the key, watchers receive no previous value, even if the same revision deleted the
-        // key first.
+        // If this revision creates the key, watchers receive no previous value, even if the same
+        // revision deleted the key first.
         let replaced = replaced.filter(|_| version.create != revision.main);
         self.open.push(Event {
             kind: EventKind::Put,
@@ -183,8 +183,8 @@ impl Index {
         self.finish_deletion(deletion, &sizes);
     }
 
-    /// Deletes the first existing keys of a range, at most those of one leaf. The range must not be a single key.
-    /// Returns false if there are none.
+    /// Deletes the first existing keys of a range, at most those of one leaf. The range must not be
+    /// a single key. Returns false if there are none.
     pub(crate) fn delete_leaf(
         &mut self,
         key_range: KeyRange<&[u8]>,
@@ -197,8 +197,8 @@ impl Index {
         })
     }
 
-    /// Deletes the first of `keys`, which are in ascending order, and those that follow it in the same leaf. Returns
-    /// the rest.
+    /// Deletes the first of `keys`, which are in ascending order, and those that follow it in the
+    /// same leaf. Returns the rest.
     pub(crate) fn delete_first_keys<'b, 'k>(
         &mut self,
         keys: &'b [&'k [u8]],
@@ -212,7 +212,8 @@ impl Index {
             let mut bits = 0;
             let mut next = range.start;
             while let Some((key, tail)) = remaining.split_first() {
-                // The keys of a lease are often neighbours, and a comparison is cheaper than a search.
+                // The keys of a lease are often neighbours, and a comparison is cheaper than a
+                // search.
                 let is_next = next < leaf.entries().len() && leaf.key(next).equals(key);
                 match if is_next { Ok(next) } else { leaf.search(key) } {
                     Ok(at) => {
@@ -230,8 +231,8 @@ impl Index {
         if found { remaining } else { &[] }
     }
 
-    /// Deletes the keys that `select` chooses, in the first leaf that has existing keys from `from` to before `to`.
-    /// Returns false if there is no such leaf.
+    /// Deletes the keys that `select` chooses, in the first leaf that has existing keys from `from`
+    /// to before `to`. Returns false if there is no such leaf.
     fn delete_in_leaf(
         &mut self,
         from: &[u8],

@@ -14,7 +14,8 @@ use crate::shared::StoreInner;
 /// Number of changes that are encoded per lock of `recent`.
 const CHANGES_PER_LOCK: usize = 64;
 
-/// Adds recent changes to a batch until it has `bytes`. Returns the sequence number of the next change.
+/// Adds recent changes to a batch until it has `bytes`. Returns the sequence number of the next
+/// change.
 pub(super) fn encode_changes(
     shared: &StoreInner,
     changes: Range<u64>,

@@ -1,4 +1,5 @@
-//! A view of all applied data after the persister has ended: the engine's rows, and over them those that it did not get.
+//! A view of all applied data after the persister has ended: the engine's rows, and over them those
+//! that it did not get.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};

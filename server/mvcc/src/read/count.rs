@@ -1,7 +1,8 @@
 //! Counts the keys of a range at a revision.
 //!
-//! Guarantees: takes O(log n) at the newest revision. At an older revision it also reads the leaves in which keys were
-//! created or deleted since then, a few per lock. Updates of existing keys do not make it slower.
+//! Guarantees: takes O(log n) at the newest revision. At an older revision it also reads the leaves
+//! in which keys were created or deleted since then, a few per lock. Updates of existing keys do
+//! not make it slower.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use crate::shared::StoreInner;
 /// Number of leaves that are cloned per lock.
 const LEAVES_PER_LOCK: usize = 32;
 
-/// Returns the count at `at` if the index alone is sufficient: at the newest revision, or for a single key.
+/// Returns the count at `at` if the index alone is sufficient: at the newest revision, or for a
+/// single key.
 pub(crate) fn count_from_index(index: &Index, key_range: KeyRange<&[u8]>, at: i64) -> Option<i64> {
     if key_range.is_single_key() {
         let live = index

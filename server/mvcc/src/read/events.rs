@@ -1,7 +1,7 @@
 //! Returns the events since a revision: from memory, or from the engine if they are older.
 //!
-//! Guarantees: returns events in order, without gaps, up to the committed revision. A revision is only split if the
-//! caller allows it.
+//! Guarantees: returns events in order, without gaps, up to the committed revision. A revision is
+//! only split if the caller allows it.
 
 use std::ops::ControlFlow;
 
@@ -51,8 +51,8 @@ impl StoreInner {
         })
     }
 
-    /// Returns events of main revision `from.main` from `from` on until a limit is reached, and the revision of the
-    /// next one if there may be more.
+    /// Returns events of main revision `from.main` from `from` on until a limit is reached, and the
+    /// revision of the next one if there may be more.
     pub(crate) fn revision_events(
         &self,
         from: Revision,
@@ -65,8 +65,8 @@ impl StoreInner {
         Ok((collector.events, (next < end).then_some(next)))
     }
 
-    /// Returns an error if the events from main revision `from` on are compacted or, if the caller accepts compacted
-    /// ones, may be removed.
+    /// Returns an error if the events from main revision `from` on are compacted or, if the caller
+    /// accepts compacted ones, may be removed.
     fn check_events(&self, from: i64, limits: &EventLimits) -> Result<(), Error> {
         let first = if limits.compacted {
             self.pins.complete_from()
@@ -140,7 +140,8 @@ impl StoreInner {
             }
             let mut events = Vec::with_capacity(run.count as usize);
             if !self.append_run_events(&run, next, &mut events) {
-                // The compaction that has removed the deletions from the index evicted the run before.
+                // The compaction that has removed the deletions from the index evicted the run
+                // before.
                 return CollectEnd::Evicted(next);
             }
             for event in events {
@@ -152,8 +153,8 @@ impl StoreInner {
         }
     }
 
-    /// Appends the events of a run from revision `from` on. Returns false if some are missing, because a compaction has
-    /// removed the deletions from the index.
+    /// Appends the events of a run from revision `from` on. Returns false if some are missing,
+    /// because a compaction has removed the deletions from the index.
     pub(crate) fn append_run_events(
         &self,
         run: &DeletionRun,
@@ -168,7 +169,8 @@ impl StoreInner {
         })
     }
 
-    /// Collects the events in `[from, to)` from the engine. Returns the revision at which it stopped.
+    /// Collects the events in `[from, to)` from the engine. Returns the revision at which it
+    /// stopped.
     fn collect_history(
         &self,
         from: Revision,
@@ -234,7 +236,8 @@ impl EventCollector {
         }
     }
 
-    /// Adds the next event. If a limit excludes it, returns the revision of the first event after the result.
+    /// Adds the next event. If a limit excludes it, returns the revision of the first event after
+    /// the result.
     fn add(&mut self, event: Event) -> ControlFlow<Revision> {
         let revision = event.revision;
         let is_next_main = revision.main != self.main;
@@ -256,7 +259,8 @@ impl EventCollector {
     }
 }
 
-/// Creates the event of a record. Its previous key-value is unknown, unless the event created the key.
+/// Creates the event of a record. Its previous key-value is unknown, unless the event created the
+/// key.
 pub(crate) fn stored_event(revision: Revision, row: &[u8]) -> Option<Event> {
     let key = record::key_range(row)?;
     if record::is_deletion(row) {

@@ -47,8 +47,8 @@ impl Fetched {
 }
 
 impl StoreInner {
-    /// Returns the key-values that were written at some revisions, in the same order. The result is `None` if a
-    /// revision does not exist or is a deletion.
+    /// Returns the key-values that were written at some revisions, in the same order. The result is
+    /// `None` if a revision does not exist or is a deletion.
     pub(crate) fn fetch(&self, revisions: &[Revision]) -> Result<Vec<Option<Fetched>>, Error> {
         let mut values: Vec<Option<Fetched>> = vec![None; revisions.len()];
         let mut missing: Vec<usize> = Vec::new();

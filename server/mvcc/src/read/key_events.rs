@@ -1,7 +1,7 @@
 //! Returns the events of some keys from their versions in the index.
 //!
-//! Guarantees: the events are the same as those of the keys in a scan of the history. The cost depends on the number of
-//! keys and of their events, not on the changes of other keys.
+//! Guarantees: the events are the same as those of the keys in a scan of the history. The cost
+//! depends on the number of keys and of their events, not on the changes of other keys.
 
 use std::ops::ControlFlow;
 
@@ -14,8 +14,8 @@ use crate::index::deletion_run::deletion_event;
 use crate::read::events::stored_event;
 use crate::shared::StoreInner;
 
-/// Maximum number of keys whose versions are checked for one result. That takes about as long as a scan of a thousand
-/// events.
+/// Maximum number of keys whose versions are checked for one result. That takes about as long as a
+/// scan of a thousand events.
 const MAX_KEYS: usize = 1 << 16;
 /// Number of keys that can be checked in the time in which one revision is scanned.
 const KEYS_PER_REVISION: usize = 16;
@@ -29,8 +29,8 @@ struct OldestVersions {
 }
 
 impl OldestVersions {
-    /// Sorts the versions, and keeps the whole revisions that are within the limits. The first one may exceed that of
-    /// the bytes.
+    /// Sorts the versions, and keeps the whole revisions that are within the limits. The first one
+    /// may exceed that of the bytes.
     fn truncate(&mut self, limits: &EventLimits) {
         self.versions
             .sort_unstable_by_key(|(version, _)| version.revision());
@@ -110,7 +110,8 @@ impl StoreInner {
         }))
     }
 
-    /// Returns the oldest versions of the ranges in `[from, end)`; `None` if a scan of the history is cheaper.
+    /// Returns the oldest versions of the ranges in `[from, end)`; `None` if a scan of the history
+    /// is cheaper.
     fn oldest_versions(
         &self,
         ranges: &[KeyRange<&[u8]>],

@@ -1,7 +1,7 @@
 //! Visits the leaves of the index with all their versions, in steps.
 //!
-//! Guarantees: the lock is held only while leaves are selected. Each key that stays in the index is visited once, but not
-//! all at the same revision.
+//! Guarantees: the lock is held only while leaves are selected. Each key that stays in the index is
+//! visited once, but not all at the same revision.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -21,7 +21,8 @@ pub(crate) const ALL_KEYS: KeyRange<&[u8]> = KeyRange {
 };
 
 impl StoreInner {
-    /// Visits the leaves that `select` accepts, with their entries in the range. Breaks if `visit` does.
+    /// Visits the leaves that `select` accepts, with their entries in the range. Breaks if `visit`
+    /// does.
     pub(crate) fn visit_leaves(
         &self,
         key_range: KeyRange<&[u8]>,

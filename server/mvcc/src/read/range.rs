@@ -32,8 +32,8 @@ pub(crate) struct ReadRevision {
 }
 
 impl StoreInner {
-    /// Determines the revisions of a read. Call it under the index lock. `txn_revision` is the revision of an open
-    /// transaction that reads.
+    /// Determines the revisions of a read. Call it under the index lock. `txn_revision` is the
+    /// revision of an open transaction that reads.
     pub(crate) fn resolve_read_revision(
         &self,
         revision: i64,
@@ -83,8 +83,9 @@ impl StoreInner {
         })
     }
 
-    /// Returns the key-values that an open transaction at `revision` is about to delete, each as an element of the
-    /// field `prev_kvs`. They are returned in several buffers, because a large one would be copied whenever it grows.
+    /// Returns the key-values that an open transaction at `revision` is about to delete, each as an
+    /// element of the field `prev_kvs`. They are returned in several buffers, because a large one
+    /// would be copied whenever it grows.
     pub(crate) fn previous_kvs(
         &self,
         key: &[u8],
@@ -246,7 +247,8 @@ impl<'q> RangeResultBuilder<'q> {
         ScanControl::Continue(self.out.len() - before)
     }
 
-    /// Reserves memory for the rest of the result based on the size of the first keys, to avoid copies while it grows.
+    /// Reserves memory for the rest of the result based on the size of the first keys, to avoid
+    /// copies while it grows.
     fn reserve(&mut self) {
         if self.limit != usize::MAX {
             let remaining = self.limit.saturating_sub(self.kv_count);
@@ -294,7 +296,8 @@ impl<'q> RangeResultBuilder<'q> {
 }
 
 impl StoreInner {
-    /// Adds values to the cache. They evict other values only if `may_evict` is true; otherwise they use free space.
+    /// Adds values to the cache. They evict other values only if `may_evict` is true; otherwise
+    /// they use free space.
     pub(crate) fn cache_fetched_values(&self, fetched: Vec<(Revision, Fetched)>, may_evict: bool) {
         let mut fetched = fetched.into_iter().peekable();
         while fetched.peek().is_some() {

@@ -16,8 +16,8 @@ use crate::shared::StoreInner;
 use crate::shared::open_cursors::{CursorSource, DetachedResult, OpenCursor};
 use crate::{Error, Query, RangeResult, SortTarget};
 
-/// A long result at one revision. It holds no lock between two calls. If a compaction passes its revision, it continues on a
-/// snapshot of the engine, so drop it when it is not needed.
+/// A long result at one revision. It holds no lock between two calls. If a compaction passes its
+/// revision, it continues on a snapshot of the engine, so drop it when it is not needed.
 pub struct RangeCursor {
     shared: Arc<StoreInner>,
     open: Arc<OpenCursor>,
@@ -61,9 +61,9 @@ impl RangeCursor {
         })
     }
 
-    /// Returns the next part, of about `byte_budget` bytes. It has at least one key, unless there are none. Returns
-    /// `None` after the last part. Every part contains the range's `count` and the `revision` for the header; the last
-    /// one also has `more`.
+    /// Returns the next part, of about `byte_budget` bytes. It has at least one key, unless there
+    /// are none. Returns `None` after the last part. Every part contains the range's `count` and
+    /// the `revision` for the header; the last one also has `more`.
     pub fn next(&mut self, byte_budget: usize) -> Result<Option<RangeResult>, Error> {
         let (part, is_last) = match self.open.source() {
             None => match self.whole.take() {
@@ -95,8 +95,8 @@ impl RangeCursor {
         }))
     }
 
-    /// Returns the size of the parts that [`RangeCursor::next`] has not returned yet. Before the first one, the keys
-    /// must be sorted by key.
+    /// Returns the size of the parts that [`RangeCursor::next`] has not returned yet. Before the
+    /// first one, the keys must be sorted by key.
     pub fn remaining(&self) -> Result<RangeSize, Error> {
         let query = &self.open.query;
         match self.open.source() {
@@ -127,7 +127,8 @@ impl RangeCursor {
         self.whole.is_none() && self.open.source.lock().is_none()
     }
 
-    /// Returns the next part of a result, and whether it is the last one. Keeps the result otherwise.
+    /// Returns the next part of a result, and whether it is the last one. Keeps the result
+    /// otherwise.
     fn split(&mut self, whole: RangeResult, byte_budget: usize) -> (RangeResult, bool) {
         let mut part = RangeResult::default();
         let mut rest = &whole.kvs[self.sent_bytes as usize..];

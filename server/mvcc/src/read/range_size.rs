@@ -54,8 +54,8 @@ impl RangeSize {
 }
 
 impl StoreInner {
-    /// Measures the next `limit` matching keys of a scan. Stops after about `max_entries` entries of the index; then the
-    /// scan is not done.
+    /// Measures the next `limit` matching keys of a scan. Stops after about `max_entries` entries
+    /// of the index; then the scan is not done.
     pub(crate) fn measure(
         &self,
         query: &Query,

@@ -1,7 +1,9 @@
-//! Scans a range at one revision, in steps. Each step holds the index lock only while it looks up the leaves.
+//! Scans a range at one revision, in steps. Each step holds the index lock only while it looks up
+//! the leaves.
 //!
-//! Guarantees: every key that existed at the revision is visited once, in order. No lock is held while keys are
-//! visited, so a suspended reader never blocks others. A pin protects the revision from compaction.
+//! Guarantees: every key that existed at the revision is visited once, in order. No lock is held
+//! while keys are visited, so a suspended reader never blocks others. A pin protects the revision
+//! from compaction.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -42,7 +44,8 @@ pub(crate) struct Scan<'k> {
     key_range: KeyRange<&'k [u8]>,
     at: i64,
     direction: Direction,
-    /// After the first step: the next key of an ascending scan, or the exclusive upper bound of a descending one.
+    /// After the first step: the next key of an ascending scan, or the exclusive upper bound of a
+    /// descending one.
     resume: Option<Vec<u8>>,
     done: bool,
     pin: Option<Pin>,
@@ -123,8 +126,8 @@ impl<'k> Scan<'k> {
         Ok(())
     }
 
-    /// Executes the first half of a step, under the index lock: clones the references to the leaves. Pins the revision
-    /// if the engine or another step may be necessary.
+    /// Executes the first half of a step, under the index lock: clones the references to the
+    /// leaves. Pins the revision if the engine or another step may be necessary.
     pub(crate) fn collect_leaves(
         &mut self,
         shared: &StoreInner,

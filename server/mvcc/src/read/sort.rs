@@ -1,7 +1,8 @@
 //! Sorts results by other criteria than the key.
 //!
-//! Guarantees: the same order and limits as in etcd; equal elements are ordered by key. The limit also bounds the
-//! memory usage. etcd's sort is unstable, so clients cannot depend on its order of equal elements.
+//! Guarantees: the same order and limits as in etcd; equal elements are ordered by key. The limit
+//! also bounds the memory usage. etcd's sort is unstable, so clients cannot depend on its order of
+//! equal elements.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -19,8 +20,8 @@ use crate::{Error, Query, RangeResult, SortOrder, SortTarget};
 
 /// Number of values that are read at once.
 const FETCH_BATCH: usize = 256;
-/// Keys beyond the limit are removed when the values of all keys have this size, in addition to twice that of the
-/// result.
+/// Keys beyond the limit are removed when the values of all keys have this size, in addition to
+/// twice that of the result.
 const MAX_EXTRA_BYTES: usize = 4 << 20;
 
 struct SortedKey {
@@ -160,7 +161,8 @@ impl<'q> SortBuffer<'q> {
         Ok(())
     }
 
-    /// Removes keys beyond the limit, when there are as many of them as the limit, or their values are large.
+    /// Removes keys beyond the limit, when there are as many of them as the limit, or their values
+    /// are large.
     fn prune(&mut self) {
         let has_many = self.keys.len() / 2 > self.limit.max(FETCH_BATCH);
         let is_large = self.keys.len() > self.limit && self.value_bytes > self.max_value_bytes;

@@ -10,7 +10,8 @@ use crate::shared::StoreInner;
 use crate::size::revision_bytes;
 use crate::usage::{Group, Grouping, KeyUsage, Usage};
 
-/// Number of intervals into which one pass over the index divides the revisions that could be compacted.
+/// Number of intervals into which one pass over the index divides the revisions that could be
+/// compacted.
 const INTERVALS: i64 = 1 << 14;
 
 /// The keys with the highest scores so far, highest first.
@@ -50,7 +51,8 @@ impl Ranking {
 }
 
 impl StoreInner {
-    /// Returns the largest keys, and those with the most revisions. Reads only the leaves whose bounds are high enough.
+    /// Returns the largest keys, and those with the most revisions. Reads only the leaves whose
+    /// bounds are high enough.
     pub(crate) fn top_keys(&self, count: usize) -> [Vec<KeyUsage>; 2] {
         let mut largest = Ranking::new(count);
         let mut rewritten = Ranking::new(count);
@@ -111,7 +113,8 @@ impl StoreInner {
         high
     }
 
-    /// Visits each old revision and deletion, with the first revision whose compaction removes it, and with its size.
+    /// Visits each old revision and deletion, with the first revision whose compaction removes it,
+    /// and with its size.
     fn visit_history(&self, visit: &mut dyn FnMut(i64, u64)) {
         let select = |leaf: &Leaf| leaf.version_count_bound() > 1;
         let _ = self.visit_leaves(ALL_KEYS, &select, &mut |leaf, range| {

@@ -1,4 +1,5 @@
-//! The queue of checkpoints between the writer and the thread in `persister.rs`, and its backpressure.
+//! The queue of checkpoints between the writer and the thread in `persister.rs`, and its
+//! backpressure.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -19,10 +20,12 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Bytes that a change needs in the engine's batch in addition to its key-value.
 const CHANGE_OVERHEAD: usize = 100;
 
-/// A state that can be written to the engine, or a part of the transaction that leads to the next one.
+/// A state that can be written to the engine, or a part of the transaction that leads to the next
+/// one.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoint {
-    /// Its number. A merged checkpoint has the number of the newest one, a part that of the previous checkpoint.
+    /// Its number. A merged checkpoint has the number of the newest one, a part that of the
+    /// previous checkpoint.
     number: u64,
     /// It includes all changes below this sequence number of `recent`.
     pub(crate) end: u64,
@@ -118,9 +121,9 @@ impl Persister {
         }
     }
 
-    /// Adds a checkpoint with all changes below `end`. `changes` are the sizes of those since the last one. Takes the
-    /// `system` rows, which are empty afterwards, and the applied value. Waits while more than `bound` bytes are
-    /// pending.
+    /// Adds a checkpoint with all changes below `end`. `changes` are the sizes of those since the
+    /// last one. Takes the `system` rows, which are empty afterwards, and the applied value. Waits
+    /// while more than `bound` bytes are pending.
     pub(crate) fn add_checkpoint(
         &self,
         end: u64,
@@ -155,9 +158,9 @@ impl Persister {
         }
     }
 
-    /// Adds a part: the changes below `end` can be written to the engine before the next checkpoint is complete. Waits
-    /// until the previous parts are written. If the engine's disk is full, it waits only while more than
-    /// `bound` bytes are pending.
+    /// Adds a part: the changes below `end` can be written to the engine before the next checkpoint
+    /// is complete. Waits until the previous parts are written. If the engine's disk is full, it
+    /// waits only while more than `bound` bytes are pending.
     pub(crate) fn mark_part(&self, end: u64, bytes: usize, options: &Options, bound: usize) {
         let mut state = self.state.lock();
         let number = state.newest_checkpoint;
@@ -206,7 +209,8 @@ impl Persister {
         }
     }
 
-    /// Waits until all existing checkpoints are written to the engine. Returns the applied value in the engine.
+    /// Waits until all existing checkpoints are written to the engine. Returns the applied value in
+    /// the engine.
     pub(crate) fn wait_until_persisted(&self) -> Result<Option<Vec<u8>>, Error> {
         let mut state = self.state.lock();
         let target = state.newest_checkpoint;
@@ -232,8 +236,8 @@ impl Persister {
         self.state.lock().newest_checkpoint + 1
     }
 
-    /// Waits until checkpoint `number` is written to the engine. It does not have to exist yet. Returns false if the
-    /// persister stops or fails first.
+    /// Waits until checkpoint `number` is written to the engine. It does not have to exist yet.
+    /// Returns false if the persister stops or fails first.
     pub(crate) fn wait_for_checkpoint(&self, number: u64) -> bool {
         let mut state = self.state.lock();
         state.awaited_checkpoint = number;
@@ -263,8 +267,8 @@ impl Persister {
         self.progress.notify_all();
     }
 
-    /// Returns the next checkpoint to write, after waiting for more changes to join it. Returns `None` when the
-    /// persister stops.
+    /// Returns the next checkpoint to write, after waiting for more changes to join it. Returns
+    /// `None` when the persister stops.
     pub(crate) fn next_checkpoint(&self, gather: Duration) -> Option<Checkpoint> {
         let mut state = self.state.lock();
         while state.checkpoints.is_empty() && !state.stop {
@@ -339,7 +343,8 @@ impl Persister {
         self.progress.notify_all();
     }
 
-    /// Returns the complete checkpoints that will never be written, merged into one. Returns `None` if the thread continues.
+    /// Returns the complete checkpoints that will never be written, merged into one. Returns `None`
+    /// if the thread continues.
     pub(crate) fn unwritten(&self) -> Option<Checkpoint> {
         let mut state = self.state.lock();
         if !state.stop && !state.health_failed() {

@@ -1,4 +1,5 @@
-//! The schedule, progress and hashes of the compactions that the thread in `compaction.rs` executes.
+//! The schedule, progress and hashes of the compactions that the thread in `compaction.rs`
+//! executes.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -21,8 +22,8 @@ struct CompactorState {
     waiting: Vec<(i64, DoneCallback)>,
     /// Whether the previous compaction was finished when the current one was scheduled.
     is_previous_finished: bool,
-    /// The hashes of finished compactions that were not interrupted and did not start before the end of the previous
-    /// one.
+    /// The hashes of finished compactions that were not interrupted and did not start before the
+    /// end of the previous one.
     hashes: CompactionHashes,
     /// The last error since the last finished compaction.
     last_error: Option<Error>,
@@ -99,8 +100,8 @@ impl Compactor {
         self.state.lock().stop
     }
 
-    /// Returns the next task: the finished and the scheduled revision, and the checkpoint to wait for. Returns `None`
-    /// when the store stops.
+    /// Returns the next task: the finished and the scheduled revision, and the checkpoint to wait
+    /// for. Returns `None` when the store stops.
     pub(crate) fn next(&self) -> Option<(i64, i64, u64)> {
         let mut state = self.state.lock();
         while state.scheduled <= state.finished && !state.stop {
@@ -116,7 +117,8 @@ impl Compactor {
         state.last_error = Some(error);
     }
 
-    /// Returns the last error of the current compaction, if there was one. The compaction retries after errors.
+    /// Returns the last error of the current compaction, if there was one. The compaction retries
+    /// after errors.
     pub(crate) fn last_error(&self) -> Option<Error> {
         self.state.lock().last_error.clone()
     }
@@ -131,8 +133,8 @@ impl Compactor {
         !state.stop
     }
 
-    /// Returns the hash at `revision` if one of the last compactions finished there. Waits if the next compaction is
-    /// just completing that hash.
+    /// Returns the hash at `revision` if one of the last compactions finished there. Waits if the
+    /// next compaction is just completing that hash.
     pub(crate) fn hash_at(&self, revision: i64) -> Option<CompactionHash> {
         let mut state = self.state.lock();
         loop {

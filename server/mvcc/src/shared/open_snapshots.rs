@@ -40,8 +40,8 @@ impl OpenSnapshots {
         self.removed_bytes.fetch_add(bytes, Relaxed);
     }
 
-    /// Returns the most that `snapshots` and a new one of `bytes` can retain together. Each adds only what was written since
-    /// the previous one.
+    /// Returns the most that `snapshots` and a new one of `bytes` can retain together. Each adds
+    /// only what was written since the previous one.
     pub(crate) fn combined_bytes(&self, snapshots: &[Arc<Retention>], bytes: u64) -> u64 {
         let old = snapshots.iter().map(|old| (old.removed_before, old.bytes));
         let all = old.chain([(self.removed_bytes.load(Relaxed), bytes)]);
@@ -56,7 +56,8 @@ impl OpenSnapshots {
         combined
     }
 
-    /// Returns whether they retain another engine than the `current` one, or more than `max_memory` bytes in memory.
+    /// Returns whether they retain another engine than the `current` one, or more than `max_memory`
+    /// bytes in memory.
     pub(crate) fn retain_too_much(&self, current: &Arc<dyn Engine>, max_memory: u64) -> bool {
         let mut retained = 0;
         for snapshot in self.snapshots.lock().iter().filter_map(Weak::upgrade) {

@@ -7,7 +7,8 @@ use parking_lot::RwLockWriteGuard;
 use super::Store;
 use crate::MemorySizes;
 
-/// The clock hand starts anywhere, and spares a value that was read once. Later writes evict what readers still use then.
+/// The clock hand starts anywhere, and spares a value that was read once. Later writes evict what
+/// readers still use then.
 const MAX_EVICTION_ROUNDS: usize = 3;
 
 impl Store {
@@ -16,8 +17,8 @@ impl Store {
         *self.shared().changed_sizes.lock()
     }
 
-    /// Replaces the sizes with which the store and its engine were opened, also for later engines. Blocks while it evicts
-    /// the cached values that no longer fit.
+    /// Replaces the sizes with which the store and its engine were opened, also for later engines.
+    /// Blocks while it evicts the cached values that no longer fit.
     pub fn resize(&self, sizes: MemorySizes) {
         *self.shared().changed_sizes.lock() = Some(sizes);
         self.apply_changed_sizes();

@@ -1,7 +1,7 @@
 //! Deletions in a write transaction.
 //!
-//! Guarantees: the index is locked only for short steps, so that reads at older revisions continue. Memory does not
-//! grow with the number of deleted keys, except for their entries in the index.
+//! Guarantees: the index is locked only for short steps, so that reads at older revisions continue.
+//! Memory does not grow with the number of deleted keys, except for their entries in the index.
 
 use metastore_proto::KeyRange;
 use parking_lot::RwLockWriteGuard;
@@ -30,7 +30,8 @@ impl Txn<'_> {
         Ok(DeleteResult { leased, ..deleted })
     }
 
-    /// Does the same as [`Txn::delete_range`], but passes the deleted keys with a lease to `detach`, some at a time.
+    /// Does the same as [`Txn::delete_range`], but passes the deleted keys with a lease to
+    /// `detach`, some at a time.
     pub fn delete_range_with(
         &mut self,
         key: &[u8],
@@ -62,8 +63,8 @@ impl Txn<'_> {
         Ok(deleted)
     }
 
-    /// Deletes the keys of a lease that is being revoked, which must be in ascending order. Returns how many of them
-    /// existed.
+    /// Deletes the keys of a lease that is being revoked, which must be in ascending order. Returns
+    /// how many of them existed.
     pub fn delete_leased_keys<'k>(
         &mut self,
         lease: i64,
@@ -87,8 +88,8 @@ impl Txn<'_> {
         }
     }
 
-    /// Deletes keys while the index is locked once. `delete` deletes those of one leaf, and returns false if there are
-    /// no more. Returns whether there may be more.
+    /// Deletes keys while the index is locked once. `delete` deletes those of one leaf, and returns
+    /// false if there are no more. Returns whether there may be more.
     fn delete_step(
         &mut self,
         revoked: i64,

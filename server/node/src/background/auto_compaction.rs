@@ -1,4 +1,5 @@
-//! Automatic compaction by the leader, if it is configured. Follows `server/etcdserver/api/v3compactor`.
+//! Automatic compaction by the leader, if it is configured. Follows
+//! `server/etcdserver/api/v3compactor`.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -53,8 +54,9 @@ pub(crate) async fn run_revision_compactor(node: Node, retention: i64) {
     }
 }
 
-/// Returns the revision to compact, so that `retention` revisions remain. Returns None if that was already done at
-/// `last` or there are no older revisions (`server/etcdserver/api/v3compactor/revision.go`).
+/// Returns the revision to compact, so that `retention` revisions remain. Returns None if that was
+/// already done at `last` or there are no older revisions
+/// (`server/etcdserver/api/v3compactor/revision.go`).
 fn due_revision(newest: i64, retention: i64, last: i64) -> Option<i64> {
     let revision = newest - retention;
     (revision > 0 && revision != last).then_some(revision)
@@ -139,7 +141,8 @@ impl RevisionWindow {
         }
     }
 
-    /// Returns the revision of one period ago if a compaction is due and that revision is not compacted yet.
+    /// Returns the revision of one period ago if a compaction is due and that revision is not
+    /// compacted yet.
     fn due(&self, now: Instant) -> Option<i64> {
         let oldest = *self.revisions.front()?;
         (now >= self.not_before && oldest != self.last).then_some(oldest)
@@ -155,8 +158,8 @@ impl RevisionWindow {
 mod tests {
     use super::*;
 
-    /// Simulates this number of hours with ten revisions per hour. Returns the time and the revision of each
-    /// compaction.
+    /// Simulates this number of hours with ten revisions per hour. Returns the time and the
+    /// revision of each compaction.
     fn simulate(period: Duration, hours: i64) -> Vec<(i64, i64)> {
         let start = Instant::now();
         let mut window = RevisionWindow::new(period, start);
@@ -182,8 +185,8 @@ mod tests {
     #[test]
     fn retains_ten_minutes_and_compacts_every_ten_minutes() {
         let compacted = simulate(Duration::from_secs(600), 1);
-        // There is a new revision every six minutes, and one is recorded every minute. The oldest of eleven records is
-        // used.
+        // There is a new revision every six minutes, and one is recorded every minute. The oldest
+        // of eleven records is used.
         let revisions: Vec<i64> = compacted.iter().map(|&(_, revision)| revision).collect();
         assert_eq!(revisions, [1, 2, 4, 5, 7, 9]);
     }

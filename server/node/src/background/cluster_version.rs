@@ -1,5 +1,5 @@
-//! The leader sets the cluster version: the lowest version of all members, or the target of a downgrade. Follows
-//! `server/etcdserver/version/monitor.go`.
+//! The leader sets the cluster version: the lowest version of all members, or the target of a
+//! downgrade. Follows `server/etcdserver/version/monitor.go`.
 
 use std::time::Duration;
 
@@ -35,8 +35,8 @@ pub(crate) async fn run_version_monitor(node: Node) {
     }
 }
 
-/// Ends a downgrade when every member runs the target version (etcd: --downgrade-check-time). Runs until the member
-/// stops.
+/// Ends a downgrade when every member runs the target version (etcd: --downgrade-check-time). Runs
+/// until the member stops.
 pub(crate) async fn run_downgrade_monitor(node: Node, interval: Duration) {
     while !node.is_stopped() {
         tokio::time::sleep(interval).await;
@@ -62,7 +62,8 @@ async fn next(node: &Node) -> Option<Version> {
     };
     let target = node.view().members().downgrade_target().map(Version::read);
     if target.is_none() && cluster >= local {
-        // The minimum over all members cannot be higher than this member's version, so no request is necessary.
+        // The minimum over all members cannot be higher than this member's version, so no request
+        // is necessary.
         return None;
     }
     let (lowest, _) = lowest_and_highest(node).await?;

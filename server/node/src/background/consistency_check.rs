@@ -1,6 +1,6 @@
-//! The leader regularly compares the data of all members and raises the alarm CORRUPT if they differ. A starting member
-//! can also compare its own data. Follows `server/etcdserver/corrupt.go`; [`crate::data_consistency`] evaluates the
-//! hashes.
+//! The leader regularly compares the data of all members and raises the alarm CORRUPT if they
+//! differ. A starting member can also compare its own data. Follows `server/etcdserver/corrupt.go`;
+//! [`crate::data_consistency`] evaluates the hashes.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ use crate::data_consistency::{self, CompactionHashCheck, MemberHashes, Mismatch}
 use crate::error::Error;
 use crate::node::Node;
 
-/// Compares the newest data of all members (etcd: --corrupt-check-time). Runs until the member stops.
+/// Compares the newest data of all members (etcd: --corrupt-check-time). Runs until the member
+/// stops.
 pub(crate) async fn run_periodic_check(node: Node, interval: Duration) {
     tracing::info!(?interval, "enabled corruption checking");
     while !node.is_stopped() {
@@ -84,7 +85,8 @@ fn log_mismatch(suspect: u64, mismatch: Mismatch<'_>, before: &HashKv, after: &H
     }
 }
 
-/// Compares the hashes at the last compactions (etcd: the feature gate CompactHashCheck). Runs until the member stops.
+/// Compares the hashes at the last compactions (etcd: the feature gate CompactHashCheck). Runs
+/// until the member stops.
 pub(crate) async fn run_compact_hash_check(node: Node, interval: Duration) {
     let mut checked = 0;
     while !node.is_stopped() {
@@ -95,8 +97,8 @@ pub(crate) async fn run_compact_hash_check(node: Node, interval: Duration) {
     }
 }
 
-/// Compares the hashes at the newest compaction after revision `checked` for which all members return one. Returns the
-/// newest revision at which all hashes are equal.
+/// Compares the hashes at the newest compaction after revision `checked` for which all members
+/// return one. Returns the newest revision at which all hashes are equal.
 async fn compact_hash_check(node: &Node, term: u64, checked: i64) -> i64 {
     let revisions = node.store().compactions_with_hash();
     for revision in revisions
@@ -131,7 +133,8 @@ async fn compact_hash_check(node: &Node, term: u64, checked: i64) -> i64 {
     checked
 }
 
-/// Logs each member that differs from the majority; without a majority, each one that differs from the leader.
+/// Logs each member that differs from the majority; without a majority, each one that differs from
+/// the leader.
 fn log_compaction_mismatch(leader: u64, local: &HashKv, peers: &MemberHashes, corrupt: &[u64]) {
     let quorum_exist = corrupt != [0];
     let is_reported = |member: &u64, hash: &HashKv| {
@@ -183,8 +186,9 @@ async fn raise_corrupt_alarm(node: &Node, term: u64, member_id: u64) {
     }
 }
 
-/// Compares this member's data with that of the others before it joins the group (etcd: the feature gate
-/// InitialCorruptCheck). Returns false if another member has different data at the same revision.
+/// Compares this member's data with that of the others before it joins the group (etcd: the feature
+/// gate InitialCorruptCheck). Returns false if another member has different data at the same
+/// revision.
 pub(crate) async fn initial_check(
     store: &Store,
     members: &Members,

@@ -1,5 +1,6 @@
-//! If the feature gate LeaseCheckpoint is enabled, the leader regularly stores the remaining TTL of long leases, so
-//! that a new leader does not restart their full TTL (etcd: lessor.checkpointScheduledLeases, server/lease/lessor.go).
+//! If the feature gate LeaseCheckpoint is enabled, the leader regularly stores the remaining TTL of
+//! long leases, so that a new leader does not restart their full TTL (etcd:
+//! lessor.checkpointScheduledLeases, server/lease/lessor.go).
 
 use std::time::{Duration, Instant};
 

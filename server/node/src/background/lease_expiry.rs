@@ -11,13 +11,14 @@ use crate::node::Node;
 
 /// Interval of the checks, as in etcd.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Maximum number of revocations per check. Many share a log entry, so a hundred thousand leases are revoked within
-/// seconds.
+/// Maximum number of revocations per check. Many share a log entry, so a hundred thousand leases
+/// are revoked within seconds.
 const MAX_REVOCATIONS_PER_POLL: usize = 10_000;
 /// Delay before a failed revocation is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Runs until the member stops. The clock is read regularly even while revocations wait for a quorum.
+/// Runs until the member stops. The clock is read regularly even while revocations wait for a
+/// quorum.
 pub(crate) async fn run_lease_expiry(node: Node) {
     let mut tick = tokio::time::interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

@@ -12,7 +12,8 @@ use crate::node::Node;
 /// Delay before a new leader repeats a failed promotion.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Runs until the member stops. After a change of the leader, all leases are extended by `extension`.
+/// Runs until the member stops. After a change of the leader, all leases are extended by
+/// `extension`.
 pub(crate) async fn run_lessor(node: Node, events: ApplyEvents, extension: Duration) {
     let notify = Arc::new(Notify::new());
     let waker = notify.clone();
@@ -55,11 +56,12 @@ pub(crate) async fn run_lessor(node: Node, events: ApplyEvents, extension: Durat
     }
 }
 
-/// Makes this member the primary lessor after it has applied everything that its predecessors committed. Returns false
-/// if that cannot be confirmed.
+/// Makes this member the primary lessor after it has applied everything that its predecessors
+/// committed. Returns false if that cannot be confirmed.
 ///
-/// A read barrier is not sufficient. The predecessor may have committed the revocation of an expired lease, which this
-/// member has not applied. A client that could still renew the lease would rely on its new TTL.
+/// A read barrier is not sufficient. The predecessor may have committed the revocation of an
+/// expired lease, which this member has not applied. A client that could still renew the lease
+/// would rely on its new TTL.
 async fn promote_lessor(node: &Node, term: u64, extension: Duration) -> bool {
     let applied = node.wait_all_applied().await.is_ok();
     if applied {

@@ -8,9 +8,11 @@ use metastore_proto::etcdserverpb::PutRequest;
 
 use crate::command_cost::{Measure, Operation, measure};
 
-/// The key that kube-apiserver writes before each compaction. No quota applies to it while it is small.
+/// The key that kube-apiserver writes before each compaction. No quota applies to it while it is
+/// small.
 pub(super) const COMPACTOR_KEY: &[u8] = b"compact_rev_key";
-/// Maximum growth of an update that may use a reserve. The deletion of an object with a finalizer starts with such an update.
+/// Maximum growth of an update that may use a reserve. The deletion of an object with a finalizer
+/// starts with such an update.
 const MAX_SMALL_GROWTH_BYTES: u64 = 1 << 10;
 /// A reserve has this fraction of its limit, and at least [`MIN_RESERVE_BYTES`].
 const RESERVE_SHARE: u64 = 20;
@@ -69,8 +71,8 @@ pub(super) fn growth_of(put: &PutRequest, store: &Store) -> Growth {
     store.growth(&put.key, put.value.len(), put.lease)
 }
 
-/// Lets small updates exceed a limit, by a bounded amount in total. It does not depend on how far other writes have
-/// exceeded the limit, which may also have been lowered.
+/// Lets small updates exceed a limit, by a bounded amount in total. It does not depend on how far
+/// other writes have exceeded the limit, which may also have been lowered.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Reserve {
     spent: u64,
@@ -78,7 +80,8 @@ pub(super) struct Reserve {
 }
 
 impl Reserve {
-    /// Returns whether the reserve covers a growth beyond `limit`, of which `used` bytes are used, and spends it.
+    /// Returns whether the reserve covers a growth beyond `limit`, of which `used` bytes are used,
+    /// and spends it.
     pub(super) fn spend(&mut self, limit: u64, used: u64, growth: Growth) -> bool {
         let freed = self.last_used.saturating_sub(used);
         self.spent = self

@@ -1,7 +1,7 @@
 //! Decides whether a write fits into the limits of its scopes, beside the writes in flight.
 //!
-//! Guarantees: only applied data rejects a write. The writes in flight may add nothing, so they can only make it wait. Those
-//! of other members are not known.
+//! Guarantees: only applied data rejects a write. The writes in flight may add nothing, so they can
+//! only make it wait. Those of other members are not known.
 
 use std::collections::BTreeMap;
 

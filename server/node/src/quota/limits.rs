@@ -1,4 +1,5 @@
-//! The limits of prefixes, of groups and of the current data: which apply to a key, and how much of them is used.
+//! The limits of prefixes, of groups and of the current data: which apply to a key, and how much of
+//! them is used.
 
 use metastore_metrics::{Scrape, report};
 use metastore_mvcc::{Group, Grouping, Growth, Store, Usage, revision_bytes};
@@ -12,8 +13,9 @@ use super::ledger::{Excess, Level, Levels};
 use crate::error::{Error, QuotaExceeded};
 use crate::options::{PrefixQuota, QuotaRules};
 
-/// If the store `recovers` from too much history, only current revisions count towards these limits, and small updates can use
-/// a reserve. Otherwise the history counts, because it could fill the store.
+/// If the store `recovers` from too much history, only current revisions count towards these
+/// limits, and small updates can use a reserve. Otherwise the history counts, because it could fill
+/// the store.
 pub(super) struct ScopeLimits {
     store_quota: u64,
     prefixes: Vec<PrefixQuota>,
@@ -41,7 +43,8 @@ impl ScopeLimits {
         self.group_share
     }
 
-    /// Returns false for the keys that a depth of 0 leaves ungrouped. Their share would only be a smaller store.
+    /// Returns false for the keys that a depth of 0 leaves ungrouped. Their share would only be a
+    /// smaller store.
     fn has_share(&self, group: &[u8]) -> bool {
         !group.is_empty() || self.grouping != Grouping::Resources(0)
     }

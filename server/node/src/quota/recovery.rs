@@ -1,8 +1,9 @@
-//! Keeps a store usable at its quota, without the alarm NOSPACE, under which kube-apiserver can neither compact nor delete
-//! objects with finalizers.
+//! Keeps a store usable at its quota, without the alarm NOSPACE, under which kube-apiserver can
+//! neither compact nor delete objects with finalizers.
 //!
-//! The member compacts the oldest history. Meanwhile the store may exceed its quota by a margin, and then writes wait. If
-//! current data fills the quota, only writes that add little or nothing are accepted.
+//! The member compacts the oldest history. Meanwhile the store may exceed its quota by a margin,
+//! and then writes wait. If current data fills the quota, only writes that add little or nothing
+//! are accepted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,8 +47,8 @@ impl Space {
         self.current + self.history
     }
 
-    /// Returns the bytes that a compaction should free; `None` if it would free too little to be worth it. The newest
-    /// history always stays, for watchers and paginated lists.
+    /// Returns the bytes that a compaction should free; `None` if it would free too little to be
+    /// worth it. The newest history always stays, for watchers and paginated lists.
     fn excess(self) -> Option<u64> {
         let room = (self.limit - self.margin()).saturating_sub(self.current);
         let excess = self.history.saturating_sub(room.max(self.margin() / 4));
@@ -58,8 +59,8 @@ impl Space {
         group_history >= self.history / 4
     }
 
-    /// Returns whether a write must wait for a compaction. The groups that have much of the history get only half of the
-    /// margin, so that the others can go on.
+    /// Returns whether a write must wait for a compaction. The groups that have much of the history
+    /// get only half of the margin, so that the others can go on.
     fn must_wait(self, has_much_history: bool) -> bool {
         let margin = if has_much_history {
             self.margin() / 2
@@ -113,7 +114,8 @@ impl Recovery {
         }
     }
 
-    /// Returns whether a command makes this a store that recovers: it is a write of the compactor of a kube-apiserver.
+    /// Returns whether a command makes this a store that recovers: it is a write of the compactor
+    /// of a kube-apiserver.
     pub(super) fn is_activated_by(&self, command: &Command) -> bool {
         self.limit > 0
             && self.mode == QuotaRecovery::Kubernetes
@@ -123,10 +125,12 @@ impl Recovery {
             )
     }
 
-    /// Starts the recovery if a command of `bytes` needs it, and returns what the command must wait for while `admitted` bytes
-    /// are in flight. `is_behind` returns whether earlier writes wait for a reason.
+    /// Starts the recovery if a command of `bytes` needs it, and returns what the command must wait
+    /// for while `admitted` bytes are in flight. `is_behind` returns whether earlier writes wait
+    /// for a reason.
     ///
-    /// Both follow from the same sizes, so no write waits for a compaction that has not been started.
+    /// Both follow from the same sizes, so no write waits for a compaction that has not been
+    /// started.
     pub(super) fn make_room(
         self: &Arc<Self>,
         command: &Command,
@@ -173,7 +177,8 @@ impl Recovery {
         !self.store.compaction_done(self.store.compact_revision())
     }
 
-    /// Starts a task that compacts and disarms, unless there is one. It does not end with the request that needs it.
+    /// Starts a task that compacts and disarms, unless there is one. It does not end with the
+    /// request that needs it.
     fn start(self: &Arc<Self>) {
         let Ok(running) = self.running.clone().try_lock_owned() else {
             return;
@@ -226,7 +231,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Disarms the alarms NOSPACE of all members: older ones raise it, and so do those with other flags.
+    /// Disarms the alarms NOSPACE of all members: older ones raise it, and so do those with other
+    /// flags.
     async fn disarm(&self) -> Result<(), Error> {
         for alarm in self.view.alarms(AlarmType::Nospace) {
             let request = AlarmRequest {

@@ -1,7 +1,8 @@
 //! The writes that wait for their admission.
 //!
-//! Guarantees: writes that wait for the same reason form a queue, and leave it in the order of their arrival. An event wakes
-//! only the first write of each queue. The size of all waiting writes is limited.
+//! Guarantees: writes that wait for the same reason form a queue, and leave it in the order of
+//! their arrival. An event wakes only the first write of each queue. The size of all waiting writes
+//! is limited.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -15,7 +16,8 @@ use super::growth::Scope;
 
 /// Maximum time for which a write waits. Slow readers can delay a compaction by ten seconds.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum size of the waiting writes. Large ones get only half of it, so that they cannot take the place of small ones.
+/// Maximum size of the waiting writes. Large ones get only half of it, so that they cannot take the
+/// place of small ones.
 const MAX_WAITING_BYTES: u64 = 128 << 20;
 /// Size from which a write is large. The call of a smaller one needs about as much memory.
 pub(super) const LARGE_WRITE_BYTES: u64 = 4 << 10;
@@ -25,7 +27,8 @@ pub(super) const LARGE_WRITE_BYTES: u64 = 4 << 10;
 pub(super) enum Reason {
     /// The end of the alarm NOSPACE.
     Alarm,
-    /// A compaction. No write waits behind those of a group with much more history, or behind much larger ones.
+    /// A compaction. No write waits behind those of a group with much more history, or behind much
+    /// larger ones.
     History {
         has_much_history: bool,
         is_large: bool,
@@ -57,8 +60,9 @@ impl WaitingWrites {
         self.bytes.load(SeqCst) > 0 && self.queues.lock().get(reason).is_some_and(is_used)
     }
 
-    /// Waits with a write of `bytes` until `attempt` succeeds, which is called only while the write is the first of its queue.
-    /// Returns the last reason if there is no room to wait, or after the timeout.
+    /// Waits with a write of `bytes` until `attempt` succeeds, which is called only while the write
+    /// is the first of its queue. Returns the last reason if there is no room to wait, or after the
+    /// timeout.
     pub(super) async fn wait<T>(
         &self,
         mut reason: Reason,

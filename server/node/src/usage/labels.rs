@@ -1,4 +1,5 @@
-//! Decides which groups `/metrics` names. It needs no authentication, and clients choose the first segments of their keys.
+//! Decides which groups `/metrics` names. It needs no authentication, and clients choose the first
+//! segments of their keys.
 
 use metastore_mvcc::Store;
 
@@ -6,8 +7,8 @@ use crate::options::{GroupLabels, Options};
 
 const REGISTRY: &str = "/registry/";
 const DEFINITIONS: &str = "/registry/apiextensions.k8s.io/customresourcedefinitions/";
-/// Where kube-apiserver 1.34 stores its own resources. The form of a name proves nothing: service registries also use
-/// `/registry/`.
+/// Where kube-apiserver 1.34 stores its own resources. The form of a name proves nothing: service
+/// registries also use `/registry/`.
 const BUILT_IN_RESOURCES: &str = "\
     apiextensions.k8s.io/customresourcedefinitions apiregistration.k8s.io/apiservices certificatesigningrequests \
     clusterrolebindings clusterroles clustertrustbundles configmaps controllerrevisions controllers cronjobs csidrivers \

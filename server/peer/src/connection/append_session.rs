@@ -15,8 +15,8 @@ use super::requests::OpenConnection;
 /// Maximum number of requests without a response.
 pub(super) const MAX_IN_FLIGHT: usize = 64;
 
-/// The responses of a session, in the order of its requests; the last one may be an error. Polling the responses also
-/// sends the requests.
+/// The responses of a session, in the order of its requests; the last one may be an error. Polling
+/// the responses also sends the requests.
 pub struct AppendSession<S> {
     connection: Arc<OpenConnection>,
     number: u64,

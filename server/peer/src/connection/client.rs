@@ -1,7 +1,7 @@
 //! Sends requests to one member, over whichever connection between the two works.
 //!
-//! A connection carries requests in both directions, so the member can be reached as long as either of the two can open
-//! a connection to the other.
+//! A connection carries requests in both directions, so the member can be reached as long as either
+//! of the two can open a connection to the other.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -60,12 +60,12 @@ pub enum Opener {
     Remote,
 }
 
-/// Returns the handler of the requests that arrive over connections opened here; none before the member can handle
-/// requests.
+/// Returns the handler of the requests that arrive over connections opened here; none before the
+/// member can handle requests.
 pub(crate) type FindHandler = Arc<dyn Fn() -> Option<Arc<dyn RequestHandler>> + Send + Sync>;
 
-/// A connection that is being opened. It continues when the caller gives up, because a heartbeat's timeout may be
-/// shorter than a handshake.
+/// A connection that is being opened. It continues when the caller gives up, because a heartbeat's
+/// timeout may be shorter than a handshake.
 pub(super) type ConnectFuture =
     Shared<BoxFuture<'static, Result<Arc<OpenConnection>, Arc<io::Error>>>>;
 
@@ -122,15 +122,16 @@ impl FrameClient {
         decode(response)
     }
 
-    /// Returns why the member at its peer URLs rejects a connection; none if it accepts one or is unreachable.
+    /// Returns why the member at its peer URLs rejects a connection; none if it accepts one or is
+    /// unreachable.
     pub async fn rejection_reason(&self) -> Option<String> {
         let error = self.0.dialer.connect(false).await.err()?;
         let is_rejected = error.get_ref()?.is::<UpgradeRejected>();
         is_rejected.then(|| error.to_string())
     }
 
-    /// Returns whether the member responds over a connection that is already open. Waits until it does, or until these
-    /// connections have ended.
+    /// Returns whether the member responds over a connection that is already open. Waits until it
+    /// does, or until these connections have ended.
     pub async fn is_responding(&self) -> bool {
         loop {
             let Some(connection) = self.0.selector.lock().preferred().cloned() else {
@@ -144,7 +145,8 @@ impl FrameClient {
         }
     }
 
-    /// Fails the requests that wait for a response, and the append session, with [`CallError::Lost`].
+    /// Fails the requests that wait for a response, and the append session, with
+    /// [`CallError::Lost`].
     pub fn abandon_requests(&self) {
         self.0.selector.lock().abandon_requests();
     }
@@ -154,7 +156,8 @@ impl FrameClient {
         self.0.selector.lock().preferred().is_some()
     }
 
-    /// Returns the preferred connection. If there is none, waits for the first that either member opens.
+    /// Returns the preferred connection. If there is none, waits for the first that either member
+    /// opens.
     pub(crate) async fn connection(&self) -> Result<Arc<OpenConnection>, CallError> {
         if let Some(connection) = self.0.selector.lock().preferred() {
             return Ok(connection.clone());
@@ -202,8 +205,8 @@ impl FrameClient {
         self.0.selector.lock().has_opened()
     }
 
-    /// Checks what has arrived since the previous check. A connection on which a request has had no response for
-    /// `limit` checks is not used while another one works.
+    /// Checks what has arrived since the previous check. A connection on which a request has had no
+    /// response for `limit` checks is not used while another one works.
     pub(crate) fn check(&self, limit: u32) -> Contact {
         self.0
             .selector

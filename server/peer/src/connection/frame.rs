@@ -1,8 +1,8 @@
 //! The frames of a connection between members.
 //!
-//! A frame: length of the body (u32, little endian), kind (u8), number (u64, little endian), body (a message of
-//! `peer.proto`). A response has the number of its request. All requests of an append session have the same number, and
-//! get their responses in order.
+//! A frame: length of the body (u32, little endian), kind (u8), number (u64, little endian), body
+//! (a message of `peer.proto`). A response has the number of its request. All requests of an append
+//! session have the same number, and get their responses in order.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -143,7 +143,8 @@ pub(crate) fn first_kind(buffer: &BytesMut) -> Option<Kind> {
     Kind::from_number(*buffer.get(size_of::<u32>())?)
 }
 
-/// Returns how many bytes are missing to complete the first frame in `buffer`, as far as its header is known.
+/// Returns how many bytes are missing to complete the first frame in `buffer`, as far as its header
+/// is known.
 pub(crate) fn bytes_missing(buffer: &BytesMut) -> usize {
     let length = match buffer.first_chunk::<4>() {
         Some(length) => HEADER_BYTES + u32::from_le_bytes(*length) as usize,

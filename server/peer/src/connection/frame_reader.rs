@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use super::frame::{self, Frame, Kind};
 use crate::dial::PeerStream;
 
-/// Buffer size for one read. The buffer for a longer frame grows as its bytes arrive, so that a length alone allocates
-/// nothing.
+/// Buffer size for one read. The buffer for a longer frame grows as its bytes arrive, so that a
+/// length alone allocates nothing.
 const READ_BYTES: usize = 16 << 10;
 const MAX_READ_BYTES: usize = 1 << 20;
 const MIN_READ_BYTES: usize = 1 << 10;
@@ -95,8 +95,8 @@ impl FrameReader {
         }
     }
 
-    /// Reserves memory for the next read. Frames share the memory that they were read into, so the rest of it is used
-    /// first.
+    /// Reserves memory for the next read. Frames share the memory that they were read into, so the
+    /// rest of it is used first.
     fn reserve(&mut self) {
         let free_bytes = self.buffer.capacity() - self.buffer.len();
         let missing = frame::bytes_missing(&self.buffer).min(MAX_READ_BYTES);

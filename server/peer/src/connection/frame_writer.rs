@@ -24,7 +24,8 @@ type PeerWriteHalf = WriteHalf<Box<dyn PeerStream>>;
 
 /// The writing half of one end of a connection.
 ///
-/// If there are unwritten bytes, the connection's task has been woken since they were added, or waits for the socket.
+/// If there are unwritten bytes, the connection's task has been woken since they were added, or
+/// waits for the socket.
 pub(crate) struct FrameWriter {
     state: Mutex<WriterState>,
     task: AtomicWaker,
@@ -57,7 +58,8 @@ impl FrameWriter {
         }
     }
 
-    /// Adds a frame and returns its length. The connection's task writes it together with other frames.
+    /// Adds a frame and returns its length. The connection's task writes it together with other
+    /// frames.
     ///
     /// # Errors
     /// The connection is closed, or the frame is too long. It has not been added.
@@ -72,8 +74,8 @@ impl FrameWriter {
         Ok(bytes)
     }
 
-    /// Adds a frame whose message is already encoded. Only for the connection's task, which is not woken because it
-    /// calls [`FrameWriter::poll_flush`] before it waits.
+    /// Adds a frame whose message is already encoded. Only for the connection's task, which is not
+    /// woken because it calls [`FrameWriter::poll_flush`] before it waits.
     pub(crate) fn put_encoded(&self, kind: Kind, number: u64, body: &[u8]) -> io::Result<usize> {
         let mut state = self.state.lock();
         state.add(|buffer| frame::encode_raw(buffer, kind, number, body))

@@ -1,7 +1,7 @@
 //! Requests that are started, and whose responses are returned, in the order of their arrival.
 //!
-//! Guarantees that order as long as the receiver has free capacity: openraft's queue has 65,536 places, far more than
-//! the requests that all connections can have in flight.
+//! Guarantees that order as long as the receiver has free capacity: openraft's queue has 65,536
+//! places, far more than the requests that all connections can have in flight.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -12,9 +12,9 @@ use tokio::task::coop::{Unconstrained, unconstrained};
 
 /// Futures that send something at their first poll, in order, and complete in any order.
 ///
-/// Guarantees that a first poll is never deferred. Tokio's channels make a task wait that has used up its budget, and a
-/// future that is added in the task's next turn would then overtake those that had to wait. After its first poll, only
-/// the oldest future is polled.
+/// Guarantees that a first poll is never deferred. Tokio's channels make a task wait that has used
+/// up its budget, and a future that is added in the task's next turn would then overtake those that
+/// had to wait. After its first poll, only the oldest future is polled.
 pub(super) struct OrderedStart<F: Future + Unpin> {
     all: VecDeque<MaybeDone<Unconstrained<F>>>,
 }
@@ -36,7 +36,8 @@ impl<F: Future + Unpin> OrderedStart<F> {
         self.all.push_back(future);
     }
 
-    /// Returns the output of the oldest future; pending if it has not completed, or if there is none.
+    /// Returns the output of the oldest future; pending if it has not completed, or if there is
+    /// none.
     pub(super) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<F::Output> {
         let Some(first) = self.all.front_mut() else {
             return Poll::Pending;

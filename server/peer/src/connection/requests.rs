@@ -1,4 +1,5 @@
-//! One open connection, as seen by the tasks that send requests over it. It does not matter which member opened it.
+//! One open connection, as seen by the tasks that send requests over it. It does not matter which
+//! member opened it.
 
 use std::collections::HashMap;
 use std::io;
@@ -45,7 +46,8 @@ struct PendingSession {
     number: u64,
     responses: mpsc::Sender<Frame>,
     unanswered: usize,
-    /// Whether the other member has responded to a ping since the session last had all its responses.
+    /// Whether the other member has responded to a ping since the session last had all its
+    /// responses.
     is_slow: bool,
 }
 
@@ -77,8 +79,8 @@ impl OpenConnection {
         &self.frame_writer
     }
 
-    /// Sets where the traffic is counted. `responds`: the other member responds to requests, so that a frame from it
-    /// proves that it can be reached. Only the first call has an effect.
+    /// Sets where the traffic is counted. `responds`: the other member responds to requests, so
+    /// that a frame from it proves that it can be reached. Only the first call has an effect.
     pub(crate) fn set_metrics(&self, metrics: Arc<PeerMetrics>, responds: bool) {
         let _ = self.metrics.set((metrics, responds));
     }
@@ -116,7 +118,8 @@ impl OpenConnection {
         }
     }
 
-    /// Returns whether appends are waiting for a member that has shown that it is still receiving or writing them.
+    /// Returns whether appends are waiting for a member that has shown that it is still receiving
+    /// or writing them.
     pub(super) fn has_slow_session(&self) -> bool {
         let pending = self.pending.lock();
         let session = pending.session.as_ref();
@@ -177,7 +180,8 @@ impl OpenConnection {
         }
     }
 
-    /// Starts an append session, which ends the previous one. Returns its number, and the channel of its responses.
+    /// Starts an append session, which ends the previous one. Returns its number, and the channel
+    /// of its responses.
     ///
     /// At most `window` requests may wait for a response.
     pub(super) fn start_session(&self, window: usize) -> (u64, mpsc::Receiver<Frame>) {
@@ -238,7 +242,8 @@ impl OpenConnection {
         }
     }
 
-    /// Fails every waiting request with [`CallError::Lost`]. The connection stays open, because it may only be slow.
+    /// Fails every waiting request with [`CallError::Lost`]. The connection stays open, because it
+    /// may only be slow.
     pub(super) fn abandon(&self) {
         let mut pending = self.pending.lock();
         pending.calls.clear();

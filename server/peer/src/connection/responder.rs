@@ -40,7 +40,8 @@ pub struct AppendReply {
 pub trait RequestHandler: Send + Sync + 'static {
     /// Handles any request but those of an append session.
     fn handle_request(self: Arc<Self>, kind: Kind, number: u64, request: Bytes) -> ResponseFuture;
-    /// Handles a request of an append session. The first poll determines its place in the order of requests.
+    /// Handles a request of an append session. The first poll determines its place in the order of
+    /// requests.
     fn handle_append(&self, request: Bytes) -> AppendFuture;
     /// Called when more bytes of a request of an append session have arrived, but not all.
     fn append_arriving(&self, _part: PartialFrame) {}
@@ -50,8 +51,9 @@ pub trait RequestHandler: Send + Sync + 'static {
 
 /// The requests of one connection that have no response yet.
 ///
-/// The connection also carries responses, which a request in progress may need. So reading stops only if a member
-/// behaves abnormally: it does not read its responses, or sends more requests than it has callers.
+/// The connection also carries responses, which a request in progress may need. So reading stops
+/// only if a member behaves abnormally: it does not read its responses, or sends more requests than
+/// it has callers.
 pub(super) struct Responder {
     handler: Arc<dyn RequestHandler>,
     calls: FutureSet<ResponseFuture>,
@@ -89,7 +91,8 @@ impl Responder {
             || self.unwritten_bytes > MAX_UNWRITTEN_BYTES
     }
 
-    /// Records that all responses have been written. Returns whether reading can continue because of that.
+    /// Records that all responses have been written. Returns whether reading can continue because
+    /// of that.
     pub(super) fn written(&mut self) -> bool {
         let was_full = self.unwritten_bytes > MAX_UNWRITTEN_BYTES;
         self.unwritten_bytes = 0;

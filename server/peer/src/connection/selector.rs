@@ -1,7 +1,7 @@
 //! The connections between this member and another one, and which of them to use.
 //!
-//! Usually there is one, and both members send their requests over it. If responses are missing on it, the member that
-//! waits for them opens another one.
+//! Usually there is one, and both members send their requests over it. If responses are missing on
+//! it, the member that waits for them opens another one.
 
 use std::io;
 use std::sync::Arc;
@@ -9,8 +9,9 @@ use std::sync::Arc;
 use super::client::ConnectFuture;
 use super::requests::{Activity, OpenConnection};
 
-/// How many times longer responses may be missing in a slow append session. Its frames are so far apart that one lost packet
-/// would exceed the usual limit, and sending the entries again would put the follower further behind.
+/// How many times longer responses may be missing in a slow append session. Its frames are so far
+/// apart that one lost packet would exceed the usual limit, and sending the entries again would put
+/// the follower further behind.
 const SLOW_SESSION_FACTOR: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,8 +139,8 @@ impl ConnectionSelector {
         self.prefers_accepted = false;
     }
 
-    /// Adds a connection that the other member has opened. A member opens another one only if it has lost the previous
-    /// one.
+    /// Adds a connection that the other member has opened. A member opens another one only if it
+    /// has lost the previous one.
     pub(super) fn accept(&mut self, connection: Arc<OpenConnection>) {
         let accepted = ObservedConnection::new(connection);
         self.failed = false;

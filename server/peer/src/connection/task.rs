@@ -1,5 +1,5 @@
-//! The task of one end of a connection: reads it, responds to requests, delivers responses, and writes what other tasks
-//! could not write immediately. Both ends run the same task.
+//! The task of one end of a connection: reads it, responds to requests, delivers responses, and
+//! writes what other tasks could not write immediately. Both ends run the same task.
 
 use std::future::poll_fn;
 use std::io;
@@ -20,7 +20,8 @@ use super::requests::OpenConnection;
 use super::responder::{RequestHandler, Responder};
 use crate::dial::PeerStream;
 
-/// Offers a connection to the clients of the member that has opened it. Returns false while this member is not known here.
+/// Offers a connection to the clients of the member that has opened it. Returns false while this
+/// member is not known here.
 pub(crate) type Offer = Box<dyn Fn(&Arc<OpenConnection>) -> bool + Send + Sync>;
 
 /// Serves a connection that the member `from` has opened, until it ends or is `revoked`.

@@ -1,4 +1,5 @@
-//! Starts a connection: an HTTP/1.1 upgrade on the peer port, in which both members identify themselves.
+//! Starts a connection: an HTTP/1.1 upgrade on the peer port, in which both members identify
+//! themselves.
 
 use std::io;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ use crate::identity::{LocalIds, PROCESS_KEY, PeerHeaderCheck, Sender, number};
 
 /// The path of the upgrade request on the peer port.
 pub const PATH: &str = "/raft/connection";
-/// The protocol of the upgrade. A change that earlier versions do not understand gets another number.
+/// The protocol of the upgrade. A change that earlier versions do not understand gets another
+/// number.
 pub(crate) const PROTOCOL: &str = "metastore-peer/1";
 
 /// The member responds, but rejects the connection.
@@ -59,13 +61,14 @@ pub(crate) struct PeerDialer {
     pub(crate) urls: Arc<ArcSwap<Vec<String>>>,
     pub(crate) from: LocalIds,
     pub(crate) to: u64,
-    /// How long a connection may receive nothing, not even the response to a ping, before it is closed.
+    /// How long a connection may receive nothing, not even the response to a ping, before it is
+    /// closed.
     pub(crate) idle_timeout: Duration,
 }
 
 impl PeerDialer {
-    /// Opens a connection. Returns the stream, and the bytes that have already arrived on it. `responds`: the other
-    /// member may send requests as well.
+    /// Opens a connection. Returns the stream, and the bytes that have already arrived on it.
+    /// `responds`: the other member may send requests as well.
     ///
     /// # Errors
     /// The member is unreachable, or another one responds ([`UpgradeRejected`]).
@@ -123,10 +126,11 @@ impl PeerDialer {
     }
 }
 
-/// Header: the longest time in milliseconds in which the requesting member sends nothing, not even a ping.
+/// Header: the longest time in milliseconds in which the requesting member sends nothing, not even
+/// a ping.
 const IDLE_TIMEOUT_HEADER: &str = "x-metastore-silence";
-/// Header: the requesting member responds to requests over this connection, too. The value is the purpose of the
-/// connection. Earlier versions do not send the header, and do not expect requests.
+/// Header: the requesting member responds to requests over this connection, too. The value is the
+/// purpose of the connection. Earlier versions do not send the header, and do not expect requests.
 const PURPOSE_HEADER: &str = "x-metastore-answers";
 /// Upper limit of the idle timeout that another member can request.
 const MAX_IDLE_TIMEOUT: Duration = Duration::from_secs(600);

@@ -1,7 +1,8 @@
 //! One HTTP/2 connection for gRPC calls to a member, which is opened again when it has ended.
 //!
-//! Unlike tonic's channel it tells whether it is open, all waiting calls share one attempt to connect, and it does not
-//! stay with another server that has taken over the member's former address.
+//! Unlike tonic's channel it tells whether it is open, all waiting calls share one attempt to
+//! connect, and it does not stay with another server that has taken over the member's former
+//! address.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
@@ -52,7 +53,8 @@ struct Connection {
 }
 
 impl CallChannel {
-    /// `idle_timeout`: how long the connection may receive nothing before it is closed. It is served on `runtime`.
+    /// `idle_timeout`: how long the connection may receive nothing before it is closed. It is
+    /// served on `runtime`.
     pub fn new(
         connect: Connect,
         urls: Arc<ArcSwap<Vec<String>>>,
@@ -106,7 +108,8 @@ impl CallChannel {
                 }
                 State::Connecting(connecting) => connecting.clone(),
                 State::Connected(_) | State::Disconnected => {
-                    // The attempt continues when the caller gives up, because a lookup may take longer than a call.
+                    // The attempt continues when the caller gives up, because a lookup may take
+                    // longer than a call.
                     let task = self.0.runtime.spawn(self.0.clone().connect());
                     let connecting = task
                         .map(|result| result.map_err(unavailable)?)
@@ -156,7 +159,8 @@ impl Inner {
             .keep_alive_interval(self.idle_timeout / 5 * 2)
             .keep_alive_timeout(self.idle_timeout / 5 * 3)
             .keep_alive_while_idle(true)
-            // h2 counts each late response to a cancelled call as an error, and would close the connection.
+            // h2 counts each late response to a cancelled call as an error, and would close the
+            // connection.
             .max_local_error_reset_streams(None)
             .initial_stream_window_size(8 << 20)
             .initial_connection_window_size(32 << 20);
@@ -188,7 +192,8 @@ impl Service<Request<Body>> for CallChannel {
     }
 }
 
-/// Reports the innermost error, which describes what the operating system or the other side has rejected.
+/// Reports the innermost error, which describes what the operating system or the other side has
+/// rejected.
 fn unavailable(error: impl std::error::Error) -> Status {
     let mut cause: &dyn std::error::Error = &error;
     while let Some(source) = cause.source() {
@@ -210,7 +215,8 @@ mod tests {
     use super::*;
     use crate::dial::PeerStream;
 
-    /// Returns a channel whose server rejects the path `/rejected`, and the server's task for each connection.
+    /// Returns a channel whose server rejects the path `/rejected`, and the server's task for each
+    /// connection.
     fn channel() -> (CallChannel, Arc<Mutex<JoinSet<hyper::Result<()>>>>) {
         let connections = Arc::new(Mutex::new(JoinSet::new()));
         let tasks = connections.clone();

@@ -1,7 +1,8 @@
 //! Monitors whether the other members can be reached, and opens connections to those that cannot.
 //!
-//! A member that cannot open connections to this one receives nothing from it either, and cannot ask for a connection.
-//! So a follower that misses its leader's heartbeats opens the connection itself.
+//! A member that cannot open connections to this one receives nothing from it either, and cannot
+//! ask for a connection. So a follower that misses its leader's heartbeats opens the connection
+//! itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,8 +35,8 @@ fn checks(time: Duration) -> u32 {
 }
 
 impl Peers {
-    /// Uses a connection that the member `from` has opened: counts its traffic, and sends requests over it if it has a
-    /// `purpose`. Returns false while the member is not known here.
+    /// Uses a connection that the member `from` has opened: counts its traffic, and sends requests
+    /// over it if it has a `purpose`. Returns false while the member is not known here.
     pub(crate) fn accept(
         &self,
         from: u64,
@@ -54,9 +55,9 @@ impl Peers {
         true
     }
 
-    /// Checks the connections to all members; to be called every [`CHECK_INTERVAL`] while requests are sent or responses
-    /// are missing. `leader`: another member that leads, and whether it has been in contact within
-    /// the failover timeout. Returns whether no response is missing.
+    /// Checks the connections to all members; to be called every [`CHECK_INTERVAL`] while requests
+    /// are sent or responses are missing. `leader`: another member that leads, and whether it has
+    /// been in contact within the failover timeout. Returns whether no response is missing.
     pub fn check(&self, leader: Option<(u64, bool)>) -> bool {
         let mut contact_state = self.leader.lock();
         let id = leader.map(|(id, _)| id);
@@ -73,7 +74,8 @@ impl Peers {
             is_answered &= ![contact, peer.links.log.check(limit)].contains(&Contact::Unanswered);
             if let Some((_, has_contact)) = leader.filter(|(leader, _)| leader == id) {
                 contact_state.update(contact);
-                // A second connection would stay open, so a new leader first gets the time to use the existing one.
+                // A second connection would stay open, so a new leader first gets the time to use
+                // the existing one.
                 let is_new = contact_state.age < limit && peer.links.control.is_open();
                 let is_lost = !(has_contact || is_new) || contact_state.unanswered >= limit;
                 contact_state.ensure_connections(&peer.links, is_lost);
@@ -82,8 +84,8 @@ impl Peers {
         is_answered
     }
 
-    /// Returns how long requests to the leader have had no response over any connection. Zero if the leader responds,
-    /// if there was no request, or if no other member leads.
+    /// Returns how long requests to the leader have had no response over any connection. Zero if
+    /// the leader responds, if there was no request, or if no other member leads.
     pub fn leader_unanswered_for(&self) -> Duration {
         CHECK_INTERVAL * self.leader.lock().unanswered
     }
@@ -103,7 +105,8 @@ impl LeaderContact {
     fn ensure_connections(&mut self, links: &PeerLinks, is_lost: bool) {
         if !is_lost {
             self.lost = 0;
-            // The leader uses a connection that this member has opened, so it may be unable to open one for the log.
+            // The leader uses a connection that this member has opened, so it may be unable to open
+            // one for the log.
             if links.control.has_opened() && !links.log.has_opened() {
                 if self.without_log.is_multiple_of(RETRY_CHECKS) {
                     links.log.ping_or_connect();

@@ -53,7 +53,8 @@ where
         Box::pin(async move {
             match response.await {
                 Ok(response) => {
-                    // The port of a process that does not take part in raft responds with this status.
+                    // The port of a process that does not take part in raft responds with this
+                    // status.
                     if response.status() == http::StatusCode::SERVICE_UNAVAILABLE {
                         metrics.mark_unreachable();
                     } else {

@@ -1,7 +1,8 @@
 //! Keeps all links to a member open, also those that only a future leader needs.
 //!
-//! A new connection needs a name server, valid certificates and a file descriptor, and the fault that ends a leader may
-//! take these away, too. While all links are open, or the member does not respond, the task does not run.
+//! A new connection needs a name server, valid certificates and a file descriptor, and the fault
+//! that ends a leader may take these away, too. While all links are open, or the member does not
+//! respond, the task does not run.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,9 +19,11 @@ use crate::peer_metrics::PeerMetrics;
 /// The pause after an attempt, which doubles until all links are open.
 const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(3);
-/// Two members share their frame connections, so the one with the larger id waits this long for the other's.
+/// Two members share their frame connections, so the one with the larger id waits this long for the
+/// other's.
 const SECOND_MEMBER_DELAY: Duration = Duration::from_millis(250);
-/// The failed attempt that is logged. Earlier ones are usual when a member exits or gets a new address.
+/// The failed attempt that is logged. Earlier ones are usual when a member exits or gets a new
+/// address.
 const LOGGED_ATTEMPT: u32 = 4;
 
 pub(super) struct Reconnector {
@@ -89,7 +92,8 @@ impl Reconnector {
             .map_err(|error| error.to_string())
     }
 
-    /// Sends a call, because the peer port closes a connection on which no member has identified itself.
+    /// Sends a call, because the peer port closes a connection on which no member has identified
+    /// itself.
     async fn open_channel(&self, channel: &CallChannel) -> Result<(), String> {
         if channel.is_open() {
             return Ok(());

@@ -135,7 +135,8 @@ impl Member {
     }
 }
 
-/// Reads a response to its end, and returns its status. With TLS, etcd sends even an immediate error in the trailers.
+/// Reads a response to its end, and returns its status. With TLS, etcd sends even an immediate
+/// error in the trailers.
 async fn read_status(response: http::Response<Body>) -> Result<Option<Status>, Status> {
     let (head, body) = response.into_parts();
     let body = body.collect().await?;

@@ -1,7 +1,7 @@
 //! Checks the current member, and replaces it when another one is better.
 //!
-//! Guarantees: a member is only replaced by one that responds, so a slow member stays in use if no other is faster. The
-//! checks also run while no client sends requests.
+//! Guarantees: a member is only replaced by one that responds, so a slow member stays in use if no
+//! other is faster. The checks also run while no client sends requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,8 +19,8 @@ use crate::leader::LeaderState;
 const SLOW_RESPONSE_TIME: Duration = Duration::from_secs(1);
 /// Minimum time between two checks of a member.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The leader is lost if no member has had one for this time. A member waits for three election timeouts, which is as long
-/// by default.
+/// The leader is lost if no member has had one for this time. A member waits for three election
+/// timeouts, which is as long by default.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Minimum time between two warnings about an endpoint.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
@@ -65,7 +65,8 @@ impl Monitor {
         }
     }
 
-    /// Switches to another member that serves, if one responds soon. A member whose disk hangs passes health checks.
+    /// Switches to another member that serves, if one responds soon. A member whose disk hangs
+    /// passes health checks.
     async fn prefer_other_member(&self, current: &Member) {
         let mut checks = check_all(self.members.others(current));
         let found = timeout(SLOW_RESPONSE_TIME, async {
@@ -79,7 +80,8 @@ impl Monitor {
         sleep(RETRY_INTERVAL).await;
     }
 
-    /// Checks all members until one serves, or one responds while the current one does not. Switches to that one.
+    /// Checks all members until one serves, or one responds while the current one does not.
+    /// Switches to that one.
     async fn search(&mut self, current: &Arc<Member>, health: &Health) {
         let has_responded = !matches!(health, Health::Unreachable(_));
         let mut last_response = has_responded.then(Instant::now);

@@ -1,7 +1,7 @@
 //! The connections to one member for one kind of requests.
 //!
-//! Guarantees: a request does not wait for the end of another one, up to [`MAX_CONNECTIONS`] times the member's
-//! `--max-concurrent-streams`.
+//! Guarantees: a request does not wait for the end of another one, up to [`MAX_CONNECTIONS`] times
+//! the member's `--max-concurrent-streams`.
 
 use std::io;
 use std::sync::Arc;
@@ -33,13 +33,16 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long sent data may stay unacknowledged before the connection counts as lost.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Without pings, a watch would never notice that its connection is broken. Go uses TCP keepalives for this.
+/// Without pings, a watch would never notice that its connection is broken. Go uses TCP keepalives
+/// for this.
 const DEFAULT_KEEPALIVE_TIME: Duration = Duration::from_secs(30);
 const MAX_CONNECTIONS: usize = 128;
-/// h2 ends a connection if its unread small frames count for more than half of this, at 256 bytes each.
+/// h2 ends a connection if its unread small frames count for more than half of this, at 256 bytes
+/// each.
 const CONNECTION_WINDOW: u32 = 64 << 20;
 const STREAM_WINDOW: u32 = 2 << 20;
-/// With this window and this number of streams, the unread responses of all of them stay below that limit of h2.
+/// With this window and this number of streams, the unread responses of all of them stay below that
+/// limit of h2.
 const OBSERVER_WINDOW: u32 = 32 << 10;
 const MAX_OBSERVERS: usize = 100;
 /// The dialer chooses the address; requests only need a valid authority.
@@ -50,7 +53,8 @@ const AUTHORITY: &str = "members.metastore";
 pub(crate) enum Traffic {
     /// Requests that the proxy cannot repeat.
     Requests,
-    /// Requests and streams that the proxy repeats at another member. They end as soon as their member fails.
+    /// Requests and streams that the proxy repeats at another member. They end as soon as their
+    /// member fails.
     Repeatable,
     /// Streams of small responses, which are read at the pace of their clients.
     Observers,
@@ -167,7 +171,8 @@ impl Pool {
         let stream = self.dial().await.map_err(|error| status_of(&error))?;
         let handshake = self.builder.handshake(TokioIo::new(stream)).await;
         let (mut sender, mut connection) = handshake.map_err(|error| status_of(&error))?;
-        // The kernel also accepts connections for a frozen process. The member's settings precede its first response.
+        // The kernel also accepts connections for a frozen process. The member's settings precede
+        // its first response.
         let response = tokio::select! {
             response = sender.send_request(health_check()) => response,
             _ = &mut connection => return Err(Status::unavailable("connection closed")),
@@ -246,8 +251,8 @@ fn member_uri(path: PathAndQuery) -> Uri {
     uri.path_and_query(path).build().expect("valid parts")
 }
 
-/// Returns a request that needs no permission, and that a member without a leader rejects. Pings cannot replace it: etcd
-/// disconnects a client that sends more than one in five seconds.
+/// Returns a request that needs no permission, and that a member without a leader rejects. Pings
+/// cannot replace it: etcd disconnects a client that sends more than one in five seconds.
 pub(super) fn health_check() -> http::Request<Body> {
     let empty_message = Bytes::from_static(&[0; 5]);
     let mut request = http::Request::new(Body::new(Full::new(empty_message)));

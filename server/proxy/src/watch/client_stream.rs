@@ -150,7 +150,8 @@ impl ClientStream {
         Ok(())
     }
 
-    /// Returns the id of a watch that can be created, and the header of the member that has allowed it.
+    /// Returns the id of a watch that can be created, and the header of the member that has allowed
+    /// it.
     async fn check(
         &mut self,
         request: &WatchCreateRequest,
@@ -226,7 +227,8 @@ impl ClientStream {
     }
 }
 
-/// Returns a status as Go prints it. etcd's client compares this text to find out whether it has to log in again.
+/// Returns a status as Go prints it. etcd's client compares this text to find out whether it has to
+/// log in again.
 fn go_text(status: &Status) -> String {
     let code = code_name(status.code() as usize);
     let text = status.message();

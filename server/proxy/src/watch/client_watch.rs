@@ -18,10 +18,12 @@ use super::resuming::next_revision;
 use super::shared::SharedWatch;
 use crate::caller::Caller;
 
-/// A new shared watch starts at most this far in the past, so that clients that join it are not delayed.
+/// A new shared watch starts at most this far in the past, so that clients that join it are not
+/// delayed.
 const MAX_REPLAYED_REVISIONS: i64 = 1000;
-/// If a client has not taken a response after this time, its own watch at the member is closed until it has. Otherwise the
-/// unread events of slow clients would use up the memory for the queues of all watches.
+/// If a client has not taken a response after this time, its own watch at the member is closed
+/// until it has. Otherwise the unread events of slow clients would use up the memory for the queues
+/// of all watches.
 const STALL_TIMEOUT: Duration = Duration::from_millis(100);
 
 pub(super) struct ClientWatch {
@@ -134,8 +136,8 @@ impl ClientWatch {
         Ok(self.responses.send(response).await?)
     }
 
-    /// Ends the client's stream with a status. etcd's client requests a new token and resumes its watches after
-    /// `Unavailable`, but not after `Unauthenticated`.
+    /// Ends the client's stream with a status. etcd's client requests a new token and resumes its
+    /// watches after `Unavailable`, but not after `Unauthenticated`.
     async fn fail<T>(&self, status: Status) -> Result<T, Ended> {
         let status = match status.code() {
             Code::Unauthenticated => Status::unavailable(status.message()),

@@ -1,7 +1,7 @@
 //! The watch streams to the members: one for each token, with all its watches.
 //!
-//! Guarantees: a stream is always read, so a watch whose responses are not taken delays no other one. Such a watch ends
-//! when its queue is full, after the responses in it.
+//! Guarantees: a stream is always read, so a watch whose responses are not taken delays no other
+//! one. Such a watch ends when its queue is full, after the responses in it.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -77,10 +77,12 @@ struct Reservation(QueueSize, usize);
 
 /// Passes the responses of one stream to its watches.
 struct Dispatcher {
-    /// Holds at most [`MAX_CREATIONS`] creations, and one cancellation for each watch that the member has created.
+    /// Holds at most [`MAX_CREATIONS`] creations, and one cancellation for each watch that the
+    /// member has created.
     requests: mpsc::UnboundedSender<WatchRequest>,
     max_response_bytes: usize,
-    /// The watches without an id. The member responds in the order of the requests; a rejection has no id.
+    /// The watches without an id. The member responds in the order of the requests; a rejection has
+    /// no id.
     creating: VecDeque<Queue>,
     created: HashMap<i64, Queue>,
     /// Returns the id of each watch that is dropped.

@@ -1,7 +1,7 @@
 //! The latest responses of a shared watch, from which each client reads at its own pace.
 //!
-//! Guarantees limited memory: a response is dropped when there is no space for it, whether or not all clients have read
-//! it. A client that has missed responses is notified.
+//! Guarantees limited memory: a response is dropped when there is no space for it, whether or not
+//! all clients have read it. A client that has missed responses is notified.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ use tokio::time::Instant;
 const MAX_BYTES: usize = 4 << 20;
 /// Maximum size of the responses of all shared watches.
 const MAX_TOTAL_BYTES: usize = 128 << 20;
-/// After this time a response is dropped. Otherwise watches without events could use all the memory.
+/// After this time a response is dropped. Otherwise watches without events could use all the
+/// memory.
 pub(super) const MAX_AGE: Duration = Duration::from_secs(10);
 /// Memory for a response besides its encoded size.
 pub(super) const ENTRY_BYTES: usize = 256;
@@ -52,8 +53,8 @@ struct BufferedResponse {
 }
 
 impl BufferedResponse {
-    /// A response that exceeds [`MAX_BYTES`] alone does not count towards it. Otherwise even the fastest client would have to
-    /// ask the member again, which may have compacted the events.
+    /// A response that exceeds [`MAX_BYTES`] alone does not count towards it. Otherwise even the
+    /// fastest client would have to ask the member again, which may have compacted the events.
     fn oversized_bytes(&self) -> usize {
         if self.bytes > MAX_BYTES {
             self.bytes
@@ -126,8 +127,8 @@ impl RecentResponses {
         self.state.lock().has_ended
     }
 
-    /// Returns the number of the first entry for a client that has received all events before `revision`; `None` if
-    /// events that it needs were dropped.
+    /// Returns the number of the first entry for a client that has received all events before
+    /// `revision`; `None` if events that it needs were dropped.
     pub(super) fn position_of(&self, revision: i64) -> Option<u64> {
         let state = self.state.lock();
         if state.has_ended || revision < state.start {
@@ -137,7 +138,8 @@ impl RecentResponses {
         Some(state.first + state.entries.partition_point(received) as u64)
     }
 
-    /// Waits for the entry with a number. Returns `None` if it was dropped, or if the watch has ended.
+    /// Waits for the entry with a number. Returns `None` if it was dropped, or if the watch has
+    /// ended.
     pub(super) async fn wait(&self, number: u64) -> Option<Arc<WatchResponse>> {
         let mut changes = self.changes.subscribe();
         loop {

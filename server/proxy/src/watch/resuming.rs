@@ -130,7 +130,8 @@ impl ResumingWatch {
     }
 }
 
-/// Returns the first revision that the response does not cover. A response without events reports progress.
+/// Returns the first revision that the response does not cover. A response without events reports
+/// progress.
 pub(super) fn next_revision(response: &WatchResponse) -> i64 {
     let last = match response.events.last() {
         Some(event) => event.kv.as_ref().map(|kv| kv.mod_revision),
@@ -139,8 +140,8 @@ pub(super) fn next_revision(response: &WatchResponse) -> i64 {
     last.map_or(0, |revision| revision.saturating_add(1))
 }
 
-/// Returns whether the member has rejected the watch because of its token. A token can expire on one member while the watch
-/// runs at another one.
+/// Returns whether the member has rejected the watch because of its token. A token can expire on
+/// one member while the watch runs at another one.
 fn has_invalid_token(response: &WatchResponse) -> bool {
     let reason = &response.cancel_reason;
     let is_reason = |text: &&str| reason.ends_with(text);

@@ -39,7 +39,8 @@ impl SharedWatch {
             let clients = clients.clone();
             let metrics = metrics.clone();
             async move {
-                // If the watch is cancelled, each client opens its own one, and receives the reason.
+                // If the watch is cancelled, each client opens its own one, and receives the
+                // reason.
                 while let Ok(response) = receive(&mut watch, &recent).await
                     && !response.canceled
                 {

@@ -1,7 +1,9 @@
-//! Connects the state machine to openraft: applies committed entries, returns their outcomes and provides snapshots.
+//! Connects the state machine to openraft: applies committed entries, returns their outcomes and
+//! provides snapshots.
 //!
-//! Each batch of entries is applied, then published (`publish_events`), then the applied index advances, and then the
-//! waiting clients get their responses. So after a response no read or watch on this member returns older data.
+//! Each batch of entries is applied, then published (`publish_events`), then the applied index
+//! advances, and then the waiting clients get their responses. So after a response no read or watch
+//! on this member returns older data.
 
 use std::io;
 use std::sync::Arc;
@@ -32,13 +34,14 @@ use crate::types::{self, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
 type C = TypeConfig;
 
-/// Maximum number of entries that are applied before they are published. It limits how long a reader waits for new data
-/// while a long log is replayed.
+/// Maximum number of entries that are applied before they are published. It limits how long a
+/// reader waits for new data while a long log is replayed.
 const MAX_ENTRIES_PER_BATCH: usize = 64;
 
 /// An entry with more commands counts as slow.
 const MAX_INLINE_COMMANDS: usize = 512;
-/// Time after which applying yields to other tasks. Raft has only one thread, and heartbeats must not be delayed.
+/// Time after which applying yields to other tasks. Raft has only one thread, and heartbeats must
+/// not be delayed.
 const MAX_APPLY_SLICE: Duration = Duration::from_millis(2);
 
 /// Returns whether a command may take long to apply.
@@ -115,7 +118,8 @@ impl StateMachineAdapter {
         Ok(())
     }
 
-    /// Halts the member if its own files are the cause of an error. Returns any other error, which stops raft.
+    /// Halts the member if its own files are the cause of an error. Returns any other error, which
+    /// stops raft.
     #[cold]
     fn halt_if_corrupt(&self, error: io::Error) -> io::Result<()> {
         if !is_corruption(&error) {
@@ -145,7 +149,8 @@ impl StateMachineAdapter {
             .for_each(|responder| responder.send(()));
     }
 
-    /// Asserts that a received state continues the replaced one. Called before its members are published.
+    /// Asserts that a received state continues the replaced one. Called before its members are
+    /// published.
     fn assert_installed(&self, meta: &SnapshotMeta, previous_revision: i64) {
         assert_eq!(
             self.machine.applied(),
@@ -166,8 +171,8 @@ impl StateMachineAdapter {
         if let Some(pinned) = self.snapshot_cache.reusable() {
             return Ok(pinned);
         }
-        // An engine without disk space may lag behind, but its persisted state is a valid snapshot. An error would stop
-        // raft, and no entry is applied while this waits.
+        // An engine without disk space may lag behind, but its persisted state is a valid snapshot.
+        // An error would stop raft, and no entry is applied while this waits.
         let snapshot = if self.store.has_backlog() {
             self.store.persisted_snapshot()
         } else {
@@ -183,7 +188,8 @@ impl StateMachineAdapter {
     }
 }
 
-/// Lets raft continue without the effects of an entry. The log retains the entry, because the flushed position stays behind.
+/// Lets raft continue without the effects of an entry. The log retains the entry, because the
+/// flushed position stays behind.
 #[cold]
 fn skip_entry(responder: Option<ApplyResponder<C>>) {
     if let Some(responder) = responder {
@@ -403,8 +409,8 @@ impl RaftStateMachine<C> for StateMachineAdapter {
     }
 }
 
-/// Reports the position up to which the state is durable, which openraft calls building a snapshot. The flush has
-/// already been done.
+/// Reports the position up to which the state is durable, which openraft calls building a snapshot.
+/// The flush has already been done.
 pub(crate) struct FlushedSnapshotBuilder {
     flusher: Arc<StateFlusher>,
 }

@@ -1,7 +1,8 @@
-//! Makes the applied state durable and records its position, which openraft calls a snapshot of this member.
+//! Makes the applied state durable and records its position, which openraft calls a snapshot of
+//! this member.
 //!
-//! openraft treats an error of a snapshot as fatal, but a full disk is not. So the flush runs outside of openraft, can
-//! fail and be retried, and openraft is notified only after a success.
+//! openraft treats an error of a snapshot as fatal, but a full disk is not. So the flush runs
+//! outside of openraft, can fail and be retried, and openraft is notified only after a success.
 
 use std::io;
 use std::sync::Arc;
@@ -36,8 +37,9 @@ impl StateFlusher {
     /// Makes everything durable that was applied before the call. Blocks on the disk.
     ///
     /// # Errors
-    /// The engine cannot flush; what was durable before still is. Retry after [`io::ErrorKind::StorageFull`] and
-    /// [`io::ErrorKind::Interrupted`] (another state has replaced this one).
+    /// The engine cannot flush; what was durable before still is. Retry after
+    /// [`io::ErrorKind::StorageFull`] and [`io::ErrorKind::Interrupted`] (another state has
+    /// replaced this one).
     pub(crate) fn flush(&self) -> io::Result<()> {
         let engine = self.store.engine();
         self.flush_once().map_err(|error| {

@@ -57,8 +57,8 @@ impl HistoryRecorder {
         Ok(())
     }
 
-    /// Adds the entry that `machine` applies next, so that both reach the engine in one batch. `proposal` has the member that has
-    /// proposed it, and its checksum.
+    /// Adds the entry that `machine` applies next, so that both reach the engine in one batch.
+    /// `proposal` has the member that has proposed it, and its checksum.
     pub(crate) fn record(
         &self,
         machine: &mut StateMachine,

@@ -29,10 +29,11 @@ pub struct Replayed {
     pub has_lost_end: bool,
 }
 
-/// Applies the entries of `log` that `machine` does not include. `member_id` is that of their owner, if it is known.
+/// Applies the entries of `log` that `machine` does not include. `member_id` is that of their
+/// owner, if it is known.
 ///
-/// The log learns up to a second late that an entry is committed. So the entries after that point are applied too, because
-/// their clients may have a response.
+/// The log learns up to a second late that an entry is committed. So the entries after that point
+/// are applied too, because their clients may have a response.
 ///
 /// # Errors
 /// The state is corrupt, or the log belongs to another one or to a later version.

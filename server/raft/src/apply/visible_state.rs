@@ -1,4 +1,5 @@
-//! What the clients of this member can see while an entry is applied. `read/slow_entry.rs` compares it between members.
+//! What the clients of this member can see while an entry is applied. `read/slow_entry.rs` compares
+//! it between members.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -7,13 +8,15 @@ use metastore_mvcc::Store;
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::peerpb;
 
-/// Time after which a read asks the other members again, and timeout for an answer in addition to two round trips.
+/// Time after which a read asks the other members again, and timeout for an answer in addition to
+/// two round trips.
 pub(crate) const ASK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How much of the log the clients of this member can see.
 pub(crate) struct VisibleState {
     pub(crate) store: Store,
-    /// Clients can see the effects of all entries below this index. They may also see the keys of a slow entry.
+    /// Clients can see the effects of all entries below this index. They may also see the keys of a
+    /// slow entry.
     index: AtomicU64,
     /// The index after the slow entry that is being applied; 0 if there is none.
     slow_entry: AtomicU64,
@@ -23,19 +26,22 @@ pub(crate) struct VisibleState {
     pub(crate) comparison: tokio::sync::Mutex<Option<Comparison>>,
 }
 
-/// A comparison of this member's state with those that the clients of the other members can see. All waiting reads and
-/// renewals share its result, so their number does not increase the number of queries.
+/// A comparison of this member's state with those that the clients of the other members can see.
+/// All waiting reads and renewals share its result, so their number does not increase the number of
+/// queries.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Comparison {
     pub(crate) started: Instant,
-    /// The index of the last entry in this member's log at the start. Up to there it knew all members.
+    /// The index of the last entry in this member's log at the start. Up to there it knew all
+    /// members.
     pub(crate) last_log: Option<u64>,
     /// Whether no client of another member could see more than those of this one.
     pub(crate) is_newest: bool,
 }
 
 impl Comparison {
-    /// Returns whether a read can use the result, if it started at `since` and `index` was the last committed entry.
+    /// Returns whether a read can use the result, if it started at `since` and `index` was the last
+    /// committed entry.
     pub(crate) fn is_valid_for(&self, index: u64, since: Instant) -> bool {
         if self.is_newest {
             self.started >= since && self.last_log >= Some(index)
@@ -57,7 +63,8 @@ impl VisibleState {
         }
     }
 
-    /// Called before an entry is applied. A slow entry may only change what the store's revision covers.
+    /// Called before an entry is applied. A slow entry may only change what the store's revision
+    /// covers.
     pub(crate) fn entry_started(&self, index: u64, is_slow: bool) {
         if is_slow {
             self.slow_entry.store(index + 1, Ordering::Release);
@@ -77,7 +84,8 @@ impl VisibleState {
         self.index.store(applied, Ordering::Release);
     }
 
-    /// Records that this member has applied everything that the leader had committed at some time after its start.
+    /// Records that this member has applied everything that the leader had committed at some time
+    /// after its start.
     pub(crate) fn set_caught_up(&self) {
         self.has_caught_up.store(true, Ordering::Release);
     }
@@ -100,7 +108,8 @@ impl VisibleState {
     }
 }
 
-/// Returns whether all effects of a command that reads of keys can notice are covered by the store's revision.
+/// Returns whether all effects of a command that reads of keys can notice are covered by the
+/// store's revision.
 pub(crate) fn changes_only_keys(command: &Command) -> bool {
     matches!(
         command.request,

@@ -1,4 +1,5 @@
-//! Notices that the files of a running member are gone, and passes each corrupt read on to the task that confirms it.
+//! Notices that the files of a running member are gone, and passes each corrupt read on to the task
+//! that confirms it.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -61,7 +62,8 @@ impl FileCheck {
         this
     }
 
-    /// Returns whether the member has lost its files, which is final. Call it before anything is written under their paths.
+    /// Returns whether the member has lost its files, which is final. Call it before anything is
+    /// written under their paths.
     pub(crate) fn is_gone(&self) -> bool {
         let damage = &self.replica.shared.damage;
         let log = self.replica.log.wal();

@@ -1,7 +1,7 @@
 //! Confirms, counts, publishes and stores findings of corruption. Every call may block on the disk.
 //!
-//! A finding is a place that cannot be read, and ends when it can. The marker file only tells the next start where to read, so
-//! no content of it can cause a false alarm.
+//! A finding is a place that cannot be read, and ends when it can. The marker file only tells the
+//! next start where to read, so no content of it can cause a false alarm.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,7 +13,8 @@ use metastore_wal::ScrubPosition;
 
 use super::file_check::{FileCheck, Repair};
 
-/// Contains the number of a segment (u64, big-endian; 0 for none), followed by a position in the engine, if there is one.
+/// Contains the number of a segment (u64, big-endian; 0 for none), followed by a position in the
+/// engine, if there is one.
 const MARKER: &str = "DAMAGED";
 /// A member that has not replaced a file in this time needs help.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
@@ -32,7 +33,8 @@ pub(super) enum Verdict {
         is_end: bool,
     },
     Corrupt(String),
-    /// The operating system has returned an error that says nothing about the file, such as a lack of descriptors.
+    /// The operating system has returned an error that says nothing about the file, such as a lack
+    /// of descriptors.
     Unreadable(String),
 }
 

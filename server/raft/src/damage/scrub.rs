@@ -1,4 +1,5 @@
-//! The task that slowly reads the state and the log, and keeps the findings up to date. It sleeps between two passes.
+//! The task that slowly reads the state and the log, and keeps the findings up to date. It sleeps
+//! between two passes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

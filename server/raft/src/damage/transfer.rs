@@ -1,7 +1,7 @@
 //! Transfers leadership from a member with damaged files to one with less damage.
 //!
-//! Guarantees that the member keeps leading while no such voter has its log, and that equally damaged members do not pass
-//! leadership around.
+//! Guarantees that the member keeps leading while no such voter has its log, and that equally
+//! damaged members do not pass leadership around.
 
 use std::sync::Arc;
 use std::time::Duration;

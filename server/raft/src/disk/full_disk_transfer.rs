@@ -1,7 +1,7 @@
 //! Transfers leadership to a member with free disk space when the leader's disk is full.
 //!
-//! etcd's member would have exited by then. Guarantees that nothing changes if no other member has free disk space, or
-//! if the disk is full only for a moment.
+//! etcd's member would have exited by then. Guarantees that nothing changes if no other member has
+//! free disk space, or if the disk is full only for a moment.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

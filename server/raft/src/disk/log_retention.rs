@@ -35,9 +35,11 @@ const MAX_UNFLUSHED_AGE: Duration = Duration::from_secs(60);
 const RECENT_ENTRIES: u64 = 10_000;
 /// Their maximum size while all members respond.
 const RECENT_BYTES: u64 = 64 << 20;
-/// How long a follower that acknowledges nothing can postpone a purge. If its sync hangs, it rejects snapshots by then.
+/// How long a follower that acknowledges nothing can postpone a purge. If its sync hangs, it
+/// rejects snapshots by then.
 const FOLLOWER_TIMEOUT: Duration = SYNC_STALL_TIMEOUT.saturating_add(Duration::from_secs(5));
-/// For how long the requests to such a follower are abandoned. openraft can have another one ready behind the one that hangs.
+/// For how long the requests to such a follower are abandoned. openraft can have another one ready
+/// behind the one that hangs.
 const RELEASE_TIME: Duration = POLL_INTERVAL.saturating_mul(2);
 
 pub(crate) struct LogRetention {
@@ -194,8 +196,8 @@ impl LogRetention {
         updated.await.is_ok()
     }
 
-    /// openraft postpones a purge while a follower has not acknowledged the entries. This ends the wait for a follower that
-    /// is connected, but stores nothing.
+    /// openraft postpones a purge while a follower has not acknowledged the entries. This ends the
+    /// wait for a follower that is connected, but stores nothing.
     fn release_stalled_followers(&self, requested: &mut RequestedPurge) {
         if self.replica.log.purged().next_index() >= requested.end {
             return;
@@ -212,15 +214,16 @@ impl LogRetention {
         }
     }
 
-    /// Requests a purge of the entries that are durable and no longer needed. Returns the index after the last of them.
-    /// Those before `damaged_end` are not retained for followers.
+    /// Requests a purge of the entries that are durable and no longer needed. Returns the index
+    /// after the last of them. Those before `damaged_end` are not retained for followers.
     async fn purge(&self, damaged_end: Option<u64>) -> u64 {
         if self.files.is_gone() {
             return 0;
         }
         let budget = self.budget();
         let durable = self.flusher.durable().last_log_id.next_index();
-        // The log may have the only copy of a damaged value, and no follower can get a snapshot instead.
+        // The log may have the only copy of a damaged value, and no follower can get a snapshot
+        // instead.
         let is_damaged = self.replica.shared.damage.severity() >= Severity::Corrupt;
         let max_bytes = if is_damaged && !budget.is_full {
             self.max_log_bytes
@@ -295,8 +298,8 @@ struct RetentionNeeds {
 }
 
 impl RetentionNeeds {
-    /// Returns the index after the last entry to purge; 0 if there is none. The receiver of a snapshot will need the log
-    /// from `transfer` on.
+    /// Returns the index after the last entry to purge; 0 if there is none. The receiver of a
+    /// snapshot will need the log from `transfer` on.
     fn purge_end(self, transfer: Option<u64>) -> u64 {
         let unneeded = self.recent.min(self.followers.unwrap_or(self.recent));
         let end = unneeded.max(self.too_many_bytes.unwrap_or(0));

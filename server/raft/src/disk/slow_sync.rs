@@ -1,9 +1,11 @@
-//! Watches for a write to the log that does not return. The log's own thread can report it only afterwards.
+//! Watches for a write to the log that does not return. The log's own thread can report it only
+//! afterwards.
 //!
-//! If the other members keep up meanwhile, this member has stalled: it is not ready, transfers its leadership, and
-//! reports no leader.
+//! If the other members keep up meanwhile, this member has stalled: it is not ready, transfers its
+//! leadership, and reports no leader.
 //!
-//! Guarantees that nothing changes if the cluster needs this disk, or if the other disks are slow, too.
+//! Guarantees that nothing changes if the cluster needs this disk, or if the other disks are slow,
+//! too.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -62,8 +64,8 @@ async fn handle_long_sync(replica: &Replica) {
     }
 }
 
-/// Returns the other voters with quick syncs, if they are a quorum, and have continued without this member: it has not synced
-/// committed entries, or its vote for a later term.
+/// Returns the other voters with quick syncs, if they are a quorum, and have continued without this
+/// member: it has not synced committed entries, or its vote for a later term.
 async fn quorum_that_keeps_up(replica: &Replica) -> Option<BTreeSet<u64>> {
     let synced = replica.raft.watch_log_progress().get();
     let lacks_entries = replica.log.committed() > synced.and_then(|synced| synced.last_log_id);

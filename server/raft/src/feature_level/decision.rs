@@ -1,8 +1,9 @@
 //! Decides the feature level of the cluster, without I/O.
 //!
-//! Guarantees: the level is never above that of this binary, nor above the last one that a member has announced. A member
-//! that is down does not change it, even after a restart of this one: comparable indexes are needed most when a quorum
-//! is lost. A member that has never started does not count.
+//! Guarantees: the level is never above that of this binary, nor above the last one that a member
+//! has announced. A member that is down does not change it, even after a restart of this one:
+//! comparable indexes are needed most when a quorum is lost. A member that has never started does
+//! not count.
 
 use std::collections::BTreeMap;
 
@@ -41,13 +42,15 @@ impl ClusterLevel {
         self.announced.insert(id, supported);
     }
 
-    /// Records that this member has applied everything that was committed at its start. Until then its list can lack members
-    /// and their starts, so only the report of another member raises the level.
+    /// Records that this member has applied everything that was committed at its start. Until then
+    /// its list can lack members and their starts, so only the report of another member raises the
+    /// level.
     pub(super) fn set_caught_up(&mut self) {
         self.has_caught_up = true;
     }
 
-    /// Recomputes the level. `reported` is the result of another member, which may know those that are down.
+    /// Recomputes the level. `reported` is the result of another member, which may know those that
+    /// are down.
     pub(super) fn update(&mut self, others: &[Member], reported: FeatureLevel) -> FeatureLevel {
         self.announced
             .retain(|id, _| others.iter().any(|member| member.id == *id));

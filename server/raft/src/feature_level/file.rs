@@ -1,7 +1,8 @@
 //! The file with the last feature level.
 //!
-//! Members of level 1 use the same file, and only look whether it exists. So it is missing at level 0, and content that is
-//! not a number means level 1. It is not synced, because the other members correct it.
+//! Members of level 1 use the same file, and only look whether it exists. So it is missing at level
+//! 0, and content that is not a number means level 1. It is not synced, because the other members
+//! correct it.
 
 use std::path::Path;
 use std::{fs, io};

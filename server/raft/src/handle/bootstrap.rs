@@ -1,5 +1,5 @@
-//! Starts a member: an empty one bootstraps the cluster or waits for the log of an existing one, and another one
-//! continues with its log.
+//! Starts a member: an empty one bootstraps the cluster or waits for the log of an existing one,
+//! and another one continues with its log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +14,15 @@ use crate::handle::{Options, Settings};
 use crate::membership::removal::confirms_removal;
 use crate::replica::Replica;
 
-/// Minimum timeout for the Hello requests (etcd: BootstrapTimeout). Members that start at the same time wait for it.
+/// Minimum timeout for the Hello requests (etcd: BootstrapTimeout). Members that start at the same
+/// time wait for it.
 const MIN_HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 const REMOVAL_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Bootstraps the cluster on an empty member, unless it already runs.
 ///
-/// The members take turns by rank, so that they do not all campaign at the same time after a simultaneous start.
+/// The members take turns by rank, so that they do not all campaign at the same time after a
+/// simultaneous start.
 pub(crate) async fn initialize_empty_member(
     replica: &Arc<Replica>,
     runtime: &Handle,
@@ -47,7 +49,8 @@ pub(crate) async fn initialize_empty_member(
     let delay = options.settings.election * 2 * u32::try_from(rank).unwrap_or(u32::MAX);
     let initialize = async move {
         tokio::time::sleep(delay).await;
-        // Fails if this member has received a log from the others meanwhile. Then nothing is left to do.
+        // Fails if this member has received a log from the others meanwhile. Then nothing is left
+        // to do.
         if let Err(error) = raft.initialize(members).await {
             tracing::debug!(error = %error, "another member has bootstrapped the cluster");
         }
@@ -65,8 +68,8 @@ async fn is_cluster_running(options: &Options) -> Result<bool, StartError> {
     let mut is_running = false;
     for (id, response) in InitialPeers::new(options).call_all().await {
         check_peer(id, &response, options)?;
-        // A member that is initialized but finds no leader may never get one. Then this member bootstraps in its turn, with
-        // the same entry.
+        // A member that is initialized but finds no leader may never get one. Then this member
+        // bootstraps in its turn, with the same entry.
         is_running |= response.cluster_id == options.cluster_id
             && response.initialized
             && response.knows_leader;
@@ -78,8 +81,8 @@ fn knows_members(replica: &Replica) -> bool {
     replica.membership().nodes().next().is_some()
 }
 
-/// Asks the initial members whether this one was removed, until a log or a snapshot has told raft the members. From then on
-/// the prober asks those.
+/// Asks the initial members whether this one was removed, until a log or a snapshot has told raft
+/// the members. From then on the prober asks those.
 async fn poll_removal(replica: Arc<Replica>, peers: InitialPeers) {
     loop {
         tokio::time::sleep(REMOVAL_POLL_INTERVAL).await;
@@ -138,9 +141,10 @@ impl InitialPeers {
     }
 }
 
-/// Checks whether this member can form a cluster with the one that has responded. A member of another cluster will be
-/// replaced, so this one starts and waits for it (etcd: `isMemberBootstrapped` in server/etcdserver/cluster_util.go),
-/// unless that cluster knows this member's id.
+/// Checks whether this member can form a cluster with the one that has responded. A member of
+/// another cluster will be replaced, so this one starts and waits for it (etcd:
+/// `isMemberBootstrapped` in server/etcdserver/cluster_util.go), unless that cluster knows this
+/// member's id.
 fn check_peer(id: u64, response: &HelloResponse, options: &Options) -> Result<(), StartError> {
     if response.cluster_id != options.cluster_id {
         return if response.asker_known {

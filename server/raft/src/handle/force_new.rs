@@ -1,16 +1,19 @@
-//! Turns a member of a larger cluster into a cluster of one member. This recovers a cluster whose other members are
-//! permanently lost (etcd: --force-new-cluster, `NewConfigChangeEntries` of `server/etcdserver/bootstrap.go`).
+//! Turns a member of a larger cluster into a cluster of one member. This recovers a cluster whose
+//! other members are permanently lost (etcd: --force-new-cluster, `NewConfigChangeEntries` of
+//! `server/etcdserver/bootstrap.go`).
 //!
-//! Before raft runs, two entries of a new term are appended to the log: the first makes this member the only voter, the
-//! second removes the others from the table of members. The existing log is kept, committed or not. So no write that this
-//! member has acknowledged is lost, and an unacknowledged one may be applied, as after any election.
+//! Before raft runs, two entries of a new term are appended to the log: the first makes this member
+//! the only voter, the second removes the others from the table of members. The existing log is
+//! kept, committed or not. So no write that this member has acknowledged is lost, and an
+//! unacknowledged one may be applied, as after any election.
 //!
-//! The other voters may have assigned revisions that this member has not seen, so the second entry can ask for a higher
-//! revision. Applying the entry does not raise it, because earlier versions would not: this member changes its state and purges
-//! the log, and later members get a snapshot.
+//! The other voters may have assigned revisions that this member has not seen, so the second entry
+//! can ask for a higher revision. Applying the entry does not raise it, because earlier versions
+//! would not: this member changes its state and purges the log, and later members get a snapshot.
 //!
-//! Guarantees: the append is the only decision. A crash before it changes no data, and after it every start completes the
-//! remaining steps before raft runs, with or without the flag. Such a start may raise the revision a second time.
+//! Guarantees: the append is the only decision. A crash before it changes no data, and after it
+//! every start completes the remaining steps before raft runs, with or without the flag. Such a
+//! start may raise the revision a second time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -50,7 +53,8 @@ pub(super) struct Survivor<'a> {
 }
 
 impl Survivor<'_> {
-    /// Completes an interrupted attempt. Then, with `force_new`, makes this member the only one, unless it has no log.
+    /// Completes an interrupted attempt. Then, with `force_new`, makes this member the only one,
+    /// unless it has no log.
     pub(super) async fn recover(
         &mut self,
         force_new: Option<&RevisionBump>,
@@ -65,7 +69,8 @@ impl Survivor<'_> {
     }
 
     async fn append_entries(&mut self, bump: &RevisionBump, urls: &[String]) -> io::Result<()> {
-        // A crash can leave the state ahead of the log. Entries at indexes that are applied already would have no effect.
+        // A crash can leave the state ahead of the log. Entries at indexes that are applied already
+        // would have no effect.
         let applied = self.machine.applied();
         if let Some(applied) = applied.filter(|applied| applied.index >= self.log.length()) {
             self.purge(log_id(applied.term, applied.index)).await?;
@@ -122,7 +127,8 @@ impl Survivor<'_> {
     fn peer_node(&self, configured_urls: &[String]) -> PeerNode {
         let members = self.machine.view().members();
         let current = members.get(self.id);
-        // A removed member is no longer in the table, and without a URL no other member could join it.
+        // A removed member is no longer in the table, and without a URL no other member could join
+        // it.
         let peer_urls = current.map(|member| member.peer_urls.as_slice());
         let peer_urls = peer_urls.filter(|urls| !urls.is_empty());
         PeerNode {
@@ -167,7 +173,8 @@ impl Survivor<'_> {
             );
             return Ok(());
         }
-        // From here on no member can build the state from the log, even if an earlier version continues after a crash.
+        // From here on no member can build the state from the log, even if an earlier version
+        // continues after a crash.
         let term = last.committed_leader_id().term;
         self.purge(log_id(term, last.index - 1)).await?;
         self.bump_revision(bump.amount)?;
@@ -196,8 +203,8 @@ impl Survivor<'_> {
         }
     }
 
-    /// Commits and applies all entries, and flushes the state. So no former leader can replace them, and no later start finds
-    /// a removal of this member that they have undone.
+    /// Commits and applies all entries, and flushes the state. So no former leader can replace
+    /// them, and no later start finds a removal of this member that they have undone.
     async fn apply_log(&mut self) -> io::Result<()> {
         let last = self.log.last();
         self.log.save_committed(last).await?;

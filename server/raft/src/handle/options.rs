@@ -27,12 +27,14 @@ pub struct Settings {
     pub early_election: bool,
     /// Size of the log that is retained for slow followers.
     pub log_retention_bytes: u64,
-    /// Maximum size of the commands that wait for the log, so that a client that never waits for a response cannot
-    /// exhaust the memory.
+    /// Maximum size of the commands that wait for the log, so that a client that never waits for a
+    /// response cannot exhaust the memory.
     pub max_queued_bytes: usize,
-    /// Whether the disk is synced before anything is acknowledged (etcd: false with --unsafe-no-fsync).
+    /// Whether the disk is synced before anything is acknowledged (etcd: false with
+    /// --unsafe-no-fsync).
     pub fsync: bool,
-    /// How long a connection to another member may receive nothing before it is closed (etcd: --raft-read-timeout).
+    /// How long a connection to another member may receive nothing before it is closed (etcd:
+    /// --raft-read-timeout).
     pub peer_idle_timeout: Duration,
     /// An entry that takes longer to apply is logged (etcd: --warning-apply-duration).
     pub slow_apply: Duration,
@@ -44,11 +46,14 @@ pub struct Options {
     pub member_id: u64,
     /// The initial members of an empty member, including itself, by id.
     pub initial_members: BTreeMap<u64, PeerNode>,
-    /// Whether an empty member joins an existing cluster, and waits for its log instead of bootstrapping.
+    /// Whether an empty member joins an existing cluster, and waits for its log instead of
+    /// bootstrapping.
     pub joins: bool,
-    /// Set if all other members are permanently lost (etcd: --force-new-cluster). The bump applies if one of them votes.
+    /// Set if all other members are permanently lost (etcd: --force-new-cluster). The bump applies
+    /// if one of them votes.
     pub force_new: Option<RevisionBump>,
-    /// The peer URLs in the flags. With `force_new` they are used if the cluster has forgotten this member.
+    /// The peer URLs in the flags. With `force_new` they are used if the cluster has forgotten this
+    /// member.
     pub peer_urls: Vec<String>,
     /// The peer URLs that the flags give to other members, which may be long outdated.
     pub configured_urls: Vec<String>,

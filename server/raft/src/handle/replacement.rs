@@ -1,4 +1,5 @@
-//! What the repair of a member needs from raft: the condition of the others, and one entry that replaces a member.
+//! What the repair of a member needs from raft: the condition of the others, and one entry that
+//! replaces a member.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,7 +32,8 @@ pub struct Survey {
     /// Set if a quorum has confirmed this member as the leader.
     pub leader_term: Option<u64>,
     pub voters: BTreeSet<u64>,
-    /// The members that respond with the history of this one, and keep up with the log as far as it can tell.
+    /// The members that respond with the history of this one, and keep up with the log as far as it
+    /// can tell.
     pub current: BTreeSet<u64>,
     /// The members that respond with that history, and whose files need no replacement.
     pub intact: BTreeSet<u64>,
@@ -63,7 +65,8 @@ impl Replacer {
         self.replica.history.has_failed()
     }
 
-    /// Records for later starts that no client has changed that other history, so that a repair may drop it.
+    /// Records for later starts that no client has changed that other history, so that a repair may
+    /// drop it.
     pub fn record_without_writes(&self) -> std::io::Result<()> {
         self.replica.history.record_without_writes()
     }
@@ -111,7 +114,8 @@ impl Replacer {
         survey
     }
 
-    /// Gives the peer URLs of a member to a new id, if this member still leads in `term`. Returns whether that is applied.
+    /// Gives the peer URLs of a member to a new id, if this member still leads in `term`. Returns
+    /// whether that is applied.
     pub async fn replace(&self, term: u64, old: &Member, new_id: u64) -> bool {
         let proposal = Proposal::without_client(replacement(old, new_id).map(command));
         let appended = append(&self.replica.raft, proposal, term);
@@ -119,8 +123,9 @@ impl Replacer {
         self.replica.shared.members().get(new_id).is_some()
     }
 
-    /// Stops this member, whose peer URLs `sender` lists under a newer id, so that no other request reaches it. A member that an
-    /// administrator has restored, or may have because it is the sole voter, is judged by its history.
+    /// Stops this member, whose peer URLs `sender` lists under a newer id, so that no other request
+    /// reaches it. A member that an administrator has restored, or may have because it is the sole
+    /// voter, is judged by its history.
     pub fn report_replaced(&self, sender: u64, mut history: HistoryReport) {
         if self.replica.is_sole_voter() || self.replica.is_restored_without(&history) {
             history.members.push(self.replica.shared.member_id);
@@ -132,8 +137,9 @@ impl Replacer {
     }
 }
 
-/// Returns commands that all released members know, and that add `new_id` only if `old` is still a member. If it is, the first
-/// two fail, because its URLs are taken. Otherwise they use up the new id, and the second addition fails.
+/// Returns commands that all released members know, and that add `new_id` only if `old` is still a
+/// member. If it is, the first two fail, because its URLs are taken. Otherwise they use up the new
+/// id, and the second addition fails.
 fn replacement(old: &Member, new_id: u64) -> [Request; 6] {
     let add = || {
         Request::MemberAdd(MemberAdd {

@@ -129,7 +129,8 @@ impl RaftHandle {
     }
 }
 
-/// Opens the log and starts openraft. Also returns the parts that the retention of the log shares with it.
+/// Opens the log and starts openraft. Also returns the parts that the retention of the log shares
+/// with it.
 async fn open_replica(
     options: &Options,
     mut machine: StateMachine,
@@ -220,7 +221,8 @@ fn other(error: impl std::fmt::Display) -> StartError {
     StartError::Other(error.to_string())
 }
 
-/// Returns how long a connection may receive nothing. The response to a ping must fit in, at any usable distance.
+/// Returns how long a connection may receive nothing. The response to a ping must fit in, at any
+/// usable distance.
 fn idle_timeout(options: &Options) -> Duration {
     let settings = &options.settings;
     settings.peer_idle_timeout.max(settings.election * 2)
@@ -253,7 +255,8 @@ fn peers(options: &Options, process: &OwnProcess, timeouts: Timeouts, runtime: &
     Peers::new(local, connect, times, runtime.clone())
 }
 
-/// Opens the log that belongs to the state of `machine`, and forces a new cluster if that was requested.
+/// Opens the log that belongs to the state of `machine`, and forces a new cluster if that was
+/// requested.
 async fn open_log(
     options: &Options,
     machine: &mut StateMachine,
@@ -360,7 +363,8 @@ fn config(cluster_id: u64, times: Timeouts) -> Result<Config, openraft::ConfigEr
         heartbeat_interval: millis(times.call_timeout),
         // The timeout of a vote and of a leadership transfer, which include a sync.
         election_timeout_min: millis(times.request_timeout),
-        // How long a leader accepts writes after it has sent the last heartbeat that a quorum acknowledged.
+        // How long a leader accepts writes after it has sent the last heartbeat that a quorum
+        // acknowledged.
         election_timeout_max: millis(times.request_timeout + times.heartbeat),
         // With a full channel the core would neither vote nor append while a slow entry is applied.
         state_machine_channel_size: Some(1 << 20),
@@ -369,7 +373,8 @@ fn config(cluster_id: u64, times: Timeouts) -> Result<Config, openraft::ConfigEr
         replication_lag_threshold: u64::MAX,
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        // A leader must survive a follower that has lost entries, also if `rpc/network.rs` cannot tell.
+        // A leader must survive a follower that has lost entries, also if `rpc/network.rs` cannot
+        // tell.
         allow_log_reversion: Some(true),
         enable_leader_restore: Some(false),
         ..Config::default()

@@ -1,5 +1,5 @@
-//! Chains the checksums of the applied entries. A new chain begins with each term, so members that have begun to record at
-//! different entries have comparable chains after the next election.
+//! Chains the checksums of the applied entries. A new chain begins with each term, so members that
+//! have begun to record at different entries have comparable chains after the next election.
 
 use metastore_proto::peerpb::{Checkpoint, History, HistoryRun};
 use metastore_state_machine::LogPosition;
@@ -7,7 +7,8 @@ use prost::Message;
 
 /// Maximum number of runs. The first one is always kept, because it tells how the history began.
 pub(super) const MAX_RUNS: usize = 100;
-/// Maximum number of switched members. The oldest is dropped, and is added again with its next proposal.
+/// Maximum number of switched members. The oldest is dropped, and is added again with its next
+/// proposal.
 pub(super) const MAX_SWITCHED_MEMBERS: usize = 32;
 /// Number of entries between the newest checkpoints. The distance grows with the age.
 const CHECKPOINT_INTERVAL: u64 = 16;
@@ -18,12 +19,13 @@ pub(crate) struct Link {
     pub(crate) position: LogPosition,
     /// The revision of the store before the entry.
     pub(crate) revision: i64,
-    /// The checksum of the encoded batch, if a running member has proposed it. The batch contains a random sequence number.
-    /// Each member encodes the other entries itself.
+    /// The checksum of the encoded batch, if a running member has proposed it. The batch contains a
+    /// random sequence number. Each member encodes the other entries itself.
     pub(crate) proposal: Option<u32>,
 }
 
-/// Returns the history of a state that is imported from etcd. Its first run has the term of etcd's last applied entry.
+/// Returns the history of a state that is imported from etcd. Its first run has the term of etcd's
+/// last applied entry.
 pub(crate) fn imported(applied: LogPosition) -> History {
     let mut history = History {
         is_imported: true,
@@ -33,7 +35,8 @@ pub(crate) fn imported(applied: LogPosition) -> History {
     history
 }
 
-/// Returns the history of a state from its two rows. An earlier version may have applied entries without updating them.
+/// Returns the history of a state from its two rows. An earlier version may have applied entries
+/// without updating them.
 pub(crate) fn decode(rows: [Option<Vec<u8>>; 2], applied: Option<LogPosition>) -> History {
     let [earlier, current] = rows;
     let earlier = earlier.and_then(|row| History::decode(&row[..]).ok());
@@ -62,8 +65,9 @@ pub(crate) fn encode_earlier_runs(history: &History) -> Vec<u8> {
     row.encode_to_vec()
 }
 
-/// Returns whether the history may have begun in etcd, and does not show yet that this member runs MetaStore. Earlier
-/// versions do not mark their imports, so any history that is not recorded from its first entry counts.
+/// Returns whether the history may have begun in etcd, and does not show yet that this member runs
+/// MetaStore. Earlier versions do not mark their imports, so any history that is not recorded from
+/// its first entry counts.
 pub(crate) fn lacks_switch(history: &History, member_id: u64) -> bool {
     history.runs.first().is_some_and(|run| run.start > 0)
         && !history.switched_members.contains(&member_id)
@@ -101,7 +105,8 @@ pub(crate) fn extend(history: &mut History, link: Link) -> HistoryRun {
         run.first_proposal = run.first_proposal.or(run.last_proposal);
     }
     if run.end.is_multiple_of(CHECKPOINT_INTERVAL) {
-        // A multiple of 2^n stays for 4 * 2^n entries, so a member that lags has some of the same checkpoints.
+        // A multiple of 2^n stays for 4 * 2^n entries, so a member that lags has some of the same
+        // checkpoints.
         let is_recent = |old: &Checkpoint| {
             let age = run.end.saturating_sub(old.end);
             age.unbounded_shr(old.end.trailing_zeros()) < 4

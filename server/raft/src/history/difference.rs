@@ -27,7 +27,8 @@ pub(crate) enum Difference {
     Members,
 }
 
-/// Returns how the applied entries of two members differ; none if they are equal as far as both have recorded them.
+/// Returns how the applied entries of two members differ; none if they are equal as far as both
+/// have recorded them.
 pub(crate) fn find(one: &HistoryReport, other: &HistoryReport) -> Option<Difference> {
     if !is_same_origin(one.origin, other.origin) || has_other_content(one, other) {
         return Some(Difference::Origin);
@@ -112,8 +113,9 @@ pub(crate) fn lacks(report: &HistoryReport, entry: LogId) -> bool {
     presence(report, entry) != Presence::NotMissing
 }
 
-/// Returns whether `other` has a proposal of MetaStore in a term that etcd has reached in `imported`. In one history, all
-/// terms of etcd come before those of MetaStore. An import has no checksums that could show the difference.
+/// Returns whether `other` has a proposal of MetaStore in a term that etcd has reached in
+/// `imported`. In one history, all terms of etcd come before those of MetaStore. An import has no
+/// checksums that could show the difference.
 fn has_etcd_continued(imported: &History, other: &History) -> bool {
     let etcd = imported.runs.first().filter(|_| imported.is_imported);
     let metastore = other.runs.iter().find(|run| run.first_proposal.is_some());

@@ -17,7 +17,8 @@ pub struct KnownHistory {
 }
 
 impl KnownHistory {
-    /// Returns how this history differs from another member's. If that one `is_complete`, it must also have all of this one.
+    /// Returns how this history differs from another member's. If that one `is_complete`, it must
+    /// also have all of this one.
     pub fn find_difference(&self, other: &HistoryReport, is_complete: bool) -> Option<String> {
         if self.is_diverged {
             return Some("this member has committed entries apart from its cluster".to_owned());

@@ -1,5 +1,5 @@
-//! The file that keeps a member from starting after another one has shown that it has lost data. Without it, the member
-//! would run again whenever that one is down.
+//! The file that keeps a member from starting after another one has shown that it has lost data.
+//! Without it, the member would run again whenever that one is down.
 
 use std::path::Path;
 use std::{fs, io};
@@ -9,10 +9,12 @@ use metastore_engine::replace_file;
 use crate::error::{DataState, Failure};
 
 const FILE: &str = "OUTDATED";
-/// The lost index of a founder that has started again with an empty directory, and has accepted no write.
+/// The lost index of a founder that has started again with an empty directory, and has accepted no
+/// write.
 pub(crate) const EVERYTHING: u64 = u64::MAX;
 
-/// Saves the reason. `lost_index` is an acknowledged entry that the log lacks; none if the member has entries of its own.
+/// Saves the reason. `lost_index` is an acknowledged entry that the log lacks; none if the member
+/// has entries of its own.
 pub(crate) fn save(directory: &Path, lost_index: Option<u64>, reason: &str) -> io::Result<()> {
     let index = lost_index.map_or_else(String::new, |index| index.to_string());
     let file = directory.join(FILE);
@@ -20,7 +22,8 @@ pub(crate) fn save(directory: &Path, lost_index: Option<u64>, reason: &str) -> i
     replace_file(&file, &file.with_extension("new"), content.as_bytes())
 }
 
-/// Returns why the member must not start. Deletes the file if the lost entries are back, or if `is_forced`.
+/// Returns why the member must not start. Deletes the file if the lost entries are back, or if
+/// `is_forced`.
 pub(crate) fn check(
     directory: &Path,
     log_length: u64,

@@ -1,4 +1,5 @@
-//! Decides from the reports of other members whether this one works with them, and whether it must stop.
+//! Decides from the reports of other members whether this one works with them, and whether it must
+//! stop.
 //!
 //! Guarantees: of two quorums, at most one stops, and only for a leader that knows all its started
 //! members and more. A candidate gets no vote if it lacks an entry that another member is known to
@@ -38,7 +39,8 @@ pub(crate) enum Verdict {
     Reject(Difference),
     /// This member stops: it has no data, but has run before.
     Emptied,
-    /// This member stops: it is the only voter in its own data, which is not the newest of its cluster.
+    /// This member stops: it is the only voter in its own data, which is not the newest of its
+    /// cluster.
     Outdated(Difference),
     /// This member stops: the sender leads a quorum with another history.
     Diverged(Difference),
@@ -50,7 +52,8 @@ pub(crate) enum Verdict {
 #[derive(Debug)]
 pub(crate) struct PeerReports {
     peers: BTreeMap<u64, Peer>,
-    /// How long a leader with another history must keep its quorum. One that has lost it does not know at once.
+    /// How long a leader with another history must keep its quorum. One that has lost it does not
+    /// know at once.
     confirmation_time: Duration,
 }
 
@@ -92,7 +95,8 @@ impl PeerReports {
         if (peer.local_state_id, peer.report.state_id) != (local.report.state_id, report.state_id) {
             *peer = Peer::default();
         }
-        // The checkpoint that has proved a difference expires, but the difference stays as long as both states do.
+        // The checkpoint that has proved a difference expires, but the difference stays as long as
+        // both states do.
         let known = peer.difference.filter(|known| match known {
             // A former leader of this history soon notices that it has no quorum.
             Difference::Term(_) => report.is_leader && vote.is_none(),
@@ -161,8 +165,9 @@ impl PeerReports {
     }
 }
 
-/// Checks raft's own guarantees, which openraft takes for granted: a term has one leader, and that has all entries that
-/// were committed before. A new leader has not applied anything yet that could show a difference.
+/// Checks raft's own guarantees, which openraft takes for granted: a term has one leader, and that
+/// has all entries that were committed before. A new leader has not applied anything yet that could
+/// show a difference.
 fn check_leader(local: &Local, vote: Vote, report: &HistoryReport) -> Option<Difference> {
     let term = vote.leader_id.term;
     if report.is_leader && local.committed.is_some_and(|entry| entry.term > term) {
@@ -191,7 +196,8 @@ fn is_stranger(local: &Local, id: u64, report: &HistoryReport) -> bool {
     local.voters == [local.id] && local.has_replayed && !is_known && report.origin.is_some()
 }
 
-/// Returns whether a sender with another history proves that this member, the only voter in its own data, has lost data.
+/// Returns whether a sender with another history proves that this member, the only voter in its own
+/// data, has lost data.
 fn is_outdated(local: &Local, id: u64, report: &HistoryReport, found: Difference) -> bool {
     let is_proof = is_stranger(local, id, report)
         || match found {

@@ -1,9 +1,10 @@
 //! Decides when the leadership and the connections are checked.
 //!
-//! A timer wakes the thread for each check, which would be most of the work of an idle member. So while only heartbeats
-//! are exchanged, the checks follow these.
+//! A timer wakes the thread for each check, which would be most of the work of an idle member. So
+//! while only heartbeats are exchanged, the checks follow these.
 //!
-//! Guarantees: after a request, a missing response or two missing heartbeats, a check is due in each [`CHECK_INTERVAL`].
+//! Guarantees: after a request, a missing response or two missing heartbeats, a check is due in
+//! each [`CHECK_INTERVAL`].
 
 use std::time::{Duration, Instant};
 
@@ -83,7 +84,8 @@ impl CheckTimer {
 mod tests {
     use super::*;
 
-    /// Returns the times of the checks in the first 500 ms. Responses are missing from `unanswered_from` on.
+    /// Returns the times of the checks in the first 500 ms. Responses are missing from
+    /// `unanswered_from` on.
     fn checks(heartbeats: &[u64], requests: &[u64], unanswered_from: u64) -> Vec<u64> {
         let started = Instant::now();
         let mut timer = CheckTimer::new(Duration::from_millis(100), started);

@@ -10,7 +10,8 @@ use crate::types::Vote;
 pub(super) struct Contacts {
     leader: Option<Instant>,
     has_leader_exited: bool,
-    /// The vote of a leader without a quorum, and the arrivals of the first and the last heartbeat that have said so.
+    /// The vote of a leader without a quorum, and the arrivals of the first and the last heartbeat
+    /// that have said so.
     without_quorum: Option<(Vote, Range<Instant>)>,
     /// The last term that this member has led, to which `followers` belongs.
     term: u64,
@@ -37,7 +38,8 @@ impl Contacts {
         self.without_quorum = lacks_quorum.then_some((vote, since..now));
     }
 
-    /// Returns for how long all heartbeats of the leader with this vote have said that it lacks a quorum.
+    /// Returns for how long all heartbeats of the leader with this vote have said that it lacks a
+    /// quorum.
     pub(super) fn time_without_quorum(&self, vote: Vote) -> Duration {
         self.reports_of(vote)
             .map_or(Duration::ZERO, |times| times.end - times.start)
@@ -68,7 +70,8 @@ impl Contacts {
         self.leader.map_or(Duration::MAX, |last| now - last)
     }
 
-    /// Returns the time since a follower last responded to the leader of `term`; the maximum if it never did.
+    /// Returns the time since a follower last responded to the leader of `term`; the maximum if it
+    /// never did.
     pub(super) fn follower_age(&self, now: Instant, term: u64, id: u64) -> Duration {
         let last = self.followers.get(&id).filter(|_| term == self.term);
         last.map_or(Duration::MAX, |last| now - *last)

@@ -1,11 +1,14 @@
-//! Decides when this member campaigns. openraft's own timer is off, because its timeouts do not grow with the delays.
+//! Decides when this member campaigns. openraft's own timer is off, because its timeouts do not
+//! grow with the delays.
 //!
-//! A voter without a leader polls the other voters. It campaigns when a quorum has no leader either and would accept
-//! its log; this is the pre-vote. Members with longer logs, and then those with smaller ids, go first.
+//! A voter without a leader polls the other voters. It campaigns when a quorum has no leader either
+//! and would accept its log; this is the pre-vote. Members with longer logs, and then those with
+//! smaller ids, go first.
 //!
-//! Guarantees: a leader that is in contact with a quorum is not disturbed, because every member of a quorum must have
-//! lost it first. Each wait includes the measured durations of round trips and syncs, and grows after failed elections,
-//! so an election gets the time that it needs (docs/decisions/0042-elections-after-a-lost-leader.md).
+//! Guarantees: a leader that is in contact with a quorum is not disturbed, because every member of
+//! a quorum must have lost it first. Each wait includes the measured durations of round trips and
+//! syncs, and grows after failed elections, so an election gets the time that it needs
+//! (docs/decisions/0042-elections-after-a-lost-leader.md).
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -22,8 +25,8 @@ use crate::types::{LogId, Vote};
 const POLLS_PER_HEARTBEAT: u32 = 5;
 /// Heartbeat intervals for which this member waits for each voter that goes first.
 const TURN_HEARTBEAT_INTERVALS: u32 = 3;
-/// Heartbeat intervals for which a restarted member waits for a leader: one until its next heartbeat, and one for its
-/// connection.
+/// Heartbeat intervals for which a restarted member waits for a leader: one until its next
+/// heartbeat, and one for its connection.
 const RESTART_HEARTBEAT_INTERVALS: u32 = 2;
 /// The wait for the result of an election doubles with each failed one, up to this many times.
 const MAX_DOUBLINGS: u64 = 2;
@@ -43,7 +46,8 @@ pub(super) struct Elections {
     first: Option<(Instant, Vote)>,
     /// Whether this member has neither voted nor heard from a leader since its start.
     is_restart: bool,
-    /// The term in which this member last knew a leader. Each later one has had a failed election, or has an open one.
+    /// The term in which this member last knew a leader. Each later one has had a failed election,
+    /// or has an open one.
     led_term: u64,
     /// The vote and the membership to which `phase` belongs.
     situation: Option<(Vote, Option<LogId>)>,
@@ -52,10 +56,12 @@ pub(super) struct Elections {
 
 enum Phase {
     Idle,
-    /// An election that is in progress, or a leader that this member does not know yet, has time until then.
+    /// An election that is in progress, or a leader that this member does not know yet, has time
+    /// until then.
     Waiting(Instant),
     Polling(PreVote),
-    /// openraft was asked for an election. If the vote has not changed by then, the campaign begins again.
+    /// openraft was asked for an election. If the vote has not changed by then, the campaign begins
+    /// again.
     Electing(Instant),
 }
 
@@ -174,7 +180,8 @@ impl Elections {
         }
     }
 
-    /// Returns the first phase of a campaign. `start_end` is an election timeout after the start of this member.
+    /// Returns the first phase of a campaign. `start_end` is an election timeout after the start of
+    /// this member.
     fn begin(
         &mut self,
         now: Instant,
@@ -237,8 +244,8 @@ impl Elections {
 }
 
 impl PreVote {
-    /// Finds out whether a quorum would vote for this member. If most members have just started, they do not know their
-    /// leader yet; so during a start no member at all may know one.
+    /// Finds out whether a quorum would vote for this member. If most members have just started,
+    /// they do not know their leader yet; so during a start no member at all may know one.
     fn count(&mut self, now: Instant, observed: &Observation, is_starting: bool) {
         let would_vote = |answer: Answer| !answer.knows_leader && answer.log.is_le();
         let agrees = |id| {
@@ -307,7 +314,8 @@ impl PreVote {
     }
 }
 
-/// Returns the time for the syncs and the messages of one vote. The other member's disk is assumed to be like this one.
+/// Returns the time for the syncs and the messages of one vote. The other member's disk is assumed
+/// to be like this one.
 fn vote_time(observed: &Observation, round_trip: Duration) -> Duration {
     (round_trip + observed.sync_time) * 2
 }

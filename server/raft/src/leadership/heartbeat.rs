@@ -1,8 +1,8 @@
-//! Decides whether a follower acknowledges a heartbeat without openraft, which does not respond while it truncates its
-//! log, installs a snapshot or waits for the first sync of a term.
+//! Decides whether a follower acknowledges a heartbeat without openraft, which does not respond
+//! while it truncates its log, installs a snapshot or waits for the first sync of a term.
 //!
-//! Guarantees: a follower acknowledges a heartbeat only if it has voted in no later term, which is all that a
-//! linearizable read needs (docs/decisions/0057-slow-is-not-dead.md).
+//! Guarantees: a follower acknowledges a heartbeat only if it has voted in no later term, which is
+//! all that a linearizable read needs (docs/decisions/0057-slow-is-not-dead.md).
 
 use openraft::raft::AppendEntriesRequest;
 

@@ -13,9 +13,11 @@ pub(crate) struct Observation {
     pub(crate) raft: RaftView,
     /// The last vote in the log, which may not be durable yet.
     pub(crate) saved_vote: Option<Vote>,
-    /// The time since this member sent the last request that a quorum has acknowledged; the maximum if there is none.
+    /// The time since this member sent the last request that a quorum has acknowledged; the maximum
+    /// if there is none.
     pub(crate) quorum_ack_age: Duration,
-    /// For how long the checks of the connections have found requests to the leader without a response.
+    /// For how long the checks of the connections have found requests to the leader without a
+    /// response.
     pub(crate) leader_unanswered_for: Duration,
     /// The longest round trip to a member that responds.
     pub(crate) round_trip: Duration,
@@ -75,7 +77,8 @@ impl RaftView {
         self.is_leading() && self.membership.nodes().all(|(id, _)| *id == self.member_id)
     }
 
-    /// Returns whether this member may campaign. One whose removal is not committed may be the only one that can lead.
+    /// Returns whether this member may campaign. One whose removal is not committed may be the only
+    /// one that can lead.
     pub(super) fn is_eligible(&self) -> bool {
         let memberships = [&self.membership, &self.committed_membership].into_iter();
         let mut configs = memberships.flat_map(|stored| stored.get_joint_config());
@@ -87,8 +90,8 @@ impl RaftView {
         self.is_quorum(|id| id == self.member_id)
     }
 
-    /// Returns whether the members for which `agrees` returns true are a quorum, in both halves of a membership change
-    /// in progress.
+    /// Returns whether the members for which `agrees` returns true are a quorum, in both halves of
+    /// a membership change in progress.
     pub(crate) fn is_quorum(&self, agrees: impl Fn(u64) -> bool) -> bool {
         let mut configs = self.membership.get_joint_config().iter();
         configs.all(|voters| voters.iter().filter(|id| agrees(**id)).count() > voters.len() / 2)

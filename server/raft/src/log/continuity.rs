@@ -27,8 +27,9 @@ pub(crate) fn check_start(
 
 /// Returns whether a state proves that its log has lost durable records.
 ///
-/// A crash can leave a state ahead of its log, because a member applies what others have committed. But a sole voter commits
-/// only what it has synced, and every member syncs a vote before it applies anything of that term.
+/// A crash can leave a state ahead of its log, because a member applies what others have committed.
+/// But a sole voter commits only what it has synced, and every member syncs a vote before it
+/// applies anything of that term.
 pub(crate) fn has_lost_end(
     log: &LogSummary,
     applied: Option<LogPosition>,
@@ -44,8 +45,8 @@ pub(crate) fn has_lost_end(
     })
 }
 
-/// Returns whether the log has another entry in the place of the last proposal of a state. `read` returns the entry at an
-/// index, or a later one, if it can.
+/// Returns whether the log has another entry in the place of the last proposal of a state. `read`
+/// returns the entry at an index, or a later one, if it can.
 pub(crate) fn has_other_history(
     log: &LogSummary,
     machine: &StateMachine,

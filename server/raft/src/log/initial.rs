@@ -1,8 +1,9 @@
 //! Creates the log of a member that starts with an existing state.
 //!
-//! After a restore, or with the data of another store, every member gets the same state, and a log that is purged up to
-//! [`INITIAL_LOG_POSITION`], which the state includes. So the leader sends the state to members that join later or have
-//! lost their disk. A member that continues the log of an etcd also gets the entries after its state.
+//! After a restore, or with the data of another store, every member gets the same state, and a log
+//! that is purged up to [`INITIAL_LOG_POSITION`], which the state includes. So the leader sends the
+//! state to members that join later or have lost their disk. A member that continues the log of an
+//! etcd also gets the entries after its state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -33,12 +34,12 @@ pub fn encode_initial_membership(members: &BTreeMap<u64, PeerNode>) -> Result<Ve
     encode_membership_at(INITIAL_LOG_POSITION, voters, members)
 }
 
-/// Encodes raft's membership for a member that continues another program's log after `position`. Members that are not
-/// voters are learners.
+/// Encodes raft's membership for a member that continues another program's log after `position`.
+/// Members that are not voters are learners.
 ///
-/// The members of a cluster can start with different memberships, of which one is a step behind. So the first leader has to
-/// write its own to the log before it changes the voters. It does this because the URLs are listed twice here: it replaces
-/// them by those in the table of members.
+/// The members of a cluster can start with different memberships, of which one is a step behind. So
+/// the first leader has to write its own to the log before it changes the voters. It does this
+/// because the URLs are listed twice here: it replaces them by those in the table of members.
 ///
 /// # Errors
 /// There are no members, or a voter is not a member.
@@ -72,8 +73,8 @@ fn encode_membership_at(
     Ok(types::encode_stored_membership(&stored))
 }
 
-/// Creates the log of such a member in an empty directory, durable on return. `vote_for` is one of the members, and
-/// must be the same on all.
+/// Creates the log of such a member in an empty directory, durable on return. `vote_for` is one of
+/// the members, and must be the same on all.
 ///
 /// # Errors
 /// As for [`Wal::open`].
@@ -95,7 +96,8 @@ pub struct ContinuedLog {
     pub applied: LogPosition,
     /// The newest term that the member knows.
     pub term: u64,
-    /// The member that got this one's vote in this term. An id that no member has prevents a vote in the term.
+    /// The member that got this one's vote in this term. An id that no member has prevents a vote
+    /// in the term.
     pub vote_for: u64,
     /// The last entry that is known to be committed, if it is after `applied`.
     pub committed: Option<LogPosition>,

@@ -1,7 +1,7 @@
 //! openraft's log storage, based on [`metastore_wal`].
 //!
-//! Guarantees that openraft's core waits for the disk only to save a vote, to truncate, or if too many entries are
-//! pending.
+//! Guarantees that openraft's core waits for the disk only to save a vote, to truncate, or if too
+//! many entries are pending.
 
 mod stream;
 
@@ -48,7 +48,8 @@ impl From<LogEntry> for Entry {
     }
 }
 
-/// The index after the last entry that the engine has flushed. A log without an engine has no limit.
+/// The index after the last entry that the engine has flushed. A log without an engine has no
+/// limit.
 #[derive(Debug)]
 pub(crate) struct PurgeLimit(AtomicU64);
 
@@ -70,7 +71,8 @@ impl PurgeLimit {
 #[derive(Debug, Clone)]
 pub struct LogStore {
     wal: Wal<LogEntry>,
-    /// The index after the last entry with a membership that raft has appended since the start; 0 if there is none.
+    /// The index after the last entry with a membership that raft has appended since the start; 0
+    /// if there is none.
     membership_end: Arc<AtomicU64>,
     purge_limit: Arc<PurgeLimit>,
 }
@@ -108,8 +110,8 @@ impl LogStore {
         self.wal.retained_bytes()
     }
 
-    /// Returns the index up to which the log can be purged so that about `bytes` of it are retained; none if it is not
-    /// longer.
+    /// Returns the index up to which the log can be purged so that about `bytes` of it are
+    /// retained; none if it is not longer.
     #[must_use]
     pub fn purge_index_for(&self, bytes: u64) -> Option<u64> {
         self.wal.purge_index_for(bytes)
@@ -120,8 +122,8 @@ impl LogStore {
         self.last().next_index()
     }
 
-    /// Returns the index after the last entry with a membership that raft has appended since the start; 0 if there is none.
-    /// It changes before a new member can receive anything.
+    /// Returns the index after the last entry with a membership that raft has appended since the
+    /// start; 0 if there is none. It changes before a new member can receive anything.
     pub(crate) fn membership_end(&self) -> u64 {
         self.membership_end.load(Ordering::Acquire)
     }
@@ -236,7 +238,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             member: vote.leader_id.voted_for,
             granted: vote.committed,
         };
-        // After a crash it does not matter whether a vote was granted, and the next entry is written after it anyway.
+        // After a crash it does not matter whether a vote was granted, and the next entry is
+        // written after it anyway.
         let is_same = |saved: wal::Vote| (saved.term, saved.member) == (vote.term, vote.member);
         if vote.granted && self.wal.vote().is_some_and(is_same) {
             return Ok(self.wal.save_granted_vote(vote)?);
@@ -282,8 +285,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         self.wal.truncate_after(last_log_id.map(position))?;
-        // A snapshot that is installed next becomes durable immediately. The truncated entries must not reappear after
-        // it.
+        // A snapshot that is installed next becomes durable immediately. The truncated entries must
+        // not reappear after it.
         self.wait_until_durable().await
     }
 
@@ -317,8 +320,9 @@ impl LogReader {
 }
 
 impl RaftLogReader<TypeConfig> for LogReader {
-    /// Returns a placeholder for each proposal. openraft collects this stream before it applies the first entry, which would
-    /// keep a backlog of any size in memory. The state machine's adapter reads the proposals when it needs them.
+    /// Returns a placeholder for each proposal. openraft collects this stream before it applies the
+    /// first entry, which would keep a backlog of any size in memory. The state machine's adapter
+    /// reads the proposals when it needs them.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -355,8 +359,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
             wal.read_limited(start..end, MAX_READ_BYTES)
         });
         match read.await {
-            // Only replication reads here. An error would stop raft; without entries it tries again, until another member leads
-            // or the damaged segment is purged.
+            // Only replication reads here. An error would stop raft; without entries it tries
+            // again, until another member leads or the damaged segment is purged.
             Err(error) if is_corruption(&error) => {
                 tracing::warn!(%error, "failed to read entries for a follower; retrying");
                 Box::pin(tokio::time::sleep(RETRY_INTERVAL)).await;
@@ -406,7 +410,8 @@ impl wal::Entry for LogEntry {
     fn encode(&self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(&types::encode_entry(&self.0));
         if let EntryPayload::Normal(proposal) = &self.0.payload {
-            // The bytes are in this processor's cache, and the proposal keeps the result for raft's thread.
+            // The bytes are in this processor's cache, and the proposal keeps the result for raft's
+            // thread.
             proposal.checksum();
         }
     }

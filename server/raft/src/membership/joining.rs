@@ -20,7 +20,8 @@ pub struct ExistingCluster {
     pub is_newest: bool,
 }
 
-/// Asks the members at `peer_urls`, one after another, for their cluster. Returns none if no member responds.
+/// Asks the members at `peer_urls`, one after another, for their cluster. Returns none if no member
+/// responds.
 pub async fn fetch_existing_cluster(
     connect: &Connect,
     peer_urls: &[String],

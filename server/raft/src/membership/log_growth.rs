@@ -1,21 +1,23 @@
 //! Stores the recent lengths of the log, to look up the length at an earlier time.
 //!
-//! On a slow connection some entries are always in flight, so a new member never has the whole log. It has caught up when
-//! it has all entries that the log had at that earlier time.
+//! On a slow connection some entries are always in flight, so a new member never has the whole log.
+//! It has caught up when it has all entries that the log had at that earlier time.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 #[derive(Debug, Default)]
 pub(crate) struct LogGrowth {
-    /// Lengths that are newer than the requested age, each with the time at which the log reached it.
+    /// Lengths that are newer than the requested age, each with the time at which the log reached
+    /// it.
     recent: VecDeque<(Instant, u64)>,
     /// The newest length of at least that age.
     earlier: Option<u64>,
 }
 
 impl LogGrowth {
-    /// Records the length at `now`. Returns the length that the log had `age` ago; none if it is unknown.
+    /// Records the length at `now`. Returns the length that the log had `age` ago; none if it is
+    /// unknown.
     pub(crate) fn record(&mut self, now: Instant, length: u64, age: Duration) -> Option<u64> {
         let last = self.recent.back().map(|(_, last)| *last).or(self.earlier);
         if last != Some(length) {

@@ -12,8 +12,8 @@ use crate::replica::progress::LogProgress;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// As [`Replica::local_progress`], but a quorum has confirmed that this member still leads. A replaced leader may have
-/// entries that no other member has.
+/// As [`Replica::local_progress`], but a quorum has confirmed that this member still leads. A
+/// replaced leader may have entries that no other member has.
 pub(crate) async fn confirmed_progress(replica: &Replica, member: u64) -> Option<LogProgress> {
     let progress = replica.local_progress(member)?;
     read_index(replica).await?;

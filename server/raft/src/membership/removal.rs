@@ -1,9 +1,9 @@
 //! Waits until raft no longer counts the vote of a removed member, which must not exit before.
 //!
-//! The table of members removes the member first, and raft's own membership follows. If the member exited between the
-//! two, the others could lose their quorum forever. The entry that removes its vote is not sent to it, so it asks the
-//! others. Raft runs on meanwhile, and the member can still vote. If no other member responds any more, it exits
-//! anyway; after a restart it would ask again.
+//! The table of members removes the member first, and raft's own membership follows. If the member
+//! exited between the two, the others could lose their quorum forever. The entry that removes its
+//! vote is not sent to it, so it asks the others. Raft runs on meanwhile, and the member can still
+//! vote. If no other member responds any more, it exits anyway; after a restart it would ask again.
 
 use std::time::Duration;
 
@@ -15,14 +15,15 @@ use crate::replica::Replica;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MEMBERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The others count as permanently unreachable when none has responded for this time. (etcd exits one second after its
-/// removal in any case.)
+/// The others count as permanently unreachable when none has responded for this time. (etcd exits
+/// one second after its removal in any case.)
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// With two voters, the other one can do nothing without this member's vote. So its host gets time to restart.
+/// With two voters, the other one can do nothing without this member's vote. So its host gets time
+/// to restart.
 const UNREACHABLE_TIMEOUT_TWO_VOTERS: Duration = Duration::from_secs(300);
 
-/// Waits until raft no longer counts the vote of the removed member `id`. Returns false if that is this member, and all
-/// others are unreachable.
+/// Waits until raft no longer counts the vote of the removed member `id`. Returns false if that is
+/// this member, and all others are unreachable.
 pub(crate) async fn wait_vote_removed(replica: &Replica, id: u64) -> bool {
     if id != replica.shared.member_id {
         while replica.may_vote(id) {
@@ -52,8 +53,8 @@ fn unreachable_timeout(voters: &[u64], local_id: u64) -> Duration {
     }
 }
 
-/// Asks until a member confirms the removal, or there is no member to ask. Returns false if none has responded for
-/// `timeout`.
+/// Asks until a member confirms the removal, or there is no member to ask. Returns false if none
+/// has responded for `timeout`.
 async fn is_removal_confirmed<F>(query: impl Fn() -> F, timeout: impl Fn() -> Duration) -> bool
 where
     F: Future<Output = Vec<Option<HelloResponse>>>,
@@ -72,8 +73,8 @@ where
     false
 }
 
-/// One confirmation is enough, because it reflects committed entries. Other members may lag behind, or have been
-/// removed too.
+/// One confirmation is enough, because it reflects committed entries. Other members may lag behind,
+/// or have been removed too.
 pub(crate) fn confirms_removal(response: &HelloResponse) -> bool {
     response.asker_removed && !response.asker_votes
 }
@@ -97,7 +98,8 @@ mod tests {
         assert!(!confirms_removal(&response(false, false)), "lagging");
     }
 
-    /// Waits with another member that is down at first, and then lags behind. Returns the result and the time it took.
+    /// Waits with another member that is down at first, and then lags behind. Returns the result
+    /// and the time it took.
     async fn confirm_removal(down_for: Duration, timeout: Duration) -> (bool, Duration) {
         let since = Instant::now();
         let query = || {

@@ -1,13 +1,14 @@
 //! Keeps raft's own membership in sync with the table of members in the log.
 //!
-//! An administrator changes the members with a command, which takes effect when it is applied, regardless of the
-//! leader. The leader then changes raft's membership, one entry at a time. A new member starts as a learner and becomes
-//! a voter when it has caught up, because an unreachable voter would count in every quorum. If its vote would not make
-//! the quorum larger, it becomes a voter as soon as it responds: it may be needed before it has caught up. A removed
-//! member loses its vote.
+//! An administrator changes the members with a command, which takes effect when it is applied,
+//! regardless of the leader. The leader then changes raft's membership, one entry at a time. A new
+//! member starts as a learner and becomes a voter when it has caught up, because an unreachable
+//! voter would count in every quorum. If its vote would not make the quorum larger, it becomes a
+//! voter as soon as it responds: it may be needed before it has caught up. A removed member loses
+//! its vote.
 //!
-//! Guarantees: every new quorum overlaps every previous one; a new leader continues where the last one stopped; a
-//! removed leader transfers its leadership before it loses its vote.
+//! Guarantees: every new quorum overlaps every previous one; a new leader continues where the last
+//! one stopped; a removed leader transfers its leadership before it loses its vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +33,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Pause after raft has rejected a change.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The best case: all members respond and have the whole log. If it has no next step, no other case has one.
+/// The best case: all members respond and have the whole log. If it has no next step, no other case
+/// has one.
 struct AllCaughtUp;
 
 impl PeerView for AllCaughtUp {
@@ -56,7 +58,8 @@ enum MembershipStep {
     TransferLeadership,
 }
 
-/// Keeps raft's membership in sync while this member leads, and closes the connections to members that have left.
+/// Keeps raft's membership in sync while this member leads, and closes the connections to members
+/// that have left.
 pub(crate) async fn sync_membership(replica: Arc<Replica>) {
     let mut members = replica.shared.watch_members();
     let mut leadership = replica.shared.watch_leadership();
@@ -69,7 +72,8 @@ pub(crate) async fn sync_membership(replica: Arc<Replica>) {
         if replica.is_leader() && current_step(&replica, &*replica).is_some() {
             take_step(&replica).await;
         }
-        // While the log grows, its length is read at intervals, because each entry would wake this task.
+        // While the log grows, its length is read at intervals, because each entry would wake this
+        // task.
         let is_leader = replica.is_leader();
         let may_need_step = || current_step(&replica, &AllCaughtUp).is_some();
         let polls = is_leader && (growth.is_pending() || may_need_step());
@@ -87,8 +91,8 @@ pub(crate) async fn sync_membership(replica: Arc<Replica>) {
 
 async fn take_step(replica: &Replica) {
     let term = replica.shared.leadership().term;
-    // A new leader may not have applied all entries of its predecessors. Its old table of members could restore removed
-    // ones.
+    // A new leader may not have applied all entries of its predecessors. Its old table of members
+    // could restore removed ones.
     let Some(index) = read_index(replica).await else {
         return;
     };
@@ -158,12 +162,12 @@ fn current_step(replica: &Replica, peers: &impl PeerView) -> Option<MembershipSt
     next_step(&members, now.membership(), replica.shared.member_id, peers)
 }
 
-/// Returns the next change from raft's membership `now` towards the table of members; none if they match, or if the
-/// change has to wait.
+/// Returns the next change from raft's membership `now` towards the table of members; none if they
+/// match, or if the change has to wait.
 ///
-/// Only one voter changes at a time, so that every quorum overlaps the previous ones. A removed voter that does not
-/// respond is removed first, because it weakens the quorum. One that responds is removed last, because it strengthens
-/// the quorum.
+/// Only one voter changes at a time, so that every quorum overlaps the previous ones. A removed
+/// voter that does not respond is removed first, because it weakens the quorum. One that responds
+/// is removed last, because it strengthens the quorum.
 fn next_step(
     members: &Members,
     now: &Membership,
@@ -214,7 +218,8 @@ fn changed_nodes(members: &Members, now: &Membership) -> BTreeMap<u64, PeerNode>
     now.nodes().filter_map(update).collect()
 }
 
-/// Returns all members that take part in raft: those in the table, and those that still have a vote.
+/// Returns all members that take part in raft: those in the table, and those that still have a
+/// vote.
 fn nodes(members: &Members, now: &Membership, voters: &BTreeSet<u64>) -> BTreeMap<u64, PeerNode> {
     let current = now.nodes().map(|(id, node)| (*id, node.clone()));
     let is_needed = |(id, _): &(u64, PeerNode)| members.get(*id).is_some() || voters.contains(id);

@@ -1,12 +1,13 @@
 //! Batches commands into log entries and sends the entries to the leader.
 //!
-//! Commands that arrive while entries are in flight form the next entry, so one entry, one sync and one message carry
-//! all commands that were waiting. While there is no known leader, the commands stay in the queue.
+//! Commands that arrive while entries are in flight form the next entry, so one entry, one sync and
+//! one message carry all commands that were waiting. While there is no known leader, the commands
+//! stay in the queue.
 //!
-//! Each attempt is bound to one term. An entry that its leader has not appended in that term will never be appended. So
-//! when this member has applied an entry of a later term, it knows the result of all earlier attempts. Then it proposes
-//! the commands of clients again that are still waiting. Commands that this member proposed as the leader are dropped
-//! when its term ends.
+//! Each attempt is bound to one term. An entry that its leader has not appended in that term will
+//! never be appended. So when this member has applied an entry of a later term, it knows the result
+//! of all earlier attempts. Then it proposes the commands of clients again that are still waiting.
+//! Commands that this member proposed as the leader are dropped when its term ends.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -25,20 +26,20 @@ use crate::replica::Replica;
 use crate::shared_state::Leadership;
 use crate::types::Proposal;
 
-/// Maximum number of entries in flight. More would make each entry smaller; fewer would leave the disk idle while a
-/// batch crosses the network.
+/// Maximum number of entries in flight. More would make each entry smaller; fewer would leave the
+/// disk idle while a batch crosses the network.
 const MAX_ENTRIES_IN_FLIGHT: usize = 2;
 /// Maximum number of entries in doubt that do not count as in flight. It limits their memory.
 const MAX_ENTRIES_IN_DOUBT: usize = 8;
 /// Size from which applying an entry takes long enough to write the next one meanwhile.
 const LARGE_ENTRY_BYTES: usize = 128 << 10;
-/// Maximum size of a command, regardless of `--max-request-bytes`: the members must accept each other's messages even
-/// if their flags differ. Six times the largest request that etcd recommends.
+/// Maximum size of a command, regardless of `--max-request-bytes`: the members must accept each
+/// other's messages even if their flags differ. Six times the largest request that etcd recommends.
 pub const MAX_COMMAND_BYTES: usize = MAX_MESSAGE_BYTES - (2 << 20);
 /// Time after which an entry is proposed again that its leader has not appended.
 const LEADER_RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// How much longer than the request timeout a command in flight waits for its outcome. A command that no leader has appended
-/// fails at the timeout, in the queue.
+/// How much longer than the request timeout a command in flight waits for its outcome. A command
+/// that no leader has appended fails at the timeout, in the queue.
 const OUTCOME_GRACE_PERIOD: Duration = Duration::from_millis(100);
 /// Interval between two checks of whether commands have waited for too long.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -49,8 +50,9 @@ pub(crate) struct Proposer {
     sequence: u64,
     /// The term of the last attempt.
     term: u64,
-    /// Whether the leader of `term` has confirmed that it appends entries only in the requested term. Members of earlier
-    /// versions do not confirm it. Each term has its own flag, because its attempts can outlast the next election.
+    /// Whether the leader of `term` has confirmed that it appends entries only in the requested
+    /// term. Members of earlier versions do not confirm it. Each term has its own flag, because its
+    /// attempts can outlast the next election.
     checks_term: Arc<AtomicBool>,
     /// Whether the last entry was large, or could not take all waiting commands.
     is_busy: bool,
@@ -95,7 +97,8 @@ impl Proposer {
             }
             while self.can_start_attempt(attempts.len(), in_doubt.len()) {
                 let leadership = self.replica.shared.leadership();
-                // While raft waits for a sync, this member can apply entries of a term that raft has not published yet.
+                // While raft waits for a sync, this member can apply entries of a term that raft
+                // has not published yet.
                 if leadership.leader == 0 || self.replica.shared.is_settled(leadership.term) {
                     break;
                 }
@@ -124,8 +127,9 @@ impl Proposer {
 
     /// Returns whether another entry may follow those that are in flight.
     ///
-    /// A leader that is the sole voter commits an entry with its own sync, and its disk syncs one after the other. So waiting
-    /// commands lose little time in the queue, where later ones join them.
+    /// A leader that is the sole voter commits an entry with its own sync, and its disk syncs one
+    /// after the other. So waiting commands lose little time in the queue, where later ones join
+    /// them.
     fn can_start_attempt(&self, in_flight: usize, in_doubt: usize) -> bool {
         let is_sole_voter = self.replica.is_leader() && self.replica.shared.voters() == 1;
         let max_in_flight = if is_sole_voter && !self.is_busy {
@@ -198,7 +202,8 @@ struct Attempt {
     sequence: u64,
     proposal: Proposal,
     cost: u64,
-    /// The term in which this member proposed the commands as the leader; none for the commands of clients.
+    /// The term in which this member proposed the commands as the leader; none for the commands of
+    /// clients.
     decided_in: Option<u64>,
     leadership: Leadership,
 }
@@ -286,8 +291,8 @@ impl Attempt {
         }
     }
 
-    /// Sends the entry to the leader. The wait is limited by the request timeout, because a leader without a quorum
-    /// might respond only after a network partition has healed.
+    /// Sends the entry to the leader. The wait is limited by the request timeout, because a leader
+    /// without a quorum might respond only after a network partition has healed.
     async fn forward(&self) -> AttemptResult {
         let timeouts = &self.replica.timeouts;
         let term = self.leadership.term;
@@ -302,7 +307,8 @@ impl Attempt {
         forwarded.unwrap_or(AttemptResult::TimedOut)
     }
 
-    /// Waits until an entry in doubt has been applied, its commands have timed out, or its term has ended.
+    /// Waits until an entry in doubt has been applied, its commands have timed out, or its term has
+    /// ended.
     async fn resolve(self) {
         let shared = &self.replica.shared;
         let term = self.leadership.term;
@@ -362,8 +368,8 @@ impl Attempt {
     }
 }
 
-/// Returns the error for a command that has waited since `since` for too long. As etcd, it distinguishes whether there
-/// was a leader.
+/// Returns the error for a command that has waited since `since` for too long. As etcd, it
+/// distinguishes whether there was a leader.
 fn timeout_error(replica: &Replica, since: Instant) -> ProposeError {
     if !replica.shared.had_leader_since(since) {
         return ProposeError::NoLeader;
@@ -388,9 +394,9 @@ fn timeout_error(replica: &Replica, since: Instant) -> ProposeError {
     classify_timeout(waited, elected, leaderless, is_connected)
 }
 
-/// Follows parseProposeCtxErr of `server/etcdserver/server.go`. `elected`: for how long this member has led;
-/// `leaderless`: how long there may have been no leader before; `is_connected`: whether the leader, or on the leader a
-/// quorum, was reachable all the time, if there is a leader.
+/// Follows parseProposeCtxErr of `server/etcdserver/server.go`. `elected`: for how long this member
+/// has led; `leaderless`: how long there may have been no leader before; `is_connected`: whether
+/// the leader, or on the leader a quorum, was reachable all the time, if there is a leader.
 fn classify_timeout(
     waited: Duration,
     elected: Option<Duration>,

@@ -1,12 +1,13 @@
 //! The commands that wait for a log entry, and their order.
 //!
-//! The member's own commands go first. Those of clients are in two lanes, cheap and expensive, which take turns; so a cheap
-//! command never shares an entry with an expensive one, and at most two such entries are ahead of it. In each lane the
-//! connections get equal shares of the cost (start-time fair queueing). A command delays the next one of its connection by
-//! about one pass through the lane at most, and not at all if it is never proposed.
+//! The member's own commands go first. Those of clients are in two lanes, cheap and expensive,
+//! which take turns; so a cheap command never shares an entry with an expensive one, and at most
+//! two such entries are ahead of it. In each lane the connections get equal shares of the cost
+//! (start-time fair queueing). A command delays the next one of its connection by about one pass
+//! through the lane at most, and not at all if it is never proposed.
 //!
-//! The number and size of the commands are limited, and so is the cost of a batch. The proposer is woken once for many
-//! commands.
+//! The number and size of the commands are limited, and so is the cost of a batch. The proposer is
+//! woken once for many commands.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,7 +32,8 @@ const MAX_RESERVE_BACKLOG: u64 = 1 << 20;
 const EXPENSIVE_COST: u64 = 64 << 10;
 /// What a command costs a connection's share in addition to its bytes.
 const COMMAND_COST: u64 = 256;
-/// Maximum cost of the commands in one entry. A command of a client costs at most this, because it then has an entry of its own.
+/// Maximum cost of the commands in one entry. A command of a client costs at most this, because it
+/// then has an entry of its own.
 pub(crate) const MAX_ENTRY_COST: u64 = 1 << 20;
 const MAX_BATCH_COMMANDS: usize = 4096;
 
@@ -67,7 +69,8 @@ struct QueuedCommand {
     start: u64,
     /// The virtual time by which it has delayed the later commands of its connection.
     charge: u64,
-    /// The end of its connection, if it had to wait for its turn. That gets the charge back if the command is removed.
+    /// The end of its connection, if it had to wait for its turn. That gets the charge back if the
+    /// command is removed.
     payer: Option<Arc<AtomicU64>>,
     term: Option<u64>,
 }
@@ -75,7 +78,8 @@ struct QueuedCommand {
 #[derive(Default)]
 struct Lane {
     commands: VecDeque<QueuedCommand>,
-    /// The virtual time: the start of the last command that was taken, or its end if it has left the lane empty.
+    /// The virtual time: the start of the last command that was taken, or its end if it has left
+    /// the lane empty.
     now: u64,
     cost: u64,
 }
@@ -85,8 +89,9 @@ impl Lane {
         self.cost <= max_cost && self.commands.len() <= MAX_BATCH_COMMANDS
     }
 
-    /// Returns the charge for a new command. Each other connection is served that much before the next command of this one,
-    /// so the average of the waiting commands limits the delay to what waits now.
+    /// Returns the charge for a new command. Each other connection is served that much before the
+    /// next command of this one, so the average of the waiting commands limits the delay to what
+    /// waits now.
     fn charge(&self, cost: u64) -> u64 {
         COMMAND_COST + cost.min(self.cost / self.commands.len().max(1) as u64)
     }
@@ -259,7 +264,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Returns commands that were certainly not appended to the front. The limits do not apply to them again.
+    /// Returns commands that were certainly not appended to the front. The limits do not apply to
+    /// them again.
     pub(crate) fn put_back(&self, batch: Batch) {
         let cost = batch.cost / batch.commands.len().max(1) as u64;
         let mut queued = self.queued.lock();
@@ -305,8 +311,8 @@ impl Queue {
         self.filled.notified().await;
     }
 
-    /// Takes commands of up to `max_cost`, but at least one if there is any. All commands of a batch are bound to the
-    /// same term, or to none.
+    /// Takes commands of up to `max_cost`, but at least one if there is any. All commands of a
+    /// batch are bound to the same term, or to none.
     pub(crate) fn take_batch(&self, max_cost: u64) -> Option<Batch> {
         let queued = &mut *self.queued.lock();
         let first = usize::from(queued.is_expensive_next);
@@ -338,8 +344,8 @@ impl Queue {
         }
     }
 
-    /// Fails the commands that have waited for longer than `limit`, and drops the cancelled ones. `error` returns the error
-    /// for the time at which a command was queued.
+    /// Fails the commands that have waited for longer than `limit`, and drops the cancelled ones.
+    /// `error` returns the error for the time at which a command was queued.
     pub(crate) fn expire(
         &self,
         now: Instant,

@@ -1,9 +1,10 @@
 //! All waiting reads of a member share one ReadIndex round, and are woken at its end.
 //!
-//! A read that arrives during a round waits for the next one, because the current round may have fixed its log index
-//! before the read started (as etcd's linearizableReadLoop, server/etcdserver/read/read.go). So raft handles one
-//! request per round trip, regardless of the number of reads. If a round needs messages and there are many readers, it
-//! waits briefly for those that have just been served. Otherwise the readers would split into two groups that
+//! A read that arrives during a round waits for the next one, because the current round may have
+//! fixed its log index before the read started (as etcd's linearizableReadLoop,
+//! server/etcdserver/read/read.go). So raft handles one request per round trip, regardless of the
+//! number of reads. If a round needs messages and there are many readers, it waits briefly for
+//! those that have just been served. Otherwise the readers would split into two groups that
 //! alternate, and need twice as many rounds.
 
 use std::sync::Arc;
@@ -38,8 +39,8 @@ pub(crate) struct ReadIndexBatcher {
 impl ReadIndexBatcher {
     /// Waits until a round that started after this call has succeeded.
     ///
-    /// The first reader runs `round` on `runtime` for all readers, one round at a time. If `is_expensive` is
-    /// true, a round waits for more readers first.
+    /// The first reader runs `round` on `runtime` for all readers, one round at a time. If
+    /// `is_expensive` is true, a round waits for more readers first.
     pub(crate) async fn wait_for_round<R, F>(
         &self,
         runtime: &tokio::runtime::Handle,
@@ -103,7 +104,8 @@ impl ReadIndexBatcher {
         }
     }
 
-    /// Waits until most of the known readers, those just `served` and those waiting, want to read again.
+    /// Waits until most of the known readers, those just `served` and those waiting, want to read
+    /// again.
     async fn wait_for_readers(&self, served: usize, limit: Duration) {
         {
             let mut state = self.state.lock();

@@ -1,4 +1,5 @@
-//! One ReadIndex round: gets the leader's commit index, and waits until this member has applied the log up to it.
+//! One ReadIndex round: gets the leader's commit index, and waits until this member has applied the
+//! log up to it.
 
 use std::time::{Duration, Instant};
 
@@ -15,8 +16,8 @@ const SLOW_READ_INDEX_TIME: Duration = Duration::from_millis(500);
 /// Pause after a read index request has failed.
 const READ_INDEX_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Runs one ReadIndex round: resolves when the state of this member includes everything that a client of any member
-/// has seen before the round.
+/// Runs one ReadIndex round: resolves when the state of this member includes everything that a
+/// client of any member has seen before the round.
 pub(crate) async fn run_read_index(replica: &Replica) -> Result<(), ReadError> {
     let deadline = Instant::now() + replica.timeouts.request_timeout;
     let index = find_read_index(replica, deadline).await?;
@@ -34,7 +35,8 @@ pub(crate) async fn wait_all_applied(replica: &Replica) -> Result<(), ReadError>
     wait_until(deadline, replica.shared.wait_applied(index)).await
 }
 
-/// Returns the index of the last entry that was committed before the call. A quorum has confirmed the leader since.
+/// Returns the index of the last entry that was committed before the call. A quorum has confirmed
+/// the leader since.
 async fn find_read_index(replica: &Replica, deadline: Instant) -> Result<u64, ReadError> {
     let group_metrics = &replica.shared.group_metrics;
     let mut has_failed = false;

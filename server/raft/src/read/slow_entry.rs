@@ -1,12 +1,13 @@
 //! Linearizable reads while a slow command is applied.
 //!
-//! A linearizable read needs a state with everything that clients have seen before. Usually it waits until this member has
-//! applied all committed entries. But an entry that deletes millions of keys takes seconds on each member, and no client can
-//! see its effects before the first member has applied it. So the read asks the other members how much their clients can see.
-//! If it is not more than on this member, the read uses the state before the entry.
+//! A linearizable read needs a state with everything that clients have seen before. Usually it
+//! waits until this member has applied all committed entries. But an entry that deletes millions of
+//! keys takes seconds on each member, and no client can see its effects before the first member has
+//! applied it. So the read asks the other members how much their clients can see. If it is not more
+//! than on this member, the read uses the state before the entry.
 //!
-//! Guarantees: a read never misses what a client of any member has seen before it. If a member does not respond, the read
-//! waits for the entry.
+//! Guarantees: a read never misses what a client of any member has seen before it. If a member does
+//! not respond, the read waits for the entry.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,8 +25,8 @@ use crate::types::StoredMembership;
 /// Time after which a read asks the other members. Most entries are applied earlier.
 const ASK_DELAY: Duration = Duration::from_millis(10);
 
-/// Resolves when the state of this member includes everything that a client of any member has seen before the call.
-/// `index` is the last entry that was committed then.
+/// Resolves when the state of this member includes everything that a client of any member has seen
+/// before the call. `index` is the last entry that was committed then.
 pub(crate) async fn wait_readable(replica: &Replica, index: u64) {
     let since = Instant::now();
     let mut wait = ASK_DELAY;
@@ -48,7 +49,8 @@ pub(crate) async fn wait_readable(replica: &Replica, index: u64) {
     }
 }
 
-/// Returns whether no client of another member can see more than those of this one, as of some time after `since`.
+/// Returns whether no client of another member can see more than those of this one, as of some time
+/// after `since`.
 async fn has_newest_visible_state(replica: &Replica, index: u64, since: Instant) -> bool {
     let mut comparison = replica.visible.comparison.lock().await;
     if let Some(last) = comparison.filter(|last| last.is_valid_for(index, since)) {
@@ -73,7 +75,8 @@ fn last_log_and_membership(replica: &Replica) -> (Option<u64>, Arc<StoredMembers
     (metrics.last_log_index, metrics.membership_config.clone())
 }
 
-/// Returns whether this member is applying a slow entry, and no client of another member can see more than its own.
+/// Returns whether this member is applying a slow entry, and no client of another member can see
+/// more than its own.
 async fn compare_visible_states(replica: &Replica, membership: &StoredMembership) -> bool {
     // Before its last start this member may have shown more to its clients.
     let (Some(slow_entry), Some(_)) = (replica.visible.slow_entry(), replica.visible.describe())

@@ -1,8 +1,8 @@
 //! Monitors the disk space for the log and for the engine.
 //!
-//! Guarantees that commands that need disk space are rejected while there is still some left for what must continue:
-//! votes, entries in flight, and the flush after which the log can be purged. The caller that starts the group defines
-//! which commands need disk space.
+//! Guarantees that commands that need disk space are rejected while there is still some left for
+//! what must continue: votes, entries in flight, and the flush after which the log can be purged.
+//! The caller that starts the group defines which commands need disk space.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -109,7 +109,8 @@ impl DiskSpace {
             || self.disk_full.load(Relaxed)
     }
 
-    /// Records that entries or a snapshot were rejected when the leader had committed at least this many entries.
+    /// Records that entries or a snapshot were rejected when the leader had committed at least this
+    /// many entries.
     pub(crate) fn record_rejection(&self, committed: u64) {
         self.committed_at_rejection.store(committed, Relaxed);
     }

@@ -1,7 +1,9 @@
-//! Checks the messages of other members before openraft sees them, and executes the verdicts of `history`.
+//! Checks the messages of other members before openraft sees them, and executes the verdicts of
+//! `history`.
 //!
-//! Guarantees: a member accepts no entry, snapshot or candidate of a history that is known to differ, and none at all after
-//! it has found that it must stop. It changes neither its log nor its state because of that.
+//! Guarantees: a member accepts no entry, snapshot or candidate of a history that is known to
+//! differ, and none at all after it has found that it must stop. It changes neither its log nor its
+//! state because of that.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -156,8 +158,9 @@ impl Replica {
         self.check_completeness(&self.history.recorder.report())
     }
 
-    /// Returns whether this member was restored, and another member's data is not from that restore. The ids of a restored cluster
-    /// can be ones that the former cluster has removed, so such a member cannot remove this one.
+    /// Returns whether this member was restored, and another member's data is not from that
+    /// restore. The ids of a restored cluster can be ones that the former cluster has removed, so
+    /// such a member cannot remove this one.
     pub(crate) fn is_restored_without(&self, other: &HistoryReport) -> bool {
         difference::is_restored_without(&self.history.recorder.report(), other)
     }
@@ -208,8 +211,9 @@ impl Replica {
         }
     }
 
-    /// Checks that this member still has the entry that a heartbeat names, which it has acknowledged to that leader.
-    /// Otherwise it fails, because the leader counts on that entry (etcd: commitTo of raft's log.go).
+    /// Checks that this member still has the entry that a heartbeat names, which it has
+    /// acknowledged to that leader. Otherwise it fails, because the leader counts on that entry
+    /// (etcd: commitTo of raft's log.go).
     pub(crate) fn check_acknowledged(
         &self,
         heartbeat: &AppendEntriesRequest<TypeConfig>,
@@ -246,8 +250,8 @@ impl Replica {
         self.history.fail_permanently(reason, Some(index))
     }
 
-    /// Checks the entries that a leader names. An earlier version sends no report, and the report of an upgraded leader
-    /// does not cover the entries that such a version has applied.
+    /// Checks the entries that a leader names. An earlier version sends no report, and the report
+    /// of an upgraded leader does not cover the entries that such a version has applied.
     pub(crate) fn check_entries(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
@@ -258,7 +262,8 @@ impl Replica {
             .into_iter()
             .chain(request.entries.iter().map(|entry| entry.log_id));
         let other = if has_report {
-            // This runs for each append, so it only looks for a later term at a committed index, and not into the log.
+            // This runs for each append, so it only looks for a later term at a committed index,
+            // and not into the log.
             let committed = self.log.committed();
             ids.find(|id| committed.is_some_and(|own| id.index <= own.index && *id > own))
         } else {
@@ -284,8 +289,8 @@ impl Replica {
         )
     }
 
-    /// Returns whether the entries that this member has applied are those of its leader, as far as it can tell. Without a
-    /// leader, it must agree with all members.
+    /// Returns whether the entries that this member has applied are those of its leader, as far as
+    /// it can tell. Without a leader, it must agree with all members.
     pub(crate) fn has_history_of_cluster(&self) -> bool {
         let compared = match self.shared.leadership().leader {
             0 => self.other_members(),
@@ -297,7 +302,8 @@ impl Replica {
         !self.history.has_failed() && !compared.iter().any(|id| reports.differs_from(*id))
     }
 
-    /// Returns whether this member has been alone since its cluster began, so that no other one can be its follower.
+    /// Returns whether this member has been alone since its cluster began, so that no other one can
+    /// be its follower.
     pub(crate) fn has_always_been_alone(&self) -> bool {
         self.has_newest_state() && {
             let members = self.shared.members();
@@ -362,7 +368,8 @@ impl Replica {
         }
     }
 
-    /// Checks a leader or a candidate that sends no report. It has this member among its own, or it would not call.
+    /// Checks a leader or a candidate that sends no report. It has this member among its own, or it
+    /// would not call.
     fn check_earlier_version(&self, id: u64, origin: Option<u64>) -> Checked {
         if self.has_always_been_alone() {
             let report = HistoryReport {

@@ -84,7 +84,8 @@ fn observe(replica: &Replica) -> Observation {
     }
 }
 
-/// Waits neither for the disk nor for the network. A trigger fails only if raft has stopped, which ends the task.
+/// Waits neither for the disk nor for the network. A trigger fails only if raft has stopped, which
+/// ends the task.
 async fn execute(replica: &Arc<Replica>, action: Action, now: Instant) {
     let trigger = replica.raft.trigger();
     match action {
@@ -115,7 +116,8 @@ async fn execute(replica: &Arc<Replica>, action: Action, now: Instant) {
         }
         Action::BeginTransfer(target) => drop(trigger.transfer_leader(target).await),
         Action::AbortTransfer { vote, target } => {
-            // A leader cannot step down, so it grants the vote that the target would have requested.
+            // A leader cannot step down, so it grants the vote that the target would have
+            // requested.
             let request = VoteRequest {
                 vote: Vote::new(vote.leader_id.term + 1, target),
                 last_log_id: replica.log.last(),
@@ -137,8 +139,9 @@ fn publish(replica: &Replica, leader: u64, term: u64, now: Instant) {
 }
 
 async fn poll(replica: Arc<Replica>, id: u64, asked: Instant) {
-    // The logs may still grow by entries that the leader has sent. This member's last log id is read first, so it is
-    // never too high: two members rather wait for each other than campaign at the same time.
+    // The logs may still grow by entries that the leader has sent. This member's last log id is
+    // read first, so it is never too high: two members rather wait for each other than campaign at
+    // the same time.
     let own_last = replica.log.last();
     let response = replica.call_hello(id).await;
     let answer = response.map(|response| Answer {

@@ -11,12 +11,14 @@ use crate::replica::Replica;
 impl Replica {
     /// Returns whether this member has lost its leader, so that it may vote for another one.
     pub(crate) fn is_without_leader(&self) -> bool {
-        // When raft has ended, the state machine keeps its last leader. A halted member hides its leader only from clients.
+        // When raft has ended, the state machine keeps its last leader. A halted member hides its
+        // leader only from clients.
         (self.shared.leadership().leader == 0 && !self.shared.damage.is_halted())
             || self.shared.leadership_machine().is_without_leader()
     }
 
-    /// Called when a connection with `from` has ended. If `from` leads and is unreachable, it is lost.
+    /// Called when a connection with `from` has ended. If `from` leads and is unreachable, it is
+    /// lost.
     pub(crate) async fn connection_ended(&self, from: u64) {
         let vote = self.vote();
         let ended_at = Instant::now();
@@ -29,8 +31,9 @@ impl Replica {
         }
     }
 
-    /// Returns whether the process of a leader has exited: it can be reached neither over a new connection nor over an
-    /// open one, or the process at its address does not lead. A timeout proves nothing.
+    /// Returns whether the process of a leader has exited: it can be reached neither over a new
+    /// connection nor over an open one, or the process at its address does not lead. A timeout
+    /// proves nothing.
     async fn has_process_exited(&self, leader: u64) -> bool {
         let membership = self.membership();
         let Some(node) = membership.get_node(&leader) else {

@@ -15,22 +15,23 @@ impl Replica {
         metrics.membership_config.clone()
     }
 
-    /// Returns whether a former member no longer takes part in raft. A removed leader still does until it has
-    /// transferred its leadership.
+    /// Returns whether a former member no longer takes part in raft. A removed leader still does
+    /// until it has transferred its leadership.
     pub(crate) fn is_removed(&self, id: u64) -> bool {
         let is_removed = self.shared.members().is_removed(id);
         is_removed && self.membership().get_node(&id).is_none()
     }
 
-    /// Returns whether a member's vote counts, or may count again: an uncommitted change may be undone.
+    /// Returns whether a member's vote counts, or may count again: an uncommitted change may be
+    /// undone.
     pub(crate) fn may_vote(&self, id: u64) -> bool {
         let now = self.membership();
         let changed_at = now.log_id().map(|changed| changed.index);
         changed_at > self.committed() || now.voter_ids().any(|voter| voter == id)
     }
 
-    /// Returns whether no other member has a vote, so that none can be elected. Unlike `SharedState::voters`, this does not
-    /// lag behind raft.
+    /// Returns whether no other member has a vote, so that none can be elected. Unlike
+    /// `SharedState::voters`, this does not lag behind raft.
     pub(crate) fn is_sole_voter(&self) -> bool {
         // The first check takes no lock.
         self.has_newest_state() || self.view().is_sole_voter()
@@ -62,8 +63,9 @@ impl Replica {
         voters.filter(|id| *id != self.shared.member_id).collect()
     }
 
-    /// Returns the voter with the longest log, of those for which `is_candidate` returns true and without this member.
-    /// Only a leader knows it. A voter that cannot replicate is the last choice.
+    /// Returns the voter with the longest log, of those for which `is_candidate` returns true and
+    /// without this member. Only a leader knows it. A voter that cannot replicate is the last
+    /// choice.
     pub(crate) fn most_up_to_date_voter(&self, is_candidate: impl Fn(u64) -> bool) -> Option<u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();

@@ -1,7 +1,8 @@
-//! Keeps a newly restored member out of a cluster that has known it before, because it has forgotten its votes and its log.
+//! Keeps a newly restored member out of a cluster that has known it before, because it has
+//! forgotten its votes and its log.
 //!
-//! The origins can be equal, if the cluster was restored from the same snapshot earlier. So the member asks the others
-//! whether they know it. Members of all versions answer that.
+//! The origins can be equal, if the cluster was restored from the same snapshot earlier. So the
+//! member asks the others whether they know it. Members of all versions answer that.
 
 use std::collections::BTreeSet;
 
@@ -54,8 +55,8 @@ impl Replica {
         self.history.restore.was_restored && has_initial_vote(&self.log)
     }
 
-    /// Returns whether this member was newly restored, and does not know yet whether the other one has known it before.
-    /// A Hello request finds out.
+    /// Returns whether this member was newly restored, and does not know yet whether the other one
+    /// has known it before. A Hello request finds out.
     pub(crate) fn needs_hello(&self, id: u64) -> bool {
         self.is_newly_restored() && {
             let cleared = self.history.restore.cleared.lock();
@@ -63,7 +64,8 @@ impl Replica {
         }
     }
 
-    /// Returns whether this member may follow another one, or vote for it. Asks that member if necessary.
+    /// Returns whether this member may follow another one, or vote for it. Asks that member if
+    /// necessary.
     pub(crate) async fn clear(&self, id: u64) -> bool {
         if self.needs_hello(id) {
             self.call_hello(id).await;

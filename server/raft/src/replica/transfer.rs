@@ -9,8 +9,8 @@ use crate::replica::progress::PeerView;
 /// Interval between two checks of whether a member has become a voter.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Transfers leadership to the voter with the longest log, of those for which `is_candidate` returns true. Resolves
-/// when this member does not lead, or no other member can.
+/// Transfers leadership to the voter with the longest log, of those for which `is_candidate`
+/// returns true. Resolves when this member does not lead, or no other member can.
 pub(crate) async fn transfer_leadership(replica: &Replica, is_candidate: impl Fn(u64) -> bool) {
     while replica.is_leader() {
         let can_lead = |id| is_candidate(id) && replica.is_reachable(id);
@@ -22,7 +22,8 @@ pub(crate) async fn transfer_leadership(replica: &Replica, is_candidate: impl Fn
     }
 }
 
-/// Transfers leadership to `target` if this member leads. Resolves when `target` leads; the caller limits the time.
+/// Transfers leadership to `target` if this member leads. Resolves when `target` leads; the caller
+/// limits the time.
 pub(crate) async fn transfer_leadership_to(replica: &Replica, target: u64) {
     while replica.shared.leadership().leader != target {
         let votes = replica.other_voters().contains(&target);
@@ -34,7 +35,8 @@ pub(crate) async fn transfer_leadership_to(replica: &Replica, target: u64) {
                 let mut leadership = replica.shared.watch_leadership();
                 let _ = leadership.wait_for(|now| now.leader == target).await;
             };
-            // A failed attempt costs an election. As with etcd, a client's request times out before the next one.
+            // A failed attempt costs an election. As with etcd, a client's request times out before
+            // the next one.
             let _ = tokio::time::timeout(replica.timeouts.request_timeout, attempt).await;
         }
         tokio::time::sleep(POLL_INTERVAL).await;

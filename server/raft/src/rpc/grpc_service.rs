@@ -23,7 +23,8 @@ use crate::rpc::snapshot_receiver::SnapshotReceiver;
 use crate::timeouts::SYNC_STALL_TIMEOUT;
 use crate::wire;
 
-/// Maximum time for which a joining member waits until this one has the latest list of members; half of its timeout.
+/// Maximum time for which a joining member waits until this one has the latest list of members;
+/// half of its timeout.
 const MAX_CATCH_UP_TIME: Duration = Duration::from_secs(5);
 
 /// Information about this member for its peers.
@@ -31,8 +32,9 @@ pub trait LocalMemberInfo: Send + Sync + 'static {
     /// Returns the engine's name, `rocksdb` or `memory`.
     fn engine(&self) -> &str;
     fn version(&self) -> &str;
-    /// Returns whether the member has already been part of the running cluster, which means that it has published its
-    /// client URLs (etcd: isMemberBootstrapped of server/etcdserver/cluster_util.go).
+    /// Returns whether the member has already been part of the running cluster, which means that it
+    /// has published its client URLs (etcd: isMemberBootstrapped of
+    /// server/etcdserver/cluster_util.go).
     fn has_published(&self, member_id: u64) -> bool;
 }
 
@@ -157,7 +159,8 @@ impl Peer for PeerService {
             let is_granted = is_free && request.last_log_id >= last && request.vote >= vote;
             VoteResponse::new(vote, last, is_granted)
         } else {
-            // This makes openraft ignore its own lease for the leader, which is far longer than an election timeout.
+            // This makes openraft ignore its own lease for the leader, which is far longer than an
+            // election timeout.
             request.leadership_transfer_from = replica.log.vote();
             let response = replica.raft.vote(request).await;
             response.map_err(|error| Status::unavailable(error.to_string()))?
@@ -171,7 +174,8 @@ impl Peer for PeerService {
     ) -> Result<Response<peerpb::HashKvResponse>, Status> {
         let revision = request.into_inner().revision;
         let response = query::hash_kv_response(self.store.clone(), revision).await?;
-        // This member is the one to stop. Its hash would raise an alarm on the others, or keep them from starting.
+        // This member is the one to stop. Its hash would raise an alarm on the others, or keep them
+        // from starting.
         if self.replica.has_always_been_alone() || !self.replica.has_history_of_cluster() {
             return Err(Status::failed_precondition(
                 "the member has another history",

@@ -1,7 +1,8 @@
 //! Sends heartbeats, and responds to them.
 //!
-//! openraft sends a heartbeat only after the response to the previous one, and waits for that without a limit. So the
-//! sender repeats a heartbeat while it waits, and both sides have a timeout.
+//! openraft sends a heartbeat only after the response to the previous one, and waits for that
+//! without a limit. So the sender repeats a heartbeat while it waits, and both sides have a
+//! timeout.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -135,7 +136,8 @@ pub(crate) async fn respond(
     };
     match accept_heartbeat(&request, log) {
         Acceptance::Accepted => {}
-        // The first poll passes the commit index to openraft. If it cannot, the next heartbeat does.
+        // The first poll passes the commit index to openraft. If it cannot, the next heartbeat
+        // does.
         Acceptance::AcceptedWithCommit => drop(replica.raft.append_entries(request).now_or_never()),
         Acceptance::Undecided => {
             // Without a limit, the heartbeats would pile up while a sync hangs.

@@ -1,16 +1,19 @@
 //! Keeps a new leader from sending entries that a follower has already.
 //!
-//! If its first request to a follower fails, openraft searches for the end of that log by bisection, and each step carries
-//! a full request of entries. With little bandwidth, writes would time out behind them.
+//! If its first request to a follower fails, openraft searches for the end of that log by
+//! bisection, and each step carries a full request of entries. With little bandwidth, writes would
+//! time out behind them.
 
 use futures::{Stream, StreamExt, stream};
 use metastore_peer::{FrameClient, Kind};
 use metastore_proto::peerpb::{AppendRequest, AppendResponse, append_response};
 
-/// Below this size the entries are sent without asking the follower first, which would cost a round trip.
+/// Below this size the entries are sent without asking the follower first, which would cost a round
+/// trip.
 const MIN_SAVED_BYTES: usize = 16 << 10;
 
-/// Removes the entries of earlier terms from the first request of a session, if the follower has them.
+/// Removes the entries of earlier terms from the first request of a session, if the follower has
+/// them.
 pub(crate) fn omit_known(
     requests: impl Stream<Item = AppendRequest> + Send + Unpin,
     control: FrameClient,

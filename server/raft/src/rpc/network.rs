@@ -1,7 +1,9 @@
-//! openraft's outgoing messages: one [`PeerNetwork`] per target and purpose, which uses the links of the peer.
+//! openraft's outgoing messages: one [`PeerNetwork`] per target and purpose, which uses the links
+//! of the peer.
 //!
-//! The log has its own connection, on which many requests are in flight and responses arrive in order. Heartbeats must
-//! not wait behind a long append, so they use the connection for short requests.
+//! The log has its own connection, on which many requests are in flight and responses arrive in
+//! order. Heartbeats must not wait behind a long append, so they use the connection for short
+//! requests.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -35,8 +37,8 @@ use crate::wire;
 
 type C = TypeConfig;
 
-/// Pause after the log could not be sent to a member. It is short, so that a restarted member is found within one
-/// election timeout.
+/// Pause after the log could not be sent to a member. It is short, so that a restarted member is
+/// found within one election timeout.
 const BACKOFF: Duration = Duration::from_millis(100);
 
 pub(crate) struct NetworkFactory {
@@ -105,7 +107,8 @@ pub(crate) struct PeerNetwork {
     heartbeats: Option<HeartbeatSender>,
     /// Whether the last heartbeat has succeeded.
     has_accepted_history: bool,
-    /// The index after the last entry that the target has acknowledged. A network lasts for at most one term.
+    /// The index after the last entry that the target has acknowledged. A network lasts for at most
+    /// one term.
     matched_end: u64,
     snapshot_rejections: Rejections,
     links: PeerLinks,
@@ -205,7 +208,8 @@ impl PeerNetwork {
         let result = wire::from_append_response(response).map_err(|error| malformed(&error))?;
         match &result {
             Ok(matched) => self.matched_end = self.matched_end.max(matched.next_index()),
-            // openraft must remember the acknowledgement, so that its next heartbeat shows the member its loss.
+            // openraft must remember the acknowledgement, so that its next heartbeat shows the
+            // member its loss.
             Err(AppendError::Conflict { log_id, .. }) if log_id.index < self.matched_end => {
                 return Err(self.failed(&tonic::Status::unavailable("it has lost entries")));
             }

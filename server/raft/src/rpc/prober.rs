@@ -1,8 +1,8 @@
-//! Regularly calls every other member, to find out whether it responds, its round-trip time, and whether it belongs to
-//! this cluster.
+//! Regularly calls every other member, to find out whether it responds, its round-trip time, and
+//! whether it belongs to this cluster.
 //!
-//! Followers rarely send messages to each other, so without this a member would not know which others are reachable
-//! (etcd: `server/etcdserver/api/rafthttp/probing_status.go`).
+//! Followers rarely send messages to each other, so without this a member would not know which
+//! others are reachable (etcd: `server/etcdserver/api/rafthttp/probing_status.go`).
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Once};
@@ -31,8 +31,8 @@ pub(crate) struct PeerProber {
     replica: Arc<Replica>,
     identity: Arc<dyn LocalMemberInfo>,
     pub(crate) levels: LevelTracker,
-    /// The last error that was logged for each member that does not belong to this cluster, so that each is logged
-    /// once.
+    /// The last error that was logged for each member that does not belong to this cluster, so that
+    /// each is logged once.
     logged_errors: Mutex<HashMap<u64, String>>,
     /// Notified when a member has called that did not respond before.
     appeared: Notify,
@@ -63,8 +63,8 @@ impl PeerProber {
         }
     }
 
-    /// Records a call from another member. If that one did not respond before, it is called back immediately, so that
-    /// both members become active at the same time.
+    /// Records a call from another member. If that one did not respond before, it is called back
+    /// immediately, so that both members become active at the same time.
     pub(crate) fn peer_contacted(&self, request: &HelloRequest) {
         let id = request.member_id;
         let is_member = self.replica.other_members().contains(&id);
@@ -180,7 +180,8 @@ impl PeerProber {
         standing
     }
 
-    /// A member that was forced to be a new cluster ends the old one, as in etcd, or both would accept writes.
+    /// A member that was forced to be a new cluster ends the old one, as in etcd, or both would
+    /// accept writes.
     fn accept_removal(&self, id: u64, response: &HelloResponse) {
         if let Err(error) = self.replica.check_hello(id, response)
             && !self.replica.shared.is_removed()
@@ -208,15 +209,16 @@ impl PeerProber {
         }
     }
 
-    /// Logs that a member responds, if it did not before (etcd: server/etcdserver/api/rafthttp/peer_status.go).
+    /// Logs that a member responds, if it did not before (etcd:
+    /// server/etcdserver/api/rafthttp/peer_status.go).
     fn log_active(&self, id: u64) {
         if self.active.lock().insert(id, true) != Some(true) {
             tracing::info!(peer_id = format!("{id:x}"), "peer became active");
         }
     }
 
-    /// Logs that a member does not respond, if it did before. After this member's start, the others get time to start
-    /// as well.
+    /// Logs that a member does not respond, if it did before. After this member's start, the others
+    /// get time to start as well.
     fn log_inactive(&self, id: u64, error: &str) {
         let mut active = self.active.lock();
         if !active.contains_key(&id) && self.start.elapsed() < INITIAL_INTERVAL * INITIAL_CALLS {

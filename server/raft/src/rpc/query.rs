@@ -1,8 +1,8 @@
-//! Requests the versions and hashes of other members, for comparison, and offers them repairs. A member can do this
-//! before it takes part in raft.
+//! Requests the versions and hashes of other members, for comparison, and offers them repairs. A
+//! member can do this before it takes part in raft.
 //!
-//! These requests are rare, so each uses its own connection and delays no other message. Neither an election nor a
-//! write waits for them.
+//! These requests are rare, so each uses its own connection and delays no other message. Neither an
+//! election nor a write waits for them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +47,8 @@ pub enum HashError {
 }
 
 impl PeerQuery {
-    /// Returns the version of each of `members` except for the requesting one; none for a member that does not respond.
+    /// Returns the version of each of `members` except for the requesting one; none for a member
+    /// that does not respond.
     pub async fn versions(
         &self,
         members: impl Iterator<Item = &Member>,
@@ -81,7 +82,8 @@ impl PeerQuery {
         .await
     }
 
-    /// Calls the process at the peer URLs of a member, whatever its id. Returns none if it does not answer offers.
+    /// Calls the process at the peer URLs of a member, whatever its id. Returns none if it does not
+    /// answer offers.
     pub async fn offer_repair(
         &self,
         member: &Member,

@@ -82,9 +82,9 @@ impl PeerRequestHandler {
         })
     }
 
-    /// Appends the entries of a leader. The first poll passes the request to openraft, unless tokio makes a task wait
-    /// that has used up its budget. The connection's `OrderedStart` prevents that, and so keeps the order of the
-    /// requests.
+    /// Appends the entries of a leader. The first poll passes the request to openraft, unless tokio
+    /// makes a task wait that has used up its budget. The connection's `OrderedStart` prevents
+    /// that, and so keeps the order of the requests.
     fn append_entries(
         &self,
         body: Bytes,
@@ -104,14 +104,15 @@ impl PeerRequestHandler {
                 tracing::warn!(error = %error, "rejected a malformed append request");
                 rejection(Reason::Malformed, error)
             })?;
-            // A removed member may have a higher term, and its log would replace entries that were committed without
-            // it.
+            // A removed member may have a higher term, and its log would replace entries that were
+            // committed without it.
             let leader = request.vote.leader_id.voted_for;
             if replica.is_removed(leader) {
                 return Err(rejection(Reason::Unavailable, MEMBER_REMOVED_MESSAGE));
             }
             if replica.needs_hello(leader) {
-                // The request has lost its place in the order meanwhile, so the leader must send it again.
+                // The request has lost its place in the order meanwhile, so the leader must send it
+                // again.
                 Box::pin(replica.call_hello(leader)).await;
                 return Err(rejection(Reason::Unavailable, JUST_RESTORED_MESSAGE));
             }
@@ -277,12 +278,13 @@ impl RequestHandler for PeerRequestHandler {
 pub(crate) const JUST_RESTORED_MESSAGE: &str = "the member was just restored";
 /// Why proposals that need disk space are rejected.
 pub(crate) const NO_SPACE_MESSAGE: &str = "no space left on device";
-/// etcd's response to a removed member (`ErrMemberRemoved` of `server/etcdserver/api/rafthttp/util.go`).
+/// etcd's response to a removed member (`ErrMemberRemoved` of
+/// `server/etcdserver/api/rafthttp/util.go`).
 pub(crate) const MEMBER_REMOVED_MESSAGE: &str =
     "the member has been permanently removed from the cluster";
 
-/// Returns whether a request contains entries for which there is no disk space. Other entries are accepted, because
-/// without a new leader's first entry no member could serve linearizable reads.
+/// Returns whether a request contains entries for which there is no disk space. Other entries are
+/// accepted, because without a new leader's first entry no member could serve linearizable reads.
 fn must_reject_for_space(replica: &Replica, request: &AppendEntriesRequest<TypeConfig>) -> bool {
     let is_rejected = |entry: &Entry| match &entry.payload {
         EntryPayload::Normal(proposal) => replica.disk_space.rejects_proposal(proposal),

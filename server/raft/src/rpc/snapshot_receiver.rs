@@ -1,6 +1,7 @@
 //! Receives snapshots from other members.
 //!
-//! Only one transfer is accepted at a time. A new one cancels the previous one, whose connection may be dead.
+//! Only one transfer is accepted at a time. A new one cancels the previous one, whose connection
+//! may be dead.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -74,8 +75,8 @@ impl SnapshotReceiver {
             .is_none_or(|partial| partial.is_some())
     }
 
-    /// Deletes a partial snapshot whose transfer was interrupted long ago. To be called regularly; may block on the
-    /// disk.
+    /// Deletes a partial snapshot whose transfer was interrupted long ago. To be called regularly;
+    /// may block on the disk.
     pub(crate) fn expire(&self) {
         // The next transfer uses the same path, so it has to wait until the engine is closed.
         if let Ok(_guard) = self.busy.try_lock() {
@@ -88,8 +89,9 @@ impl SnapshotReceiver {
         }
     }
 
-    /// Receives a snapshot and installs it. If the caller is cancelled, an installation that has begun continues. The next
-    /// transfer waits for it, because it would delete the files that are being installed.
+    /// Receives a snapshot and installs it. If the caller is cancelled, an installation that has
+    /// begun continues. The next transfer waits for it, because it would delete the files that are
+    /// being installed.
     pub(crate) async fn receive(
         self: &Arc<Self>,
         replica: &Arc<Replica>,
@@ -178,13 +180,15 @@ impl SnapshotReceiver {
                 header.engine
             )));
         }
-        // The raft thread takes the lock, too, so it is not held while an engine is closed or opened.
+        // The raft thread takes the lock, too, so it is not held while an engine is closed or
+        // opened.
         let previous = self.partial.lock().take();
         if let Some(same) = previous.filter(|partial| partial.snapshot_id == header.snapshot_id) {
             *self.partial.lock() = Some(same);
             return Ok(());
         }
-        // This usually fails for lack of space, inodes, descriptors or threads. After this status, the leader backs off.
+        // This usually fails for lack of space, inodes, descriptors or threads. After this status,
+        // the leader backs off.
         let staged = self.directory.stage();
         let staged = staged.map_err(|error| Status::resource_exhausted(error.to_string()))?;
         if let Some(sizes) = self.store.changed_sizes() {

@@ -1,10 +1,11 @@
 //! Linearizable reads of a member without other members.
 //!
-//! A linearizable read needs a state with everything that clients of any member have seen before it. Without other members
-//! this is the current state, so the read does not have to wait for raft.
+//! A linearizable read needs a state with everything that clients of any member have seen before
+//! it. Without other members this is the current state, so the read does not have to wait for raft.
 //!
-//! Guarantees: the current state counts as the newest only after this member has applied every entry that a former member
-//! can have received, and no longer when a new member can receive the first one.
+//! Guarantees: the current state counts as the newest only after this member has applied every
+//! entry that a former member can have received, and no longer when a new member can receive the
+//! first one.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -13,8 +14,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(crate) struct SoleMember(AtomicU64);
 
 impl SoleMember {
-    /// Records that there are no other members according to the entry that ends at `membership`, if this is the last one with
-    /// a membership, which ends at `last_membership`.
+    /// Records that there are no other members according to the entry that ends at `membership`, if
+    /// this is the last one with a membership, which ends at `last_membership`.
     pub(crate) fn update(&self, membership: u64, log_length: u64, last_membership: u64) {
         let current = self.0.load(Ordering::Relaxed);
         if last_membership > membership {
@@ -29,8 +30,8 @@ impl SoleMember {
         self.0.store(0, Ordering::Release);
     }
 
-    /// Returns whether no client can have seen more than the state of this member after the first `applied` entries.
-    /// `last_membership` is the end of the last entry with a membership.
+    /// Returns whether no client can have seen more than the state of this member after the first
+    /// `applied` entries. `last_membership` is the end of the last entry with a membership.
     pub(crate) fn has_newest_state(&self, applied: u64, last_membership: u64) -> bool {
         let log_length = self.0.load(Ordering::Acquire);
         log_length != 0 && applied >= log_length && last_membership <= log_length

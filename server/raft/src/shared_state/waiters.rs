@@ -1,8 +1,8 @@
 //! The requests of this member that wait until their log entry is applied here.
 //!
-//! Regardless of the leader, a client gets its response when this member has applied the entry. So a serializable read
-//! on the same endpoint returns its write. Batches are identified by their sequence number, which no other run of this
-//! member uses.
+//! Regardless of the leader, a client gets its response when this member has applied the entry. So
+//! a serializable read on the same endpoint returns its write. Batches are identified by their
+//! sequence number, which no other run of this member uses.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};

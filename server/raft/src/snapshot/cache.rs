@@ -1,8 +1,8 @@
 //! The pinned state that is sent to other members.
 //!
-//! While a state is pinned, the engine keeps all replaced rows, and the log all later entries. So it is released when
-//! no transfer can need it any more. A transfer begins only with the state in this cache, because only that one retains
-//! the log and can be resumed.
+//! While a state is pinned, the engine keeps all replaced rows, and the log all later entries. So
+//! it is released when no transfer can need it any more. A transfer begins only with the state in
+//! this cache, because only that one retains the log and can be resumed.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,10 +15,11 @@ use crate::types::SnapshotMeta;
 
 /// How long a state is kept for an interrupted transfer to resume.
 const SNAPSHOT_TTL: Duration = Duration::from_secs(300);
-/// How long a state without a transfer can be reused. Transfers to an unreachable member are retried continuously.
+/// How long a state without a transfer can be reused. Transfers to an unreachable member are
+/// retried continuously.
 const MAX_REUSE_AGE: Duration = Duration::from_secs(10);
-/// How long the log after a state is retained after its last transfer. By then the leader knows the follower's
-/// progress.
+/// How long the log after a state is retained after its last transfer. By then the leader knows the
+/// follower's progress.
 const LOG_RETENTION_AFTER_TRANSFER: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,7 +43,8 @@ pub(crate) struct PinnedSnapshot {
 #[derive(Default)]
 struct SnapshotUse {
     transfers: usize,
-    /// The end of the last transfer that was the first, advanced further than all earlier ones, or succeeded.
+    /// The end of the last transfer that was the first, advanced further than all earlier ones, or
+    /// succeeded.
     last: Option<Instant>,
 }
 
@@ -63,7 +65,8 @@ impl PinnedSnapshot {
         })
     }
 
-    /// Returns the engine's snapshot. Hold the lock for one chunk at a time, because other transfers may read as well.
+    /// Returns the engine's snapshot. Hold the lock for one chunk at a time, because other
+    /// transfers may read as well.
     pub(super) fn view(&self) -> parking_lot::MutexGuard<'_, Box<dyn EngineSnapshot>> {
         self.view.lock()
     }
@@ -80,8 +83,9 @@ impl PinnedSnapshot {
     }
 }
 
-/// A transfer in progress. After it is dropped, the state is kept for a while so that the transfer can resume. A retry
-/// without progress does not extend that time, because a receiver can reject the state without end.
+/// A transfer in progress. After it is dropped, the state is kept for a while so that the transfer
+/// can resume. A retry without progress does not extend that time, because a receiver can reject
+/// the state without end.
 pub(super) struct TransferGuard {
     pinned: Arc<PinnedSnapshot>,
     /// The number of known chunk starts when the transfer began.
@@ -112,7 +116,8 @@ pub(crate) struct SnapshotCache(Mutex<Contents>);
 #[derive(Default)]
 struct Contents {
     pinned: Option<Arc<PinnedSnapshot>>,
-    /// The index after the last entry whose purge has been requested. openraft may purge it much later.
+    /// The index after the last entry whose purge has been requested. openraft may purge it much
+    /// later.
     purge_end: u64,
 }
 
@@ -126,8 +131,8 @@ impl Contents {
 }
 
 impl SnapshotCache {
-    /// Returns the pinned state if a transfer can start or resume with it, which requires that the log keeps all later
-    /// entries.
+    /// Returns the pinned state if a transfer can start or resume with it, which requires that the
+    /// log keeps all later entries.
     pub(crate) fn reusable(&self) -> Option<Arc<PinnedSnapshot>> {
         self.0.lock().reusable().cloned()
     }
@@ -159,8 +164,9 @@ impl SnapshotCache {
         })
     }
 
-    /// Returns the index after the last entry to purge, which `select_end` selects while no transfer can begin. Its
-    /// argument is the index of the first entry that the receiver of a transfer will need.
+    /// Returns the index after the last entry to purge, which `select_end` selects while no
+    /// transfer can begin. Its argument is the index of the first entry that the receiver of a
+    /// transfer will need.
     pub(crate) fn plan_purge(&self, select_end: impl FnOnce(Option<u64>) -> u64) -> u64 {
         let mut contents = self.0.lock();
         let transferred = contents
@@ -225,7 +231,8 @@ pub(super) mod tests {
         assert!(cache.begin_transfer(&state).is_some());
     }
 
-    /// Returns the end of a purge after a retry, which begins when the first transfer no longer retains the log.
+    /// Returns the end of a purge after a retry, which begins when the first transfer no longer
+    /// retains the log.
     fn purge_after_retry(end: impl FnOnce(TransferGuard)) -> u64 {
         let (cache, state) = cache_with_state();
         state.usage.lock().last = Instant::now().checked_sub(LOG_RETENTION_AFTER_TRANSFER);

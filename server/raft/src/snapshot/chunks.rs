@@ -13,8 +13,8 @@ use super::cache::{ChunkStart, PinnedSnapshot};
 
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Reads the chunks from number `skip` on, and sends them until the receiver is closed. The first one contains the
-/// header.
+/// Reads the chunks from number `skip` on, and sends them until the receiver is closed. The first
+/// one contains the header.
 pub(super) fn read_chunks(
     pinned: &PinnedSnapshot,
     header: SnapshotHeader,

@@ -1,4 +1,5 @@
-//! What the leader remembers of a member that rejects snapshots. The cause lasts, so attempts must fill neither the network nor the log.
+//! What the leader remembers of a member that rejects snapshots. The cause lasts, so attempts must
+//! fill neither the network nor the log.
 
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ pub(crate) struct Rejections {
 }
 
 impl Rejections {
-    /// Records a rejection before a transfer, and returns whether it is the first since the member had space.
+    /// Records a rejection before a transfer, and returns whether it is the first since the member
+    /// had space.
     pub(super) fn record_full_disk(&mut self) -> bool {
         !std::mem::replace(&mut self.has_full_disk, true)
     }
@@ -30,7 +32,8 @@ impl Rejections {
         self.is_due = matches!(code, Code::ResourceExhausted | Code::FailedPrecondition);
     }
 
-    /// Waits if a transfer was rejected since the last call, because each attempt may send the whole state again.
+    /// Waits if a transfer was rejected since the last call, because each attempt may send the
+    /// whole state again.
     pub(crate) async fn wait(&mut self) {
         if std::mem::take(&mut self.is_due) {
             self.last = (self.last * 2).clamp(MIN_PAUSE, MAX_PAUSE);

@@ -40,8 +40,8 @@ impl ErrorSource for ErrorCause {
     }
 }
 
-/// Returns whether an I/O error was caused by corruption. The log, the store and the state machine wrap their errors in
-/// I/O errors.
+/// Returns whether an I/O error was caused by corruption. The log, the store and the state machine
+/// wrap their errors in I/O errors.
 pub(crate) fn is_corruption(error: &(dyn Error + 'static)) -> bool {
     let outer = error.downcast_ref::<io::Error>();
     let Some(inner) = outer.and_then(|error| error.get_ref()) else {

@@ -1,7 +1,7 @@
 //! The members of the raft group, and the encoding of a membership.
 //!
-//! The encoding is protobuf, so that fields can be added. It is written by hand, so that it does not depend on
-//! openraft's types.
+//! The encoding is protobuf, so that fields can be added. It is written by hand, so that it does
+//! not depend on openraft's types.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,10 +11,11 @@ use prost::Message;
 
 use super::{DecodeError, LogId, Membership, StoredMembership, log_id};
 
-/// The facts about a member that every member knows from its flags alone, so that all bootstrapping members write the
-/// same first entry.
+/// The facts about a member that every member knows from its flags alone, so that all bootstrapping
+/// members write the same first entry.
 ///
-/// On a follower, openraft clones the leader's node ten times for each log entry, so clones share their content.
+/// On a follower, openraft clones the leader's node ten times for each log entry, so clones share
+/// their content.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PeerNode {
     pub name: Arc<str>,

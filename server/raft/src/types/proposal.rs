@@ -13,11 +13,11 @@ use super::{DecodeError, kind};
 
 /// One batch of commands, decoded and encoded. A clone only increments a reference count.
 ///
-/// The task that applies the batch takes the decoded form. The newest entries of the log stay in memory for followers
-/// that are slightly behind, and these need only the bytes.
+/// The task that applies the batch takes the decoded form. The newest entries of the log stay in
+/// memory for followers that are slightly behind, and these need only the bytes.
 ///
-/// The first thread that needs the bytes or their checksum computes them. If that is the thread of the log, raft's
-/// thread has less to do.
+/// The first thread that needs the bytes or their checksum computes them. If that is the thread of
+/// the log, raft's thread has less to do.
 #[derive(Clone)]
 pub struct Proposal(Arc<CommandBatch>);
 
@@ -39,8 +39,8 @@ impl Proposal {
         Self::from_tagged(tagged.freeze())
     }
 
-    /// Creates a proposal from an encoded `commandpb.Entry` of another member. The decoded form is kept for the task
-    /// that applies it.
+    /// Creates a proposal from an encoded `commandpb.Entry` of another member. The decoded form is
+    /// kept for the task that applies it.
     ///
     /// # Errors
     /// The bytes are not a `commandpb.Entry`.
@@ -72,7 +72,8 @@ impl Proposal {
         })
     }
 
-    /// Returns a proposal without any bytes, which stands for one that is only in the log. It cannot be decoded.
+    /// Returns a proposal without any bytes, which stands for one that is only in the log. It
+    /// cannot be decoded.
     pub(crate) fn placeholder() -> Self {
         static PLACEHOLDER: LazyLock<Proposal> =
             LazyLock::new(|| Proposal::from_tagged(Bytes::new()));
@@ -113,7 +114,8 @@ impl Proposal {
             .get_or_init(|| crc32c::crc32c(self.tagged_bytes()))
     }
 
-    /// Takes the commands. Decodes them if they have already been taken, or if the proposal was created from bytes.
+    /// Takes the commands. Decodes them if they have already been taken, or if the proposal was
+    /// created from bytes.
     ///
     /// # Errors
     /// The bytes are not a `commandpb.Entry`.

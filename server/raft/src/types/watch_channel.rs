@@ -1,7 +1,7 @@
 //! The watch channel of openraft's tasks. It behaves like tokio's.
 //!
-//! tokio spreads the receivers of a channel over eight lists, and locks all of them for each value. openraft sends dozens of
-//! values for one entry, each to a few receivers at most.
+//! tokio spreads the receivers of a channel over eight lists, and locks all of them for each value.
+//! openraft sends dozens of values for one entry, each to a few receivers at most.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
@@ -26,7 +26,8 @@ struct Shared<T> {
     version: AtomicU64,
     senders: AtomicUsize,
     receivers: AtomicUsize,
-    /// A receiver holds this lock from its check until its waker is stored. A sender takes it after its change.
+    /// A receiver holds this lock from its check until its waker is stored. A sender takes it after
+    /// its change.
     wakers: Mutex<Slab<Waker>>,
 }
 
@@ -136,7 +137,8 @@ impl<T> Wait<'_, T> {
             return Poll::Ready(Ok(()));
         }
         if is_closed {
-            // A loop of openraft ignores this error until another task cancels it, so it must yield.
+            // A loop of openraft ignores this error until another task cancels it, so it must
+            // yield.
             ready!(tokio::task::coop::poll_proceed(context)).made_progress();
             return Poll::Ready(Err(RecvError(())));
         }

@@ -1,7 +1,8 @@
 //! Checks that every command must pass before it is executed.
 //!
-//! Guarantees: the checks run in the order of [`ADMISSION_CHECKS`], the first error is returned, and a check changes
-//! nothing. The order is that of etcd: corrupt, capped, auth (`apply/uber_applier.go`).
+//! Guarantees: the checks run in the order of [`ADMISSION_CHECKS`], the first error is returned,
+//! and a check changes nothing. The order is that of etcd: corrupt, capped, auth
+//! (`apply/uber_applier.go`).
 
 use metastore_proto::commandpb::Command;
 use metastore_proto::commandpb::command::Request;
@@ -18,8 +19,8 @@ type AdmissionCheck = fn(&StateMachine, &Command) -> Result<(), Error>;
 pub(crate) const ADMISSION_CHECKS: [AdmissionCheck; 3] =
     [check_corrupt, check_no_space, check_permission];
 
-/// Rejects access to keys and leases while the alarm CORRUPT is active, that is, members have inconsistent data (etcd:
-/// `apply/corrupt.go`).
+/// Rejects access to keys and leases while the alarm CORRUPT is active, that is, members have
+/// inconsistent data (etcd: `apply/corrupt.go`).
 fn check_corrupt(machine: &StateMachine, command: &Command) -> Result<(), Error> {
     if !machine.admission.corrupt {
         return Ok(());
@@ -37,8 +38,8 @@ fn check_corrupt(machine: &StateMachine, command: &Command) -> Result<(), Error>
     }
 }
 
-/// Rejects commands that need space while the alarm NOSPACE is active, that is, the quota is exceeded (etcd:
-/// `apply/capped.go`).
+/// Rejects commands that need space while the alarm NOSPACE is active, that is, the quota is
+/// exceeded (etcd: `apply/capped.go`).
 fn check_no_space(machine: &StateMachine, command: &Command) -> Result<(), Error> {
     if !machine.admission.no_space {
         return Ok(());

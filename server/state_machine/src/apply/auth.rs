@@ -1,7 +1,8 @@
 //! Changes users, roles and permissions (etcd: `server/auth/store.go`).
 //!
-//! Guarantees: each change is one transaction of rows and creates one new state with the next revision. The caller's
-//! permission was checked before. Each change is logged with etcd's message, and never with a password.
+//! Guarantees: each change is one transaction of rows and creates one new state with the next
+//! revision. The caller's permission was checked before. Each change is logged with etcd's message,
+//! and never with a password.
 
 use std::sync::Arc;
 
@@ -52,8 +53,8 @@ pub(super) fn disable(machine: &mut StateMachine) -> ApplyResult {
     change.commit(machine)
 }
 
-/// Records that a user has authenticated. Its password was checked before the proposal; the auth revision of that check
-/// must still be the current one.
+/// Records that a user has authenticated. Its password was checked before the proposal; the auth
+/// revision of that check must still be the current one.
 pub(super) fn authenticate(
     machine: &mut StateMachine,
     position: LogPosition,
@@ -130,7 +131,8 @@ pub(super) fn user_delete(
     change.commit(machine)
 }
 
-/// Grants a role to a user. Nothing changes if the user already has it. The role root does not have to exist.
+/// Grants a role to a user. Nothing changes if the user already has it. The role root does not have
+/// to exist.
 pub(super) fn user_grant_role(
     machine: &mut StateMachine,
     request: &AuthUserGrantRoleRequest,
@@ -250,7 +252,8 @@ pub(super) fn role_grant_permission(
     let has_same_range = |permission: &&mut Permission| {
         permission.key == granted.key && permission.range_end == granted.range_end
     };
-    // etcd checks only the first permission with this key, and may keep the one that should be replaced.
+    // etcd checks only the first permission with this key, and may keep the one that should be
+    // replaced.
     match role.key_permission.iter_mut().find(has_same_range) {
         Some(permission) => permission.perm_type = granted.perm_type,
         None => {
@@ -295,16 +298,16 @@ pub(super) fn role_revoke_permission(
     change.commit(machine)
 }
 
-/// Returns whether the permission is for one key, for a range whose end is greater than its start, or for a range
-/// without an end (etcd: `isValidPermissionRange`).
+/// Returns whether the permission is for one key, for a range whose end is greater than its start,
+/// or for a range without an end (etcd: `isValidPermissionRange`).
 fn is_valid_range(permission: &Permission) -> bool {
     let key = &*permission.key;
     let end = &*permission.range_end;
     !key.is_empty() && (end.is_empty() || key < end || end == [0])
 }
 
-/// Returns a copy of a message that shares no memory with its log entry. The passwords and keys of a request are slices
-/// of the log entry, and would otherwise keep it in memory.
+/// Returns a copy of a message that shares no memory with its log entry. The passwords and keys of
+/// a request are slices of the log entry, and would otherwise keep it in memory.
 fn copy_from_row<M: Message + Default>(message: M, row: &[u8]) -> M {
     M::decode(row).unwrap_or(message)
 }
@@ -341,7 +344,8 @@ impl AuthUpdate {
         self.rows.push((system_rows::role_name(name), Some(row)));
     }
 
-    /// Commits the state with a new revision. Clients that were authorized at an older one must authenticate again.
+    /// Commits the state with a new revision. Clients that were authorized at an older one must
+    /// authenticate again.
     fn commit(mut self, machine: &mut StateMachine) -> ApplyResult {
         self.next.revision += 1;
         let row = self.next.revision.to_be_bytes().to_vec();

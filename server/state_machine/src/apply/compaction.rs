@@ -1,5 +1,5 @@
-//! Compacts the store. The compaction takes effect immediately; its disk space is released later (etcd:
-//! `apply/backend.go`).
+//! Compacts the store. The compaction takes effect immediately; its disk space is released later
+//! (etcd: `apply/backend.go`).
 
 use metastore_proto::etcdserverpb::CompactionRequest;
 

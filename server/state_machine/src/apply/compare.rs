@@ -1,4 +1,5 @@
-//! Evaluates the compares of a transaction (etcd: `applyCompares` in `server/etcdserver/txn/txn.go`).
+//! Evaluates the compares of a transaction (etcd: `applyCompares` in
+//! `server/etcdserver/txn/txn.go`).
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -9,7 +10,8 @@ use metastore_mvcc::{KeyMeta, Txn};
 use metastore_proto::etcdserverpb::Compare;
 use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 
-/// The properties of a key that compares can check. The default value stands for a key that does not exist.
+/// The properties of a key that compares can check. The default value stands for a key that does
+/// not exist.
 #[derive(Debug, Default)]
 pub(crate) struct ComparedKey<'a> {
     pub(crate) version: i64,
@@ -33,7 +35,8 @@ impl ComparedKey<'_> {
     }
 }
 
-/// Visits the keys of a range for a compare until it breaks. Values are available only `with_value`.
+/// Visits the keys of a range for a compare until it breaks. Values are available only
+/// `with_value`.
 pub(crate) trait CompareSource {
     fn for_each_key(
         &self,
@@ -102,7 +105,8 @@ fn holds(keys: &impl CompareSource, compare: &Compare) -> Result<bool, mvcc::Err
         }
     })?;
     if is_missing {
-        // A missing value differs from an empty one. The other properties of a missing key are zero.
+        // A missing value differs from an empty one. The other properties of a missing key are
+        // zero.
         return Ok(!compares_value && satisfies(compare, &ComparedKey::default()));
     }
     Ok(is_satisfied)

@@ -25,7 +25,8 @@ pub(super) fn apply(
     })
 }
 
-/// Deletes the keys and detaches them from their leases. Returns the key-values only if a response needs them.
+/// Deletes the keys and detaches them from their leases. Returns the key-values only if a response
+/// needs them.
 pub(super) fn write(
     txn: &mut Txn<'_>,
     tables: &StateTables,

@@ -9,7 +9,8 @@ use crate::apply_events::ApplyEvent;
 use crate::lease::{Lease, MAX_LEASE_TTL_SECONDS};
 use crate::{AppliedCommand, Error, Response, StateMachine, system_rows};
 
-/// Grants a lease. Its id and a TTL that is not below the cluster's minimum were chosen before the proposal.
+/// Grants a lease. Its id and a TTL that is not below the cluster's minimum were chosen before the
+/// proposal.
 pub(super) fn grant(machine: &mut StateMachine, request: &LeaseGrantRequest) -> ApplyResult {
     let id = request.id;
     let ttl = request.ttl;

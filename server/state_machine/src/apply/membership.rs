@@ -1,5 +1,5 @@
-//! Changes the members, the attributes that they publish, and the cluster version (etcd: `applyConfChange` in
-//! `server/etcdserver/server.go`, `apply/backend.go`).
+//! Changes the members, the attributes that they publish, and the cluster version (etcd:
+//! `applyConfChange` in `server/etcdserver/server.go`, `apply/backend.go`).
 
 use std::sync::Arc;
 

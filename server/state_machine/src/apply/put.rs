@@ -57,8 +57,8 @@ pub(super) fn count_implicit_range(txn: &Txn<'_>, request: &PutRequest) {
     }
 }
 
-/// Writes the key and moves it from its old lease to the new one. If the put keeps the value or the lease, the check
-/// has ensured that the key exists.
+/// Writes the key and moves it from its old lease to the new one. If the put keeps the value or the
+/// lease, the check has ensured that the key exists.
 pub(super) fn write(
     txn: &mut Txn<'_>,
     tables: &StateTables,

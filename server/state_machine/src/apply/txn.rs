@@ -1,8 +1,9 @@
 //! Executes a transaction (etcd: `server/etcdserver/txn/txn.go`).
 //!
-//! Follows etcd's three steps. First all compares, including those of nested transactions, are evaluated against the
-//! state before any write. Then all operations of the selected branches are checked against that state, so that a
-//! rejected transaction changes nothing. Finally they are executed, and ranges see the previous writes.
+//! Follows etcd's three steps. First all compares, including those of nested transactions, are
+//! evaluated against the state before any write. Then all operations of the selected branches are
+//! checked against that state, so that a rejected transaction changes nothing. Finally they are
+//! executed, and ranges see the previous writes.
 
 use std::ops::ControlFlow;
 use std::slice;
@@ -22,7 +23,8 @@ use crate::{AppliedCommand, Error, FatalError, Response, StateMachine, txn_respo
 /// Enough for the response to one put or deletion.
 const USUAL_RESPONSE_BYTES: usize = 32;
 
-/// The selected branch of each transaction: first the outer one, then the nested ones on that branch, depth first.
+/// The selected branch of each transaction: first the outer one, then the nested ones on that
+/// branch, depth first.
 type BranchPath<'a> = slice::Iter<'a, bool>;
 
 pub(super) fn apply(
@@ -85,8 +87,8 @@ struct PlannedTxn<'a> {
 }
 
 impl PlannedTxn<'_> {
-    /// Checks the operations on the selected branches of `part`, which is the transaction or a nested one. Returns
-    /// whether any put keeps a value or lease.
+    /// Checks the operations on the selected branches of `part`, which is the transaction or a
+    /// nested one. Returns whether any put keeps a value or lease.
     fn check(
         &self,
         txn: &Txn<'_>,
@@ -113,8 +115,8 @@ impl PlannedTxn<'_> {
         Ok(has_ignored_fields)
     }
 
-    /// Rejects a put that keeps the value or lease of a key that the same transaction deletes before. etcd has no such
-    /// check and crashes, so this check comes after all checks of etcd.
+    /// Rejects a put that keeps the value or lease of a key that the same transaction deletes
+    /// before. etcd has no such check and crashes, so this check comes after all checks of etcd.
     fn check_ignored_fields(&self) -> Result<(), Error> {
         let mut previous: Vec<&Operation> = Vec::new();
         let mut exists = true;
@@ -172,7 +174,8 @@ fn deletes_key(deletion: &DeleteRangeRequest, key: &[u8]) -> bool {
     KeyRange::decode(&deletion.key, &deletion.range_end).contains(key)
 }
 
-/// Executes the selected branches. Ranges and previous values are read only if a response needs them.
+/// Executes the selected branches. Ranges and previous values are read only if a response needs
+/// them.
 fn execute(
     txn: &mut Txn<'_>,
     tables: &StateTables,

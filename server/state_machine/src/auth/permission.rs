@@ -1,6 +1,7 @@
 //! Checks the permissions that a request needs (etcd: `server/etcdserver/apply/auth.go`).
 //!
-//! Guarantees: the result is the same for commands from the log and for reads that do not use the log. Changes nothing.
+//! Guarantees: the result is the same for commands from the log and for reads that do not use the
+//! log. Changes nothing.
 
 use metastore_proto::commandpb::command::Request;
 use metastore_proto::commandpb::{Caller, Command};
@@ -15,8 +16,8 @@ use crate::lease::Leases;
 /// Number of a lease's keys that are copied per lock of the leases.
 const KEYS_PER_LOCK: usize = 1024;
 
-/// Rejects a command for which its caller has no permission. Read requests are checked elsewhere, and requests that a
-/// member creates itself need no permission.
+/// Rejects a command for which its caller has no permission. Read requests are checked elsewhere,
+/// and requests that a member creates itself need no permission.
 pub(crate) fn check_command(
     auth: &Auth,
     leases: &RwLock<Leases>,
@@ -63,7 +64,8 @@ pub(crate) fn check_command(
     }
 }
 
-/// Rejects a transaction with any operation that is not allowed, even if its branch is not selected.
+/// Rejects a transaction with any operation that is not allowed, even if its branch is not
+/// selected.
 pub(crate) fn check_txn(
     auth: &Auth,
     leases: &RwLock<Leases>,
@@ -78,8 +80,8 @@ pub(crate) fn check_txn(
     checker.check_operations(request)
 }
 
-/// Rejects a caller that is not allowed to read or write all keys of a lease. Root always is, even at an old auth
-/// revision.
+/// Rejects a caller that is not allowed to read or write all keys of a lease. Root always is, even
+/// at an old auth revision.
 pub(crate) fn check_lease_keys(
     auth: &Auth,
     leases: &RwLock<Leases>,
@@ -94,8 +96,8 @@ pub(crate) fn check_lease_keys(
     let Some([first, last]) = ends else {
         return Ok(());
     };
-    // Usually the keys of a lease are adjacent, and there can be a hundred thousand. One check of the range between the
-    // first and the last key is enough then.
+    // Usually the keys of a lease are adjacent, and there can be a hundred thousand. One check of
+    // the range between the first and the last key is enough then.
     if let Ok(Some(permissions)) = auth.permissions_of(caller)
         && permissions.allows_between(access, &first, &last)
     {
@@ -129,8 +131,8 @@ impl PermissionChecker<'_> {
 
     fn check_put(&self, request: &PutRequest) -> Result<(), Error> {
         self.check_range(Access::Write, &request.key, &[])?;
-        // A caller that attaches a key to a lease with other users' keys could cause their deletion, or could be unable
-        // to revoke the lease.
+        // A caller that attaches a key to a lease with other users' keys could cause their
+        // deletion, or could be unable to revoke the lease.
         self.check_lease_write(request.lease)?;
         if request.prev_kv {
             self.check_range(Access::Read, &request.key, &[])?;

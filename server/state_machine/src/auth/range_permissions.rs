@@ -1,7 +1,8 @@
 //! The key ranges that a user can read and write (etcd: `server/auth/range_perm_cache.go`).
 //!
-//! Guarantees: a check takes one binary search, independent of the number of roles and permissions. A range is allowed
-//! if the user's permissions together cover it; adjacent permissions count as one.
+//! Guarantees: a check takes one binary search, independent of the number of roles and permissions.
+//! A range is allowed if the user's permissions together cover it; adjacent permissions count as
+//! one.
 
 use metastore_proto::authpb::Permission;
 use metastore_proto::authpb::permission::Type;
@@ -47,8 +48,8 @@ impl RangePermissions {
         }
     }
 
-    /// Returns whether the whole range of a request is allowed. An empty `range_end` stands for one key, and one zero
-    /// byte for all keys from `key` on.
+    /// Returns whether the whole range of a request is allowed. An empty `range_end` stands for one
+    /// key, and one zero byte for all keys from `key` on.
     pub(crate) fn allows(&self, access: Access, key: &[u8], range_end: &[u8]) -> bool {
         self.keys(access)
             .contains_range(key, UpperBound::of_range(key, range_end))
@@ -111,8 +112,8 @@ impl<'a> UpperBound<'a> {
 #[derive(Debug, Default)]
 struct KeyRangeSet {
     ranges: Vec<Range>,
-    /// The first bytes after the common prefix of each start, as numbers in one array. Most searches need no other part
-    /// of the keys.
+    /// The first bytes after the common prefix of each start, as numbers in one array. Most
+    /// searches need no other part of the keys.
     prefixes: Vec<u128>,
     /// Length of the common prefix of all starts.
     common: usize,
@@ -156,8 +157,8 @@ impl KeyRangeSet {
         }
     }
 
-    /// Returns whether the set contains all keys from `key` to `end`. A range whose end is before its start is
-    /// contained if all keys between them are.
+    /// Returns whether the set contains all keys from `key` to `end`. A range whose end is before
+    /// its start is contained if all keys between them are.
     fn contains_range(&self, key: &[u8], end: UpperBound<'_>) -> bool {
         let Some(range) = self.before(key) else {
             return false;
@@ -229,7 +230,8 @@ mod tests {
         RangePermissions::from_permissions(permissions.iter())
     }
 
-    /// The cases of etcd's `TestRangePermission` and `TestKeyPermission` (`server/auth/range_perm_cache_test.go`).
+    /// The cases of etcd's `TestRangePermission` and `TestKeyPermission`
+    /// (`server/auth/range_perm_cache_test.go`).
     #[test]
     fn adjacent_permissions_allow_a_range_together() {
         let check = |permissions: &[(&str, &str)], (key, end): (&str, &str), expected: bool| {
@@ -279,8 +281,8 @@ mod tests {
     }
 
     fn key() -> impl Strategy<Value = Vec<u8>> {
-        // Short keys from few letters are often equal or adjacent. The long common prefix tests that the search omits
-        // it.
+        // Short keys from few letters are often equal or adjacent. The long common prefix tests
+        // that the search omits it.
         prop_oneof![
             4 => prop::collection::vec(prop_oneof![Just(0_u8), Just(1), Just(b'b'), Just(255)], 1..4),
             1 => prop::collection::vec(Just(b'b'), 8..12),

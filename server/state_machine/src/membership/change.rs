@@ -1,5 +1,6 @@
-//! Changes that administrators make to the members, with the checks of etcd (`ValidateConfigurationChange` in
-//! `server/etcdserver/api/membership/cluster.go`). A change is made on a copy.
+//! Changes that administrators make to the members, with the checks of etcd
+//! (`ValidateConfigurationChange` in `server/etcdserver/api/membership/cluster.go`). A change is
+//! made on a copy.
 
 use metastore_proto::commandpb::{MemberAdd, MemberUpdate, OnlyMember};
 use metastore_proto::etcdserverpb::Member;

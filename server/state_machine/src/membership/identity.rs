@@ -1,5 +1,5 @@
-//! Computes the ids of members and clusters like etcd, so that the same flags result in the same ids
-//! (`server/etcdserver/api/membership/member.go` and `cluster.go`).
+//! Computes the ids of members and clusters like etcd, so that the same flags result in the same
+//! ids (`server/etcdserver/api/membership/member.go` and `cluster.go`).
 
 use sha1::{Digest, Sha1};
 
@@ -13,8 +13,8 @@ pub struct InitialMember {
 
 /// Returns the id of a member.
 ///
-/// For a member of a new cluster, pass the cluster's token and no time. For one that is added to a running cluster,
-/// pass an empty token and the time of the request as Unix time.
+/// For a member of a new cluster, pass the cluster's token and no time. For one that is added to a
+/// running cluster, pass an empty token and the time of the request as Unix time.
 pub fn member_id<S: AsRef<str>>(
     peer_urls: &[S],
     token: &str,

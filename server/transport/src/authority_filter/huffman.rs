@@ -2,8 +2,8 @@
 
 const MAX_CODE_BITS: usize = 30;
 
-/// The length of each character's code. The code is canonical: shorter codes come first, and those of one length are in the
-/// order of the characters.
+/// The length of each character's code. The code is canonical: shorter codes come first, and those
+/// of one length are in the order of the characters.
 const CODE_BITS: [u8; 256] = [
     13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28, // 0x00
     28, 28, 28, 28, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 28, // 0x10

@@ -1,7 +1,8 @@
 //! The last addresses of the other members' names.
 //!
-//! Guarantees: a dial waits for a name server only if the name has never been resolved. Each dial also looks the name up,
-//! so a new address is used by that dial or, if the old address has refused it first, by the next one.
+//! Guarantees: a dial waits for a name server only if the name has never been resolved. Each dial
+//! also looks the name up, so a new address is used by that dial or, if the old address has refused
+//! it first, by the next one.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -15,7 +16,8 @@ use crate::url::Url;
 
 /// Allows for several silent name servers, each of which takes 5 s by default.
 const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout for a name whose lookups have all failed, so that it hardly delays the member's other URLs.
+/// Timeout for a name whose lookups have all failed, so that it hardly delays the member's other
+/// URLs.
 const REPEATED_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause between two lookups while the last address does not respond.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

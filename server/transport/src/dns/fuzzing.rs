@@ -7,7 +7,8 @@ use simple_dns::{CLASS, Name, Packet, PacketFlag, ResourceRecord};
 use super::question::{Question, RecordType, Reply};
 use super::{Resolver, Srv};
 
-/// Reads a response to the queries for SRV records and for names. The id of the query is replaced, because it is random.
+/// Reads a response to the queries for SRV records and for names. The id of the query is replaced,
+/// because it is random.
 pub const RESPONSE: Decoder = Decoder {
     name: "dns-response",
     generate: || {

@@ -8,7 +8,8 @@ use simple_dns::{CLASS, Name, Packet, PacketFlag, RCODE, TYPE, header_buffer};
 
 use super::Srv;
 
-/// The datagram size that most networks support (<https://www.dnsflagday.net/2020>); Go uses it, too.
+/// The datagram size that most networks support (<https://www.dnsflagday.net/2020>); Go uses it,
+/// too.
 pub(super) const DATAGRAM_BYTES: u16 = 1232;
 const HEADER_BYTES: usize = 12;
 
@@ -67,7 +68,8 @@ impl<R: RecordType> Question<R> {
         &self.bytes
     }
 
-    /// Decodes a response. Returns none if `bytes` is not a response to this query. Follows `checkHeader` of Go.
+    /// Decodes a response. Returns none if `bytes` is not a response to this query. Follows
+    /// `checkHeader` of Go.
     pub(super) fn read(&self, bytes: &[u8]) -> Option<Reply<R>> {
         if bytes.len() < HEADER_BYTES {
             return None;
@@ -99,7 +101,8 @@ impl<R: RecordType> Question<R> {
     }
 }
 
-/// Returns whether a server neither knows the name nor forwards queries, which it indicates by an empty response.
+/// Returns whether a server neither knows the name nor forwards queries, which it indicates by an
+/// empty response.
 fn is_lame_referral(packet: &Packet<'_>) -> bool {
     let is_authoritative = packet.has_flags(PacketFlag::AUTHORITATIVE_ANSWER);
     let has_recursion = packet.has_flags(PacketFlag::RECURSION_AVAILABLE);

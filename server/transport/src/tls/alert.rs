@@ -1,8 +1,9 @@
 //! The TLS alert with which a certificate is rejected, as in Go (`crypto/tls`).
 //!
-//! rustls derives the alert from the error that a verifier returns, and the errors with Go's alerts cannot contain a reason.
-//! So the verifier returns such an error, and the reason stays here until the handshake's error is logged. Both happen on
-//! one thread without a pause, because tokio-rustls returns the error from the call in which the verifier ran.
+//! rustls derives the alert from the error that a verifier returns, and the errors with Go's alerts
+//! cannot contain a reason. So the verifier returns such an error, and the reason stays here until
+//! the handshake's error is logged. Both happen on one thread without a pause, because tokio-rustls
+//! returns the error from the call in which the verifier ran.
 
 use std::cell::Cell;
 
@@ -21,7 +22,8 @@ thread_local! {
     static LAST_REJECTION: Cell<Option<Rejection>> = const { Cell::new(None) };
 }
 
-/// Replaces a verifier's error by one for which rustls sends Go's alert. `usage` is that of the rejected certificate.
+/// Replaces a verifier's error by one for which rustls sends Go's alert. `usage` is that of the
+/// rejected certificate.
 pub(super) fn with_alert(error: Error, usage: Usage) -> Error {
     let Error::InvalidCertificate(reason) = error else {
         return error;
@@ -34,7 +36,8 @@ pub(super) fn with_alert(error: Error, usage: Usage) -> Error {
     returned.into()
 }
 
-/// Returns the reason for the last rejection on this thread, if its verifier has returned `error`. It is returned once.
+/// Returns the reason for the last rejection on this thread, if its verifier has returned `error`.
+/// It is returned once.
 pub(super) fn take_reason(error: &CertificateError) -> CertificateError {
     match LAST_REJECTION.take() {
         Some(last) if last.returned == *error => last.reason,

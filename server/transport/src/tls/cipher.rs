@@ -1,7 +1,8 @@
 //! Cipher suites by their names in Go.
 //!
-//! All names that etcd accepts are known. Of these, the suites with forward secrecy and authenticated encryption are
-//! supported. As in Go, the suites of TLS 1.3 cannot be selected: all are enabled with TLS 1.3.
+//! All names that etcd accepts are known. Of these, the suites with forward secrecy and
+//! authenticated encryption are supported. As in Go, the suites of TLS 1.3 cannot be selected: all
+//! are enabled with TLS 1.3.
 
 use rustls::SupportedCipherSuite;
 use rustls::crypto::CryptoProvider;
@@ -43,7 +44,8 @@ const SUPPORTED: [(&str, SupportedCipherSuite); 8] = [
     ),
 ];
 
-/// Go's names of suites that are accepted without effect in TLS 1.2: those of TLS 1.3, and weak ones.
+/// Go's names of suites that are accepted without effect in TLS 1.2: those of TLS 1.3, and weak
+/// ones.
 const ACCEPTED_UNUSED: [&str; 19] = [
     "TLS_AES_128_GCM_SHA256",
     "TLS_AES_256_GCM_SHA384",
@@ -71,7 +73,8 @@ pub fn is_known(name: &str) -> bool {
     SUPPORTED.iter().any(|(suite_name, _)| *suite_name == name) || ACCEPTED_UNUSED.contains(&name)
 }
 
-/// Returns the enabled suites: those of TLS 1.3, and those of TLS 1.2 in `names`, or all if it is empty.
+/// Returns the enabled suites: those of TLS 1.3, and those of TLS 1.2 in `names`, or all if it is
+/// empty.
 pub(super) fn suites(names: &[String]) -> Vec<SupportedCipherSuite> {
     let supported = aws_lc_rs::ALL_CIPHER_SUITES;
     let listed = |candidate: &SupportedCipherSuite| {

@@ -61,8 +61,8 @@ impl PeerClientTls {
         })
     }
 
-    /// Performs the handshake with the member at `host` over an open connection. A server name in the options replaces
-    /// `host`.
+    /// Performs the handshake with the member at `host` over an open connection. A server name in
+    /// the options replaces `host`.
     ///
     /// # Errors
     /// The member's certificate is rejected.
@@ -81,8 +81,8 @@ impl PeerClientTls {
             .map_err(with_handshake_text)
     }
 
-    /// Returns a configuration that verifies `host` as it is written. rustls removes a dot at its end, and rejects names
-    /// that Go accepts, such as `etcd.1`.
+    /// Returns a configuration that verifies `host` as it is written. rustls removes a dot at its
+    /// end, and rejects names that Go accepts, such as `etcd.1`.
     fn config_for(&self, host: &str) -> Arc<ClientConfig> {
         let loaded = self.loaded.current();
         let mut config = loaded.config.clone();

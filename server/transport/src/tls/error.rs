@@ -1,4 +1,5 @@
-//! Errors of the TLS setup, and reasons to reject a certificate, with etcd's messages if there are any.
+//! Errors of the TLS setup, and reasons to reject a certificate, with etcd's messages if there are
+//! any.
 
 use std::io;
 use std::path::PathBuf;
@@ -113,9 +114,9 @@ impl From<X509Error> for CertificateRejection {
     }
 }
 
-/// Returns the log message for a failed handshake, as in Go: `remote error` if the other side has rejected the
-/// connection, otherwise this side's reason. Must be called directly after the handshake, because the next one on this
-/// thread replaces the reason.
+/// Returns the log message for a failed handshake, as in Go: `remote error` if the other side has
+/// rejected the connection, otherwise this side's reason. Must be called directly after the
+/// handshake, because the next one on this thread replaces the reason.
 pub fn handshake_text(error: &io::Error) -> String {
     let inner = error
         .get_ref()

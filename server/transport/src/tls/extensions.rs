@@ -45,7 +45,8 @@ pub(super) fn check(certificate: &X509Certificate<'_>) -> Result<(), Certificate
     Ok(())
 }
 
-/// Rejects CAs below the trusted one that require certificate policies, because these are not checked.
+/// Rejects CAs below the trusted one that require certificate policies, because these are not
+/// checked.
 pub(super) fn check_policies(path: &[&X509Certificate<'_>]) -> Result<(), CertificateError> {
     for certificate in path.iter().rev().skip(1) {
         let constraints = certificate

@@ -212,8 +212,8 @@ pub(super) fn read_ca_certificates(path: Option<&Path>) -> Result<CaCertificates
     })
 }
 
-/// Revoked serial numbers. As in etcd, the signature and the date of a list are not checked, because the file is on
-/// this member's disk.
+/// Revoked serial numbers. As in etcd, the signature and the date of a list are not checked,
+/// because the file is on this member's disk.
 #[derive(Debug)]
 pub(super) struct RevocationList {
     serials: BTreeSet<Vec<u8>>,

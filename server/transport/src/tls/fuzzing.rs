@@ -16,7 +16,8 @@ use super::files::{self, RevocationList};
 use super::path::{PathRules, TrustedCertificate, Usage};
 use super::{cipher, common_name, san};
 
-/// Verifies the certificates of a client. The parts of the input are its own and those of intermediate CAs.
+/// Verifies the certificates of a client. The parts of the input are its own and those of
+/// intermediate CAs.
 pub const CHAIN: Decoder = Decoder {
     name: "certificate-chain",
     generate: || vec![join_parts(&PKI.chain)],

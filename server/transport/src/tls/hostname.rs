@@ -1,7 +1,8 @@
-//! Decides whether a certificate is valid for a host, by the rules of `VerifyHostname` in Go's `crypto/x509`.
+//! Decides whether a certificate is valid for a host, by the rules of `VerifyHostname` in Go's
+//! `crypto/x509`.
 //!
-//! Guarantees: only alternative names count, an address matches only addresses, and a wildcard stands for exactly one
-//! label.
+//! Guarantees: only alternative names count, an address matches only addresses, and a wildcard
+//! stands for exactly one label.
 
 use std::io;
 use std::net::IpAddr;
@@ -13,7 +14,8 @@ use super::error::CertificateRejection;
 use super::files;
 use super::san::{self, Names};
 
-/// Checks that the certificate that a server has presented is valid for each of the hosts for which the one in `file` is.
+/// Checks that the certificate that a server has presented is valid for each of the hosts for which
+/// the one in `file` is.
 ///
 /// # Errors
 /// It is not, or a certificate is missing.
@@ -69,8 +71,8 @@ pub(super) fn address(host: &str) -> Option<IpAddr> {
     Some(address.to_canonical())
 }
 
-/// Returns whether a name in a certificate matches a host name. The wildcard and a dot at the end of the host have a
-/// meaning only if both names are well-formed. Other names must be equal.
+/// Returns whether a name in a certificate matches a host name. The wildcard and a dot at the end
+/// of the host have a meaning only if both names are well-formed. Other names must be equal.
 fn matches(pattern: &str, host: &str) -> bool {
     let relative = host.strip_suffix('.').unwrap_or(host);
     let domain = pattern.strip_prefix("*.");

@@ -1,5 +1,5 @@
-//! Restricts the names in accepted certificates: `--*-cert-allowed-cn` and `--*-cert-allowed-hostname`; follows
-//! `baseConfig` in `client/pkg/transport/listener.go`.
+//! Restricts the names in accepted certificates: `--*-cert-allowed-cn` and
+//! `--*-cert-allowed-hostname`; follows `baseConfig` in `client/pkg/transport/listener.go`.
 
 use rustls_pki_types::CertificateDer;
 use x509_parser::certificate::X509Certificate;

@@ -1,8 +1,9 @@
-//! Go's rules for certificate paths (`crypto/x509/verify.go`), which decide in etcd whose certificate is accepted.
+//! Go's rules for certificate paths (`crypto/x509/verify.go`), which decide in etcd whose
+//! certificate is accepted.
 //!
-//! Guarantees: a certificate is accepted only if it is itself trusted, or if valid signatures of CAs lead from it to a
-//! trusted certificate, and if each certificate of this path is valid at the time and for the usage. Host names and
-//! revocations are checked elsewhere.
+//! Guarantees: a certificate is accepted only if it is itself trusted, or if valid signatures of
+//! CAs lead from it to a trusted certificate, and if each certificate of this path is valid at the
+//! time and for the usage. Host names and revocations are checked elsewhere.
 
 use rustls::CertificateError;
 use rustls_pki_types::{
@@ -251,8 +252,8 @@ impl PathRules<'_> {
         self.check_names(path)
     }
 
-    /// Lets webpki check the name constraints of this path. It may have accepted the certificate because of another path,
-    /// which these rules reject.
+    /// Lets webpki check the name constraints of this path. It may have accepted the certificate
+    /// because of another path, which these rules reject.
     fn check_names(&self, path: &[&X509Certificate<'_>]) -> Result<(), CertificateError> {
         let [leaf, issuers @ ..] = path else {
             return Ok(());
@@ -342,7 +343,8 @@ fn basic_constraints<'c>(
     Ok(extension.map(|extension| extension.value))
 }
 
-/// Returns whether the path has a certificate with the same names and key, so that it would form a cycle.
+/// Returns whether the path has a certificate with the same names and key, so that it would form a
+/// cycle.
 fn is_in_path(candidate: &X509Certificate<'_>, path: &[&X509Certificate<'_>]) -> bool {
     let names = extensions::value(candidate, &OID_X509_EXT_SUBJECT_ALT_NAME);
     path.iter().any(|certificate| {

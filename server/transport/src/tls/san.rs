@@ -1,7 +1,8 @@
-//! Checks that the names in a member's certificate match the address it connects from; follows `checkCertSAN` in
-//! `client/pkg/transport/listener_tls.go`.
+//! Checks that the names in a member's certificate match the address it connects from; follows
+//! `checkCertSAN` in `client/pkg/transport/listener_tls.go`.
 //!
-//! Unlike in etcd, names that have matched an address continue to match it while their lookups fail or hang.
+//! Unlike in etcd, names that have matched an address continue to match it while their lookups fail
+//! or hang.
 
 use std::net::{IpAddr, ToSocketAddrs};
 use std::time::Duration;
@@ -31,7 +32,8 @@ pub(super) struct Names {
     pub(super) hosts: Vec<String>,
 }
 
-/// Accepts a certificate without names, one with the address, and one with a host name that resolves to it.
+/// Accepts a certificate without names, one with the address, and one with a host name that
+/// resolves to it.
 pub(super) async fn check(
     certificate: &CertificateDer<'_>,
     remote: IpAddr,
@@ -129,7 +131,8 @@ async fn is_match(lookup: Lookup<Option<String>>) -> bool {
     }
 }
 
-/// Returns a name of the address that matches one of the hosts. Fails if the address has no name. Blocks.
+/// Returns a name of the address that matches one of the hosts. Fails if the address has no name.
+/// Blocks.
 fn find_name(remote: IpAddr, hosts: &[String]) -> Result<Option<String>, String> {
     let first = dns_lookup::lookup_addr(&remote).map_err(|error| error.to_string())?;
     if matches_any(&first, hosts) {
@@ -150,7 +153,8 @@ fn find_name(remote: IpAddr, hosts: &[String]) -> Result<Option<String>, String>
     Ok(names.into_iter().find(|name| matches_any(name, hosts)))
 }
 
-/// Returns a host that resolves to the address. Fails if the host that has `matched` before does not resolve.
+/// Returns a host that resolves to the address. Fails if the host that has `matched` before does
+/// not resolve.
 fn find_host(
     hosts: &[String],
     matched: Option<String>,

@@ -1,5 +1,5 @@
-//! `--auto-tls` and `--peer-auto-tls`: a certificate that is generated at the first start and stored in the data
-//! directory; follows `SelfCert` in `client/pkg/transport/listener.go`.
+//! `--auto-tls` and `--peer-auto-tls`: a certificate that is generated at the first start and
+//! stored in the data directory; follows `SelfCert` in `client/pkg/transport/listener.go`.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -17,7 +17,8 @@ use crate::url::Url;
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// Returns the certificate's files in `directory`. Generates them for the hosts of `urls` if they do not exist.
+/// Returns the certificate's files in `directory`. Generates them for the hosts of `urls` if they
+/// do not exist.
 pub(super) fn load_or_generate(
     directory: &Path,
     urls: &[Url],

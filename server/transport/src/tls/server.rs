@@ -46,8 +46,8 @@ pub struct ServerTls {
 }
 
 impl ServerTls {
-    /// Reads the files of the options, or generates a certificate for the hosts of `urls` in `fixtures` if requested.
-    /// `what` names the port in the log.
+    /// Reads the files of the options, or generates a certificate for the hosts of `urls` in
+    /// `fixtures` if requested. `what` names the port in the log.
     ///
     /// # Errors
     /// A file is missing or invalid.
@@ -83,8 +83,8 @@ impl ServerTls {
         Arc::clone(&self.config.current())
     }
 
-    /// Performs the handshake, and checks that the names in the certificate of a peer match its address.
-    /// Logs a rejection as etcd does.
+    /// Performs the handshake, and checks that the names in the certificate of a peer match its
+    /// address. Logs a rejection as etcd does.
     ///
     /// # Errors
     /// The connection must not be used.

@@ -1,7 +1,7 @@
 //! Signatures of handshakes.
 //!
-//! rustls verifies them with the key in a certificate, but does not parse certificates of X.509 version 1. For these, the
-//! key is read here.
+//! rustls verifies them with the key in a certificate, but does not parse certificates of X.509
+//! version 1. For these, the key is read here.
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::WebPkiSupportedAlgorithms;

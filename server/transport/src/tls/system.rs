@@ -1,7 +1,7 @@
 //! Reads the CA certificates of the system as Go does (`crypto/x509/root_unix.go`).
 //!
-//! One file and all files of some directories count. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace the usual paths, even if
-//! they name nothing that exists.
+//! One file and all files of some directories count. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace the
+//! usual paths, even if they name nothing that exists.
 
 use std::env;
 use std::ffi::OsString;

@@ -1,4 +1,5 @@
-//! Verifiers that apply webpki's checks first, then Go's rules for paths, and then etcd's own rules.
+//! Verifiers that apply webpki's checks first, then Go's rules for paths, and then etcd's own
+//! rules.
 
 use std::sync::Arc;
 
@@ -25,8 +26,9 @@ use crate::reload::ReloadedFiles;
 /// A revocation list that is reloaded when its file changes.
 pub(super) type ReloadedRevocations = Arc<ReloadedFiles<RevocationList, error::Error>>;
 
-/// Combines webpki's verdict on a chain with Go's rules. A chain must pass both. There are two exceptions, in which Go's
-/// rules alone decide: the certificate itself is trusted, or webpki does not support certificates of its form.
+/// Combines webpki's verdict on a chain with Go's rules. A chain must pass both. There are two
+/// exceptions, in which Go's rules alone decide: the certificate itself is trusted, or webpki does
+/// not support certificates of its form.
 #[derive(Clone, Debug)]
 pub(super) struct ChainRules {
     pub(super) trusted: Vec<TrustedCertificate>,
@@ -59,8 +61,8 @@ impl ChainRules {
     }
 }
 
-/// Returns whether webpki rejects a certificate of a form that Go accepts: a CA as client or server, a version before 3,
-/// and the purpose "any".
+/// Returns whether webpki rejects a certificate of a form that Go accepts: a CA as client or
+/// server, a version before 3, and the purpose "any".
 fn is_unsupported_form(error: &Error) -> bool {
     let is_purpose = matches!(
         error,
@@ -241,8 +243,9 @@ impl ServerCertVerifier for ServerVerifier {
     }
 }
 
-/// Accepts any certificate: with --peer-auto-tls no CA has signed it, and with --discovery-insecure-skip-tls-verify the
-/// check is disabled. The connection is still encrypted against passive attackers.
+/// Accepts any certificate: with --peer-auto-tls no CA has signed it, and with
+/// --discovery-insecure-skip-tls-verify the check is disabled. The connection is still encrypted
+/// against passive attackers.
 #[derive(Debug)]
 pub(super) struct NoCertificateVerification {
     pub(super) algorithms: WebPkiSupportedAlgorithms,

@@ -1,7 +1,8 @@
 //! Reads what is left of a log that may be corrupt.
 //!
-//! Guarantees: changes nothing. Every entry comes from a record with a correct checksum. A lost record shows as a gap in the
-//! indexes or as a lost end, unless later records prove that it had no entries.
+//! Guarantees: changes nothing. Every entry comes from a record with a correct checksum. A lost
+//! record shows as a gap in the indexes or as a lost end, unless later records prove that it had no
+//! entries.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -80,7 +81,8 @@ impl SalvagedLog {
             })
     }
 
-    /// Returns whether the log has all entries since the first one of its cluster, up to the last that is known.
+    /// Returns whether the log has all entries since the first one of its cluster, up to the last
+    /// that is known.
     pub fn has_all_entries(&self) -> bool {
         let count = self.entries.len() as u64;
         let last = self.summary.last;
@@ -197,8 +199,8 @@ impl SalvagedLog {
         Ok(())
     }
 
-    /// Called when the end of the log is known again. Lost records may have replaced the uncommitted entries before them,
-    /// so those are dropped unless they are confirmed.
+    /// Called when the end of the log is known again. Lost records may have replaced the
+    /// uncommitted entries before them, so those are dropped unless they are confirmed.
     fn close_gap(&mut self, is_confirmed: impl Fn(Position) -> bool) {
         if self.lost_end.take().is_none() {
             return;

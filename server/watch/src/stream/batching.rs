@@ -1,9 +1,9 @@
-//! Builds the next batch: from the revisions that the dispatcher lists for the synced watches, or from older commits for
-//! unsynced ones.
+//! Builds the next batch: from the revisions that the dispatcher lists for the synced watches, or
+//! from older commits for unsynced ones.
 //!
-//! Guarantees: there is one bounded batch at a time. Synced and unsynced watches take turns. Unsynced watches with
-//! similar positions share their reads, and those with few events read only these.
-//! Only a limited number of streams have large batches.
+//! Guarantees: there is one bounded batch at a time. Synced and unsynced watches take turns.
+//! Unsynced watches with similar positions share their reads, and those with few events read only
+//! these. Only a limited number of streams have large batches.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -23,12 +23,14 @@ use crate::watches::{Mode, WatchKey};
 const EVENTS_PER_READ: usize = 1000;
 /// Maximum number of changes in a batch, counted for each watcher set.
 const MAX_BATCH_CHANGES: usize = 1 << 14;
-/// Maximum number of unsynced watches that are checked for one that can continue while commits are read for another.
+/// Maximum number of unsynced watches that are checked for one that can continue while commits are
+/// read for another.
 const MAX_UNSYNCED_TRIED: usize = 16;
-/// A large batch has this multiple of the usual size. Together with the largest revision of one put, its response stays
-/// below the 4 MiB that gRPC clients accept by default.
+/// A large batch has this multiple of the usual size. Together with the largest revision of one
+/// put, its response stays below the 4 MiB that gRPC clients accept by default.
 const LARGE_BATCH_FACTOR: usize = 6;
-/// Unsynced watches read only their own changes if they have less than one in this number of revisions.
+/// Unsynced watches read only their own changes if they have less than one in this number of
+/// revisions.
 const SPARSE_REVISIONS_PER_CHANGE: usize = 8;
 /// Maximum number of ranges whose changes are read separately.
 const MAX_SPARSE_RANGES: usize = 256;
@@ -45,7 +47,8 @@ pub(super) struct HistoryFetch {
     reader: Reader,
     from: i64,
     with_prev: bool,
-    /// If only the changes for the watcher sets of the stream are read: the value of `sets_created` at the start.
+    /// If only the changes for the watcher sets of the stream are read: the value of `sets_created`
+    /// at the start.
     sets_created: Option<u64>,
     state: FetchState,
 }
@@ -91,8 +94,9 @@ impl WatchStream {
 
     /// Makes the next batch large if these commits have filled a usual one.
     ///
-    /// Go's client asks for one response after the other. In a busy kube-apiserver each request takes a tenth of a
-    /// second, so with small responses its watch would fall further and further behind.
+    /// Go's client asks for one response after the other. In a busy kube-apiserver each request
+    /// takes a tenth of a second, so with small responses its watch would fall further and further
+    /// behind.
     fn resize_next_batch(&mut self, commits: &[Arc<Commit>]) {
         let bytes: usize = commits.iter().map(|commit| commit.bytes).sum();
         if bytes < self.options.response_bytes {
@@ -119,7 +123,8 @@ impl WatchStream {
         self.batch_for_unsynced()
     }
 
-    /// Polls the current read of commits. Returns false if it is complete; otherwise the task will be woken.
+    /// Polls the current read of commits. Returns false if it is complete; otherwise the task will
+    /// be woken.
     pub(super) fn poll_fetch(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(fetch) = &mut self.fetch else {
             return true;
@@ -257,8 +262,8 @@ impl WatchStream {
         step
     }
 
-    /// Copies commits from `from` to at most `to` from the ring to `scratch`. Returns the last revision, or `None` if
-    /// the ring does not contain the first one.
+    /// Copies commits from `from` to at most `to` from the ring to `scratch`. Returns the last
+    /// revision, or `None` if the ring does not contain the first one.
     fn collect_from_ring(&mut self, from: i64, to: i64) -> Option<i64> {
         let ring = self.core.ring();
         let mut bytes = 0;
@@ -356,8 +361,8 @@ impl WatchStream {
                 .is_some_and(|created| self.has_new_set_in(from..=through, created));
         match read {
             Ok(history) if is_missing_sets || self.watches.need_prev_kv() && !fetch.with_prev => {
-                // Meanwhile a watch was created that needs earlier commits. They are read again, without a filter
-                // that the next watch could outdate, too.
+                // Meanwhile a watch was created that needs earlier commits. They are read again,
+                // without a filter that the next watch could outdate, too.
                 drop(history);
                 self.is_sparse &= !is_missing_sets;
             }
@@ -395,8 +400,8 @@ impl WatchStream {
         self.watches.iter().filter_map(select).collect()
     }
 
-    /// Returns whether an unsynced watch that continues at one of `revisions` has a watcher set that the stream has created
-    /// after the first `created` ones.
+    /// Returns whether an unsynced watch that continues at one of `revisions` has a watcher set
+    /// that the stream has created after the first `created` ones.
     fn has_new_set_in(&mut self, revisions: RangeInclusive<i64>, created: u64) -> bool {
         self.sets_created > created
             && self.watches.iter().any(|(_, watch)| {
@@ -441,8 +446,8 @@ impl WatchStream {
         }
     }
 
-    /// Assigns commits to watches. `commits` contains all commits from `from` to `through` in which the watches are
-    /// interested. Uses as many as fit into a batch, and returns its last revision.
+    /// Assigns commits to watches. `commits` contains all commits from `from` to `through` in which
+    /// the watches are interested. Uses as many as fit into a batch, and returns its last revision.
     fn build_batch(
         &mut self,
         reader: Reader,

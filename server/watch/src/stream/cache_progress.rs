@@ -1,10 +1,13 @@
-//! Early progress notifications for the watch caches of kube-apiserver (`docs/decisions/0068-early-progress-for-kubernetes.md`).
+//! Early progress notifications for the watch caches of kube-apiserver
+//! (`docs/decisions/0068-early-progress-for-kubernetes.md`).
 //!
-//! For a consistent read, kube-apiserver reads the store's revision, and waits until the watch of its cache has reported that
-//! revision. It requests progress at most every 100 ms. This module makes the missing requests in its place.
+//! For a consistent read, kube-apiserver reads the store's revision, and waits until the watch of
+//! its cache has reported that revision. It requests progress at most every 100 ms. This module
+//! makes the missing requests in its place.
 //!
-//! Guarantees: only a stream that behaves like such a cache gets early notifications. They are answers to ordinary requests,
-//! so they never precede an event. Nothing is sent and no timer runs while the revision stays the same.
+//! Guarantees: only a stream that behaves like such a cache gets early notifications. They are
+//! answers to ordinary requests, so they never precede an event. Nothing is sent and no timer runs
+//! while the revision stays the same.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,22 +22,26 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::WatchStream;
 
-/// The time after a progress request in which kube-apiserver sends no other one (`progressRequestPeriod` in
-/// `k8s.io/apiserver/pkg/storage/cacher/progress`).
+/// The time after a progress request in which kube-apiserver sends no other one
+/// (`progressRequestPeriod` in `k8s.io/apiserver/pkg/storage/cacher/progress`).
 const REQUEST_PERIOD: Duration = Duration::from_millis(100);
 /// A cache is busy if two of its progress requests are at most this far apart.
 const MAX_BUSY_INTERVAL: Duration = Duration::from_secs(1);
-/// A progress request at most this long after a revision read on its connection was probably caused by that read.
+/// A progress request at most this long after a revision read on its connection was probably caused
+/// by that read.
 const MAX_REQUEST_DELAY: Duration = Duration::from_millis(10);
 /// How long a stream remembers that its cache reads the revision from other members.
 const REMOTE_READS_TIMEOUT: Duration = Duration::from_secs(10);
-/// Minimum time between notifications that no read on this member has caused. Each costs CPU time in kube-apiserver.
+/// Minimum time between notifications that no read on this member has caused. Each costs CPU time
+/// in kube-apiserver.
 const MIN_FOLLOW_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Connects the ranges of a connection with its cache watch. kube-apiserver has a client for each resource, so one is enough.
+/// Connects the ranges of a connection with its cache watch. kube-apiserver has a client for each
+/// resource, so one is enough.
 #[derive(Debug, Default)]
 pub struct CacheSlot {
-    /// The length of the key in `reads`, with which nearly all ranges are excluded without the lock.
+    /// The length of the key in `reads`, with which nearly all ranges are excluded without the
+    /// lock.
     key_bytes: AtomicUsize,
     reads: Mutex<Weak<RevisionReads>>,
 }
@@ -49,8 +56,8 @@ pub struct RevisionReads {
 }
 
 impl CacheSlot {
-    /// Returns where to report `request`, if it is the one with which the cache of this connection reads the revision
-    /// (`GetCurrentResourceVersion` in `k8s.io/apiserver/pkg/storage/etcd3`).
+    /// Returns where to report `request`, if it is the one with which the cache of this connection
+    /// reads the revision (`GetCurrentResourceVersion` in `k8s.io/apiserver/pkg/storage/etcd3`).
     #[inline]
     pub fn find(&self, request: &RangeRequest) -> Option<Arc<RevisionReads>> {
         let is_candidate = request.key.len() == self.key_bytes.load(Ordering::Relaxed)
@@ -77,7 +84,8 @@ impl CacheSlot {
 }
 
 impl RevisionReads {
-    /// Reports a successful read. Call it after the read, so that the notification has at least its revision.
+    /// Reports a successful read. Call it after the read, so that the notification has at least its
+    /// revision.
     pub fn report(&self) {
         let (_, waker) = std::mem::replace(&mut *self.state.lock(), (true, None));
         waker.into_iter().for_each(Waker::wake);
@@ -97,7 +105,8 @@ pub(super) struct CacheProgress {
     last_client_request: Instant,
     /// Until then, the cache is assumed to read the revision from other members, too.
     remote_reads_until: Instant,
-    /// Until then, each new revision is reported, because the cache may wait for it and cannot request it.
+    /// Until then, each new revision is reported, because the cache may wait for it and cannot
+    /// request it.
     follow_until: Instant,
     /// The store's revision and the time at the last request, by the client or in its place.
     requested: (i64, Instant),
@@ -124,7 +133,8 @@ impl CacheProgress {
 
     fn record_client_request(&mut self, revision: i64) {
         let now = Instant::now();
-        // Only a client that has read the revision on this connection is known to be kube-apiserver.
+        // Only a client that has read the revision on this connection is known to be
+        // kube-apiserver.
         let has_read_elsewhere = self
             .last_read
             .is_some_and(|read| now - read > MAX_REQUEST_DELAY);
@@ -138,7 +148,8 @@ impl CacheProgress {
         self.requested = (revision, now);
     }
 
-    /// Returns the revision for which progress must be requested now. `revision` returns that of the store.
+    /// Returns the revision for which progress must be requested now. `revision` returns that of
+    /// the store.
     fn poll_request(
         &mut self,
         cx: &mut Context<'_>,
@@ -165,7 +176,8 @@ impl CacheProgress {
         is_due.then_some(revision)
     }
 
-    /// Returns whether the last request is old enough for another one. Otherwise the task is woken when it is.
+    /// Returns whether the last request is old enough for another one. Otherwise the task is woken
+    /// when it is.
     fn poll_pause(&mut self, cx: &mut Context<'_>, now: Instant) -> bool {
         let end = self.requested.1 + MIN_FOLLOW_INTERVAL;
         if now >= end {
@@ -175,15 +187,16 @@ impl CacheProgress {
         pause.as_mut().poll(cx).is_ready()
     }
 
-    /// Returns the revision at which the dispatcher must wake the stream, even if it has no event for it.
+    /// Returns the revision at which the dispatcher must wake the stream, even if it has no event
+    /// for it.
     pub(super) fn awaited_revision(&self) -> Option<i64> {
         self.needs_next_revision.then_some(self.requested.0 + 1)
     }
 }
 
 impl WatchStream {
-    /// Does the same as [`WatchStream::request_progress`]. If the stream looks like that of a cache of kube-apiserver, it
-    /// also registers in `slot`, which belongs to its connection.
+    /// Does the same as [`WatchStream::request_progress`]. If the stream looks like that of a cache
+    /// of kube-apiserver, it also registers in `slot`, which belongs to its connection.
     pub fn request_progress_on(&mut self, slot: &CacheSlot) {
         let revision = self.revision();
         self.request_progress();
@@ -195,7 +208,8 @@ impl WatchStream {
         }
     }
 
-    /// Returns the prefix without its last slash, if the only watch is one of a prefix `/…/` with progress notifications.
+    /// Returns the prefix without its last slash, if the only watch is one of a prefix `/…/` with
+    /// progress notifications.
     fn cache_key(&self) -> Option<&[u8]> {
         if self.watches.len() != 1 {
             return None;

@@ -69,7 +69,8 @@ impl WatchStream {
         if let Some(shared) = self.batch.shared_event_list(ready, watch) {
             return Ok(shared);
         }
-        // In etcd a synced watch has its previous key-values before a client can compact them. A full store compacts at once.
+        // In etcd a synced watch has its previous key-values before a client can compact them. A
+        // full store compacts at once.
         let compact_revision = match watch.mode {
             Mode::Synced => 0,
             _ => self.core.source.compact_revision(),

@@ -1,9 +1,10 @@
 //! Progress notifications: the revision up to which a watch has received all events.
 //!
-//! Guarantees: the revision in a notification is never 0, never greater than that of an undelivered event, and never lower
-//! than one that any watch of the stream has reported. A request is answered as soon as all watches of the stream have
-//! reached its revision; several pending requests get one notification. Follows `progressIfSync` in
-//! `server/storage/mvcc/watchable_store.go` and the ticker in `v3rpc/watch.go`.
+//! Guarantees: the revision in a notification is never 0, never greater than that of an undelivered
+//! event, and never lower than one that any watch of the stream has reported. A request is answered
+//! as soon as all watches of the stream have reached its revision; several pending requests get one
+//! notification. Follows `progressIfSync` in `server/storage/mvcc/watchable_store.go` and the
+//! ticker in `v3rpc/watch.go`.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -43,7 +44,8 @@ struct ProgressRequest {
     last: i64,
 }
 
-/// The timer for watches with progress notifications. Its intervals start at the creation of the stream.
+/// The timer for watches with progress notifications. Its intervals start at the creation of the
+/// stream.
 #[derive(Debug)]
 struct Ticker {
     started: Instant,
@@ -78,7 +80,8 @@ impl ProgressReporter {
         self.future.push(key);
     }
 
-    /// Records a revision that was sent to the client. Later notifications for all watches must not be lower.
+    /// Records a revision that was sent to the client. Later notifications for all watches must not
+    /// be lower.
     pub(super) fn record_sent_revision(&mut self, revision: i64) {
         self.last_sent = self.last_sent.max(revision);
     }
@@ -117,7 +120,8 @@ impl Ticker {
 }
 
 impl WatchStream {
-    /// Returns a progress notification if there is one. Call it only after everything that was matched is delivered.
+    /// Returns a progress notification if there is one. Call it only after everything that was
+    /// matched is delivered.
     pub(super) fn next_progress_notification(
         &mut self,
         cx: &mut Context<'_>,
@@ -217,8 +221,8 @@ impl WatchStream {
         (latest > revision).then_some(latest)
     }
 
-    /// Returns the revision up to which the synced watches have received all events. Call it only after everything that
-    /// was matched is delivered.
+    /// Returns the revision up to which the synced watches have received all events. Call it only
+    /// after everything that was matched is delivered.
     fn synced_revision(&self) -> i64 {
         // Read it before the queue, because the dispatcher updates the queue first.
         let matched = self.core.matched();
@@ -232,8 +236,8 @@ impl WatchStream {
         }
     }
 
-    /// Lets the dispatcher wake the stream when a pending request can be answered, or its cache needs a new one. Returns false
-    /// if that is the case now.
+    /// Lets the dispatcher wake the stream when a pending request can be answered, or its cache
+    /// needs a new one. Returns false if that is the case now.
     pub(super) fn wait_for_progress(&mut self) -> bool {
         let Some(requested) = self.progress.requested else {
             let cache = self.progress.cache.as_ref();
@@ -246,7 +250,8 @@ impl WatchStream {
         let minimum = requested.first.max(self.progress.last_sent);
         let target = self.latest_future(matched).unwrap_or(0).max(minimum);
         if target <= matched {
-            // Either the revision was matched just now, or commits are being read, which will wake the stream.
+            // Either the revision was matched just now, or commits are being read, which will wake
+            // the stream.
             return self.fetch.is_some();
         }
         self.wake_when_matched(target)

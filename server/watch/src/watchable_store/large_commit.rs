@@ -1,8 +1,8 @@
 //! Commits with very many events: usually a deletion of many keys.
 //!
-//! Guarantees: such a commit is never in memory as a whole, unless a watch needs all of its events. Streams with the same
-//! ranges share these events. Other tasks run between the parts of the commit. A compaction waits for the synced watches
-//! that need the commit, but not for long.
+//! Guarantees: such a commit is never in memory as a whole, unless a watch needs all of its events.
+//! Streams with the same ranges share these events. Other tasks run between the parts of the
+//! commit. A compaction waits for the synced watches that need the commit, but not for long.
 
 use std::sync::{Arc, Weak};
 use std::task::Waker;
@@ -55,8 +55,8 @@ impl SharedCommits {
 }
 
 impl Dispatcher {
-    /// Matches the part of a large commit that starts at `from`. Returns the position of the next part. After the last
-    /// one, notifies the streams.
+    /// Matches the part of a large commit that starts at `from`. Returns the position of the next
+    /// part. After the last one, notifies the streams.
     pub(super) fn match_part(&self, from: Revision, wakers: &mut Vec<Waker>) -> Option<Revision> {
         let revision = from.main;
         let limits = EventLimits {

@@ -14,7 +14,8 @@ use crate::backup::{
 use crate::names::VOLUME_CONTAINER;
 use crate::{BackupJob, ContainerResult, JobInputs, is_node_down};
 
-/// Annotation of a Job that has succeeded and was suspended, with the results of its containers as JSON.
+/// Annotation of a Job that has succeeded and was suspended, with the results of its containers as
+/// JSON.
 pub const RESULTS_ANNOTATION: &str = "metastore.io/results";
 
 /// The operator's containers. In each pod, exactly one of them is not an init container.
@@ -30,7 +31,8 @@ const OWN_CONTAINERS: [&str; 8] = [
 ];
 
 impl BackupJob {
-    /// Returns the state of a Job with these pods, the oldest first, except for its `pending_reason`.
+    /// Returns the state of a Job with these pods, the oldest first, except for its
+    /// `pending_reason`.
     pub fn new(job: &Job, pods: &[Pod]) -> Self {
         let annotation = |name: &str| job.metadata.annotations.as_ref()?.get(name).cloned();
         let created = job.metadata.creation_timestamp.as_ref();
@@ -78,7 +80,8 @@ impl BackupJob {
         };
         self.is_working = is_working(pod);
         self.has_lost_pod = is_node_down(pod);
-        // The pod itself may never be ready: it can have a readiness gate or a sidecar. Only its kubelet updates the containers.
+        // The pod itself may never be ready: it can have a readiness gate or a sidecar. Only its
+        // kubelet updates the containers.
         self.is_ready =
             !self.has_lost_pod && main_container(pod).is_some_and(|container| container.ready);
         self.lingering_pod = pod
@@ -147,7 +150,8 @@ fn exit_code(pod: &Pod) -> Option<i32> {
     Some(termination(main_container(pod)?)?.exit_code)
 }
 
-/// Returns whether the work of an active pod has failed, and nothing will restart it or end the pod.
+/// Returns whether the work of an active pod has failed, and nothing will restart it or end the
+/// pod.
 fn lingers_after_failure(pod: &Pod) -> bool {
     let is_left_running = pod.spec.as_ref().is_some_and(|spec| {
         spec.restart_policy.as_deref() == Some("Never") && spec.active_deadline_seconds != Some(1)

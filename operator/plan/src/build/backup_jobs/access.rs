@@ -7,8 +7,8 @@ use sha2::{Digest as _, Sha256};
 use crate::backup::location;
 use crate::hash::short_hash;
 
-/// Working directory of a container. It needs as much space as the backup, and twice as much to start a restored
-/// member.
+/// Working directory of a container. It needs as much space as the backup, and twice as much to
+/// start a restored member.
 const SCRATCH_DIR: &str = "/scratch";
 /// Mount path of a claim with backups.
 const BACKUP_MOUNT: &str = "/backups";
@@ -31,9 +31,9 @@ pub(super) struct BackupAccess {
 }
 
 impl BackupAccess {
-    /// Adds access to a file in a bucket. `keys` map environment variables to keys of the Secret, which can instead
-    /// contain the variables, as other tools write them. Without a Secret the pod uses the identity of the service
-    /// account.
+    /// Adds access to a file in a bucket. `keys` map environment variables to keys of the Secret,
+    /// which can instead contain the variables, as other tools write them. Without a Secret the pod
+    /// uses the identity of the service account.
     fn add_bucket(
         &mut self,
         file: &Destination,
@@ -78,8 +78,9 @@ impl BackupAccess {
             .push(json!({ "name": volume, "persistentVolumeClaim": claim }));
     }
 
-    /// Informs the binary if the backup has no change archive, so that the credentials need no permission to list the
-    /// bucket. This is an environment variable because an older members' image would reject an unknown argument.
+    /// Informs the binary if the backup has no change archive, so that the credentials need no
+    /// permission to list the bucket. This is an environment variable because an older members'
+    /// image would reject an unknown argument.
     pub(super) fn add_changes(&mut self, may_have_changes: bool) {
         let variable = json!({ "name": "METASTORE_WITHOUT_CHANGES", "value": "true" });
         self.env.extend((!may_have_changes).then_some(variable));

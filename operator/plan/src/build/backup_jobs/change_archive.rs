@@ -1,4 +1,5 @@
-//! The Job that archives the changes since a backup. Unlike the other Jobs it runs until a later backup replaces it.
+//! The Job that archives the changes since a backup. Unlike the other Jobs it runs until a later
+//! backup replaces it.
 
 use k8s_openapi::api::batch::v1::Job;
 use metastore_crd::MetaStoreBackup;
@@ -23,7 +24,8 @@ pub fn change_archive_job_name(uid: &str) -> String {
     format!("changes-{uid}")
 }
 
-/// Returns the Job for a backup with the revision `after`. `members` are the pods to request the changes from.
+/// Returns the Job for a backup with the revision `after`. `members` are the pods to request the
+/// changes from.
 pub fn change_archive_job(
     cluster: &ClusterObject,
     backup: &MetaStoreBackup,
@@ -57,8 +59,8 @@ pub fn change_archive_job(
     owned_job("MetaStoreBackup", &backup.metadata, job)
 }
 
-/// Returns the tolerations of the `members` after those with which the pod leaves a failed node: the first match counts. Only
-/// its eviction shows the failure in a pod that is never ready.
+/// Returns the tolerations of the `members` after those with which the pod leaves a failed node:
+/// the first match counts. Only its eviction shows the failure in a pod that is never ready.
 fn tolerations(members: &Value) -> Value {
     let own = FAILURE_TAINTS.map(|taint| {
         json!({ "key": taint, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": EVICTION_SECONDS })
@@ -67,8 +69,8 @@ fn tolerations(members: &Value) -> Value {
     own.into_iter().chain(members).collect()
 }
 
-/// Returns whether a Job connects to the members with the certificate of a former issuer, or needs the CAs of both although the cluster
-/// has moved to the new one.
+/// Returns whether a Job connects to the members with the certificate of a former issuer, or needs
+/// the CAs of both although the cluster has moved to the new one.
 pub fn has_former_certificate(cluster: &ClusterObject, job: &Job) -> bool {
     let spec = job
         .spec

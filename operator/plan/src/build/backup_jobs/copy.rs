@@ -1,7 +1,8 @@
-//! The Job that copies a backup and its change archive to another location. It does not need a running member.
+//! The Job that copies a backup and its change archive to another location. It does not need a
+//! running member.
 //!
-//! One container downloads the original and the next one uploads the copy, each with the credentials of its location
-//! only. They share the scratch directory.
+//! One container downloads the original and the next one uploads the copy, each with the
+//! credentials of its location only. They share the scratch directory.
 
 use std::iter::once;
 
@@ -12,8 +13,8 @@ use super::{BackupAccess, backup_access, backup_destination, container, pod, sav
 use crate::backup::{FETCH_CONTAINER, SAVE_CONTAINER};
 use crate::{BackupFile, ClusterObject};
 
-/// Returns the Job for a backup that is a copy of `original`. The change archive is copied as well if `original` has a
-/// recovery target.
+/// Returns the Job for a backup that is a copy of `original`. The change archive is copied as well
+/// if `original` has a recovery target.
 pub fn copy_job(cluster: &ClusterObject, backup: &MetaStoreBackup, original: &BackupFile) -> Value {
     let mut from = backup_access(&original.file);
     let mut to = backup_access(&backup_destination(backup));
@@ -30,8 +31,8 @@ pub fn copy_job(cluster: &ClusterObject, backup: &MetaStoreBackup, original: &Ba
     save_job(cluster, backup, &pod(cluster, &[download], &upload, &to))
 }
 
-/// Gives the pod that has access to `to` access to `from` as well. A pod has only one service account: if both
-/// locations need one, that of `to` is used.
+/// Gives the pod that has access to `to` access to `from` as well. A pod has only one service
+/// account: if both locations need one, that of `to` is used.
 fn merge_access(from: &mut BackupAccess, to: &mut BackupAccess) {
     for volume in &mut from.volumes {
         // A pod that mounts the same claim as two volumes never starts.
@@ -47,8 +48,8 @@ fn merge_access(from: &mut BackupAccess, to: &mut BackupAccess) {
         volume["name"] = unique_name;
         to.volumes.push(volume.clone());
     }
-    // If changes are still being archived at the original's location, its volume is in use, and this pod must run on
-    // the same node.
+    // If changes are still being archived at the original's location, its volume is in use, and
+    // this pod must run on the same node.
     to.claim = from.claim.take().or(to.claim.take());
     to.account = to.account.take().or(from.account.take());
 }

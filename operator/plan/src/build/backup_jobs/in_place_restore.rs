@@ -1,4 +1,5 @@
-//! Jobs that restore a backup into a running cluster, or detach a copy, for a MetaStoreTask, which owns them.
+//! Jobs that restore a backup into a running cluster, or detach a copy, for a MetaStoreTask, which
+//! owns them.
 
 use metastore_crd::{BackupSource, Destination, DetachCopy, MetaStoreTask};
 use serde_json::Value;
@@ -46,8 +47,8 @@ pub fn restore_trial_job(
     owned_job("MetaStoreTask", &task.metadata, job(cluster, &name, &pod))
 }
 
-/// Returns the Job that restores a backup into the first member's volume, next to the current data. `operator` is the
-/// user as which members authenticate the operator.
+/// Returns the Job that restores a backup into the first member's volume, next to the current data.
+/// `operator` is the user as which members authenticate the operator.
 pub fn restore_job(
     observed: &ObservedCluster,
     task: &MetaStoreTask,
@@ -62,8 +63,8 @@ pub fn restore_job(
     owned_job("MetaStoreTask", &task.metadata, job(cluster, &name, &pod))
 }
 
-/// Returns the Job that gives the data on the first member's copied volume a new identity, next to the current data. It has no
-/// certificate and knows no address of the original.
+/// Returns the Job that gives the data on the first member's copied volume a new identity, next to
+/// the current data. It has no certificate and knows no address of the original.
 pub fn detach_job(
     observed: &ObservedCluster,
     (task, request): (&MetaStoreTask, &DetachCopy),
@@ -105,8 +106,8 @@ fn flags(
     let cluster = &observed.cluster;
     let token = format!("{}-{incarnation}", cluster.uid);
     let mut flags = restore_flags(cluster, &token, revision_bump, operator);
-    // An earlier restore may have raised the revisions. Raising them from the backup's revision alone could repeat
-    // revisions that clients have already seen.
+    // An earlier restore may have raised the revisions. Raising them from the backup's revision
+    // alone could repeat revisions that clients have already seen.
     let revision = observed.last_known_revision();
     if revision_bump > 0 && revision > 0 {
         flags.push(format!("--seen-revision={revision}"));

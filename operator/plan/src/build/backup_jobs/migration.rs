@@ -1,7 +1,7 @@
 //! The Job that copies the data of another cluster, which remains in use, into a new cluster.
 //!
-//! It runs until its user switches the clients over. Its pod can be evicted: that does not count as a failure, and the
-//! next pod starts again.
+//! It runs until its user switches the clients over. Its pod can be evicted: that does not count as
+//! a failure, and the next pod starts again.
 
 use metastore_crd::Migrate;
 use serde_json::{Value, json};
@@ -22,8 +22,8 @@ const SWITCH_OVER_FILE: &str = "switch-over";
 /// Number of retries after a failure, which take more than half an hour.
 const RETRIES: u32 = 10;
 
-/// Returns the claim of the first member and the Job that replicates the source cluster into it. `operator` is the user
-/// as which members authenticate the operator.
+/// Returns the claim of the first member and the Job that replicates the source cluster into it.
+/// `operator` is the user as which members authenticate the operator.
 pub fn migration_objects(cluster: &ClusterObject, source: &Migrate, operator: &str) -> [Value; 2] {
     let annotation = format!("metadata.annotations['{SWITCH_OVER_ANNOTATION}']");
     let annotation_file =
@@ -71,7 +71,8 @@ fn arguments(cluster: &ClusterObject, source: &Migrate, operator: &str) -> Vec<S
     arguments
 }
 
-/// Returns the variables with the source's user name and password in the form that `metastore migrate` expects.
+/// Returns the variables with the source's user name and password in the form that
+/// `metastore migrate` expects.
 fn user_env(secret: &str) -> Vec<Value> {
     let variable = |name: &str, key: &str| {
         let from = json!({ "secretKeyRef": { "name": secret, "key": key } });

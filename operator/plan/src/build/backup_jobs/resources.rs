@@ -1,7 +1,8 @@
 //! The resources of the containers of Jobs.
 //!
-//! They have the members' limits, but request little: a node that has room for a member rarely has room for a second one. If
-//! the namespace does not admit such a pod, they have exactly the members' resources, which it does admit.
+//! They have the members' limits, but request little: a node that has room for a member rarely has
+//! room for a second one. If the namespace does not admit such a pod, they have exactly the
+//! members' resources, which it does admit.
 
 use serde_json::{Value, json};
 
@@ -12,7 +13,8 @@ use crate::volumes::parse_quantity;
 
 /// Lowest memory limit of a container. Members with little data can have a lower one.
 const MIN_MEMORY_LIMIT: &str = "512Mi";
-/// Part of the API server's response if a ResourceQuota has no room. It checks that after everything else.
+/// Part of the API server's response if a ResourceQuota has no room. It checks that after
+/// everything else.
 const QUOTA_EXCEEDED: &str = "exceeded quota";
 
 /// Returns the resources of a container with small requests.
@@ -59,8 +61,8 @@ pub fn with_member_resources(cluster: &ClusterObject, job: &Value) -> Value {
     job
 }
 
-/// Returns whether a Job gets the members' resources. The arguments are the reasons for which the API server refuses its pod with
-/// small requests, and with the members' resources if it does.
+/// Returns whether a Job gets the members' resources. The arguments are the reasons for which the
+/// API server refuses its pod with small requests, and with the members' resources if it does.
 pub fn needs_member_resources(small: &str, members: Option<&str>) -> bool {
     // If both wait for room in a quota, the smaller pod gets it first.
     members.is_none_or(|members| members != small && !small.contains(QUOTA_EXCEEDED))

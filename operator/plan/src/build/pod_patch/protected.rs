@@ -1,5 +1,6 @@
-//! What a patch of the pod template cannot change, because the identity or the data of a member depend on it. The checks compare the
-//! result with the operator's template, so they do not depend on how a patch is written.
+//! What a patch of the pod template cannot change, because the identity or the data of a member
+//! depend on it. The checks compare the result with the operator's template, so they do not depend
+//! on how a patch is written.
 
 use std::collections::BTreeSet;
 use std::path::{Component, Path};
@@ -11,7 +12,8 @@ use super::item_path;
 use crate::build::pod::VOLUME_MOUNT;
 use crate::names::MEMBER_CONTAINER;
 
-/// Fields of a pod that determine its address, its permissions, and that its member runs permanently.
+/// Fields of a pod that determine its address, its permissions, and that its member runs
+/// permanently.
 const POD_FIELDS: [&str; 10] = [
     "activeDeadlineSeconds",
     "ephemeralContainers",
@@ -165,7 +167,8 @@ fn check_added_container(container: &Value, path: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// The API server may accept a StatefulSet without these volumes, and refuse its pods after a member was stopped.
+/// The API server may accept a StatefulSet without these volumes, and refuse its pods after a
+/// member was stopped.
 fn check_volumes_exist(container: &Value, volumes: &Value, path: &str) -> Result<(), String> {
     let exists = |name: &str| items(volumes).iter().any(|volume| volume["name"] == name);
     let mounts = items(&container["volumeMounts"]).iter();
@@ -178,7 +181,8 @@ fn check_volumes_exist(container: &Value, volumes: &Value, path: &str) -> Result
     }
 }
 
-/// Returns the items that the patch has appended to a list, or an error if it has changed another one.
+/// Returns the items that the patch has appended to a list, or an error if it has changed another
+/// one.
 fn added<'a>(base: &Value, patched: &'a Value, path: &str) -> Result<&'a [Value], String> {
     let own = items(base);
     for (position, item) in own.iter().enumerate() {

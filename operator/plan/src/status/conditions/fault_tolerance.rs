@@ -68,7 +68,8 @@ fn fatal_failure(observed: &ObservedCluster) -> Option<(Reason, String)> {
     ))
 }
 
-/// Returns whether members run, or could run, in more than one zone. Otherwise nothing is expected to survive the zone.
+/// Returns whether members run, or could run, in more than one zone. Otherwise nothing is expected
+/// to survive the zone.
 fn has_several_zones(observed: &ObservedCluster) -> bool {
     let nodes = observed
         .nodes

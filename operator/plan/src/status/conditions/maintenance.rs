@@ -1,4 +1,5 @@
-//! Conditions about maintenance: alarms and how to resolve them, and parts of the spec that cannot be fulfilled.
+//! Conditions about maintenance: alarms and how to resolve them, and parts of the spec that cannot
+//! be fulfilled.
 
 use metastore_crd::ConditionType;
 
@@ -27,7 +28,8 @@ pub(super) fn alarm_condition(observed: &ObservedCluster) -> Option<ConditionUpd
     Some(degraded_condition(true, reason, message))
 }
 
-/// Members that recover from a full store raise no alarm, so only the size of their data shows that they reject writes.
+/// Members that recover from a full store raise no alarm, so only the size of their data shows that
+/// they reject writes.
 pub(super) fn full_store_condition(observed: &ObservedCluster) -> Option<ConditionUpdate> {
     let message = "writes that need more space are rejected: the current data fills the quota; delete keys or raise \
         `quotaBackendBytes`";
@@ -41,7 +43,8 @@ pub(super) fn full_store_condition(observed: &ObservedCluster) -> Option<Conditi
     })
 }
 
-/// The message omits the size of the group: it changes with every write, and the status would be written as often.
+/// The message omits the size of the group: it changes with every write, and the status would be
+/// written as often.
 fn append_largest_group(observed: &ObservedCluster, message: &str) -> String {
     match observed.maintenance.largest_group.as_deref() {
         None => message.to_owned(),

@@ -1,4 +1,5 @@
-//! The condition `VolumesProtected`. Autoscalers judge a node by its pods and their disruption budgets, and not by its volumes.
+//! The condition `VolumesProtected`. Autoscalers judge a node by its pods and their disruption
+//! budgets, and not by its volumes.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,7 @@
 //! Converts a JSON object to an encoded message.
 //!
-//! Accepts and rejects the same input as protojson, with the same error messages. Unknown names are ignored.
+//! Accepts and rejects the same input as protojson, with the same error messages. Unknown names are
+//! ignored.
 
 use std::borrow::Cow;
 
@@ -15,8 +16,8 @@ use super::{number, quote, scan};
 /// Maximum nesting of messages, the same as in prost.
 const MAX_DEPTH: usize = 100;
 
-/// Encodes the `message` in `json`, which must be a single value without syntax errors, as returned by
-/// [`super::JsonSplitter`].
+/// Encodes the `message` in `json`, which must be a single value without syntax errors, as returned
+/// by [`super::JsonSplitter`].
 pub(in crate::gateway) fn to_wire(json: &[u8], message: &Message) -> Result<Vec<u8>, String> {
     let mut reader = JsonDecoder {
         json,
@@ -199,7 +200,8 @@ impl<'a> JsonDecoder<'a> {
         }
     }
 
-    /// Returns the first byte of the next token. Commas and colons are skipped, because the syntax was checked before.
+    /// Returns the first byte of the next token. Commas and colons are skipped, because the syntax
+    /// was checked before.
     fn peek(&mut self) -> u8 {
         let is_separator = |byte: &u8| scan::is_space(*byte) || matches!(byte, b',' | b':');
         while self.json.get(self.at).is_some_and(is_separator) {
@@ -235,7 +237,8 @@ impl<'a> JsonDecoder<'a> {
         Ok(Token { at, raw, is })
     }
 
-    /// Returns the string that starts here, and its length in JSON without the closing quotation mark.
+    /// Returns the string that starts here, and its length in JSON without the closing quotation
+    /// mark.
     fn text(&self, json: &'a [u8]) -> Result<(usize, Cow<'a, str>), String> {
         let plain = json.iter().position(|byte| matches!(byte, b'"' | b'\\'));
         let plain = plain.ok_or("unexpected EOF")?;
@@ -315,8 +318,8 @@ fn integer<T: std::str::FromStr>(token: &Token<'_>) -> Option<T> {
     number::parse_integer(text)?.parse().ok()
 }
 
-/// Returns the character of an escape sequence and the length of the sequence. Returns the invalid sequence as an
-/// error; it is empty if the text ends before it.
+/// Returns the character of an escape sequence and the length of the sequence. Returns the invalid
+/// sequence as an error; it is empty if the text ends before it.
 fn unescape(json: &[u8]) -> Result<(char, usize), &[u8]> {
     let character = match json.get(1) {
         Some(b'b') => '\x08',

@@ -1,6 +1,7 @@
 //! Splits a stream of text into JSON values.
 //!
-//! Guarantees: each byte is examined once, and syntax errors have the messages of Go's `encoding/json`.
+//! Guarantees: each byte is examined once, and syntax errors have the messages of Go's
+//! `encoding/json`.
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -54,7 +55,8 @@ impl JsonSplitter {
         Ok(None)
     }
 
-    /// Returns the last value at the end of the text. Call it after [`JsonSplitter::next`] returned none.
+    /// Returns the last value at the end of the text. Call it after [`JsonSplitter::next`] returned
+    /// none.
     pub(in crate::gateway) fn last(&mut self) -> Result<Option<Bytes>, String> {
         if self.text.is_empty() {
             return Ok(None);
@@ -251,7 +253,8 @@ fn literal(name: &'static str, read: usize, byte: u8) -> Result<State, String> {
     })
 }
 
-/// Returns the state after a byte of a number, or [`State::AfterValue`] if the number has ended before it.
+/// Returns the state after a byte of a number, or [`State::AfterValue`] if the number has ended
+/// before it.
 fn in_number(state: State, byte: u8) -> Result<State, String> {
     Ok(match (state, byte) {
         (State::Minus, b'0') => State::Zero,

@@ -1,6 +1,7 @@
 //! Converts an encoded message to JSON.
 //!
-//! Fields are written in the order of their declaration, whatever their order in the message. Empty fields are omitted.
+//! Fields are written in the order of their declaration, whatever their order in the message. Empty
+//! fields are omitted.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -12,7 +13,8 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::gateway) enum Escape {
     Plain,
-    /// Also characters with a meaning in HTML, because Go's own encoder writes the elements of a stream.
+    /// Also characters with a meaning in HTML, because Go's own encoder writes the elements of a
+    /// stream.
     Html,
 }
 

@@ -1,8 +1,8 @@
 //! Hashes and verifies passwords (bcrypt, in the format of `golang.org/x/crypto/bcrypt`).
 //!
-//! Guarantees: hashing, which intentionally takes milliseconds, does not block other requests. It has a small number of
-//! threads and a bounded queue. Checking the password of an unknown user takes as long as a wrong password, whatever
-//! the cost of each hash.
+//! Guarantees: hashing, which intentionally takes milliseconds, does not block other requests. It
+//! has a small number of threads and a bounded queue. Checking the password of an unknown user
+//! takes as long as a wrong password, whatever the cost of each hash.
 
 use std::sync::{Arc, Weak};
 
@@ -32,7 +32,8 @@ impl Password {
     }
 }
 
-/// The highest cost among the hashes of all users. It is searched once after each change of users or roles.
+/// The highest cost among the hashes of all users. It is searched once after each change of users
+/// or roles.
 #[derive(Default)]
 pub(crate) struct HighestCost(Mutex<(Weak<Auth>, Option<u32>)>);
 
@@ -75,8 +76,9 @@ impl PasswordHasher {
         Ok(hashed.format_for_version(bcrypt::Version::TwoA).into())
     }
 
-    /// Returns whether `hash` belongs to the password. A negative result always takes as long as with a hash of the
-    /// cost that `highest` returns, even without a hash. Otherwise the duration would reveal which users exist.
+    /// Returns whether `hash` belongs to the password. A negative result always takes as long as
+    /// with a hash of the cost that `highest` returns, even without a hash. Otherwise the duration
+    /// would reveal which users exist.
     pub(crate) async fn verify(
         &self,
         Password(password): Password,
@@ -119,8 +121,9 @@ impl PasswordHasher {
     }
 }
 
-/// Returns the costs of the hashes that make a check at `cost`, or none at all, as long as one at `highest`. One step of
-/// the cost doubles the work, so one additional hash for each missing step adds up to the difference.
+/// Returns the costs of the hashes that make a check at `cost`, or none at all, as long as one at
+/// `highest`. One step of the cost doubles the work, so one additional hash for each missing step
+/// adds up to the difference.
 fn missing_costs(cost: Option<u32>, highest: u32) -> std::ops::Range<u32> {
     match cost {
         Some(cost) => cost..highest,

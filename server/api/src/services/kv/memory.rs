@@ -41,8 +41,8 @@ impl KvService {
         share.reserve_whole(BUFFER_FACTOR * bytes).await.map(Some)
     }
 
-    /// Like [`Self::reserve`], for a write of `size` encoded bytes. A caller without the permission gets no reservation,
-    /// because the state machine will reject its write.
+    /// Like [`Self::reserve`], for a write of `size` encoded bytes. A caller without the permission
+    /// gets no reservation, because the state machine will reject its write.
     pub(super) async fn reserve_for_write(
         &self,
         credentials: &Credentials,
@@ -68,7 +68,8 @@ impl KvService {
     }
 }
 
-/// Returns the memory for the results, unless a query visits more than `max_keys`. A query that fails needs none.
+/// Returns the memory for the results, unless a query visits more than `max_keys`. A query that
+/// fails needs none.
 fn memory(store: &Store, queries: &[Query], max_keys: usize) -> Option<u64> {
     let memory = |query| {
         store
@@ -85,7 +86,8 @@ pub(super) fn deleted_keys(request: &DeleteRangeRequest) -> Option<Query> {
         .then(|| Query::range(request.key.clone(), request.range_end.clone()))
 }
 
-/// Returns the queries for the key-values in the response of any branch; none if these are only a few single keys.
+/// Returns the queries for the key-values in the response of any branch; none if these are only a
+/// few single keys.
 pub(super) fn returned_keys(txn: &TxnRequest) -> Vec<Query> {
     let operations = || {
         txn.success

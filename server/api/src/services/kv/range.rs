@@ -1,7 +1,7 @@
 //! Reads of keys: KV.Range and KV.RangeStream.
 //!
-//! Guarantees: a small result is read at once. A large one waits for its connection's turn, is read on another thread, and
-//! is sent as it is read unless it must be sorted.
+//! Guarantees: a small result is read at once. A large one waits for its connection's turn, is read
+//! on another thread, and is sent as it is read unless it must be sorted.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -32,7 +32,8 @@ use crate::unary_response::{UnaryResponse, UnreadKeys};
 const MAX_INLINE_BYTES: u64 = 1 << 20;
 /// Size of the parts in which a larger result is read.
 const PART_BYTES: usize = 256 << 10;
-/// Memory of a result that is sent as it is read: the next part, and those in the buffers of the connection.
+/// Memory of a result that is sent as it is read: the next part, and those in the buffers of the
+/// connection.
 const PARTS_MEMORY_BYTES: u64 = 2 << 20;
 /// Size of the first message of a streamed range. It is small, so that the client can start early.
 const FIRST_RESPONSE_BYTES: usize = 2 * 1024;
@@ -152,7 +153,8 @@ impl KvService {
         Ok(self.range_response(self.node.store().range(query)?))
     }
 
-    /// Counts the value of a single key. If the client has not read many earlier ones, it is read again after these.
+    /// Counts the value of a single key. If the client has not read many earlier ones, it is read
+    /// again after these.
     async fn reserve_value(
         &self,
         connection: &ConnectionState,
@@ -183,7 +185,8 @@ impl KvService {
         writer.finish_with_body(page.kvs)
     }
 
-    /// Reads the first part of a result. The index has the length of the rest, with which the message must start.
+    /// Reads the first part of a result. The index has the length of the rest, with which the
+    /// message must start.
     async fn read_while_sending(
         &self,
         connection: &Arc<ConnectionState>,
@@ -314,7 +317,8 @@ fn next_part(cursor: &mut RangeCursor, bytes: usize) -> Result<(RangeResult, boo
     Ok((cursor.next(bytes)?.unwrap_or_default(), cursor.is_done()))
 }
 
-/// Returns the remaining parts of a result. From the first one on, the next one is read while one is sent.
+/// Returns the remaining parts of a result. From the first one on, the next one is read while one
+/// is sent.
 fn read_parts(
     connection: Arc<ConnectionState>,
     cursor: RangeCursor,

@@ -62,8 +62,8 @@ impl KvService {
         }
     }
 
-    /// Answers a transaction that the quota of a prefix or group has rejected, if its compares fail and it then only reads,
-    /// as for the loser of an election. Otherwise returns the `rejection`.
+    /// Answers a transaction that the quota of a prefix or group has rejected, if its compares fail
+    /// and it then only reads, as for the loser of an election. Otherwise returns the `rejection`.
     async fn read_failure_branch(
         &self,
         credentials: &Credentials,

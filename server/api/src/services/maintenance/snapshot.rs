@@ -1,8 +1,8 @@
 //! Maintenance.Snapshot: sends the data of this member as a snapshot file for etcd's tools.
 //!
-//! A separate thread reads the data and waits for the client. It uses no disk space and only a little memory. The
-//! engine retains all data that is replaced during the snapshot. Guarantees: the thread ends with the request, and the
-//! response budget limits their number.
+//! A separate thread reads the data and waits for the client. It uses no disk space and only a
+//! little memory. The engine retains all data that is replaced during the snapshot. Guarantees: the
+//! thread ends with the request, and the response budget limits their number.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -59,7 +59,8 @@ impl MaintenanceService {
                 tracing::warn!(%error, "failed to send a database snapshot");
             })
         });
-        // If the data cannot be read, nothing is sent here. The result of the thread contains the error.
+        // If the data cannot be read, nothing is sent here. The result of the thread contains the
+        // error.
         if let Ok(file) = announced.await {
             tracing::info!(
                 total_bytes = file.bytes,
@@ -93,8 +94,8 @@ impl MaintenanceService {
     }
 }
 
-/// Reads the data twice: first to determine the properties of the file, then to write it. The checksum is a separate
-/// chunk. Ends soon after the client has disconnected.
+/// Reads the data twice: first to determine the properties of the file, then to write it. The
+/// checksum is a separate chunk. Ends soon after the client has disconnected.
 fn write(
     node: &Node,
     announce: oneshot::Sender<SnapshotInfo>,

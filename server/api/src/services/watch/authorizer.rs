@@ -1,7 +1,7 @@
 //! Checks whether the user of a stream is allowed to read the watched keys.
 //!
-//! Guarantees that a watch delivers an event only if its user may read the key at that time. etcd checks this only when
-//! a watch is created.
+//! Guarantees that a watch delivers an event only if its user may read the key at that time. etcd
+//! checks this only when a watch is created.
 
 use std::sync::Arc;
 
@@ -59,7 +59,8 @@ impl<'a> WatchAuthorizer<'a> {
         allowed.map_err(|_| PERMISSION_DENIED_REASON)
     }
 
-    /// Runs `future`, which sends changes of keys, until the client is no longer allowed to read the range.
+    /// Runs `future`, which sends changes of keys, until the client is no longer allowed to read
+    /// the range.
     pub(crate) async fn run_while_authorized(
         mut self,
         range: (&[u8], &[u8]),
@@ -101,7 +102,8 @@ impl<'a> WatchAuthorizer<'a> {
         }
     }
 
-    /// Cancels the watches that are no longer allowed, if users or permissions have changed since the last call.
+    /// Cancels the watches that are no longer allowed, if users or permissions have changed since
+    /// the last call.
     pub(super) async fn cancel_unauthorized(&mut self, stream: &mut WatchStream) -> Vec<Cancelled> {
         if !self.changes.has_changed().unwrap_or_default() {
             return Vec::new();

@@ -1,7 +1,8 @@
-//! Writes a manifest for tables that have lost theirs (`db/version_edit.cc` and `db/log_format.h` of RocksDB).
+//! Writes a manifest for tables that have lost theirs (`db/version_edit.cc` and `db/log_format.h`
+//! of RocksDB).
 //!
-//! Each table is listed in level 0, for all keys. An iterator then merges the rows by their own sequence numbers; a lookup can
-//! return an older value. Only for reading.
+//! Each table is listed in level 0, for all keys. An iterator then merges the rows by their own
+//! sequence numbers; a lookup can return an older value. Only for reading.
 
 use std::fs::{self, File};
 use std::io;

@@ -1,6 +1,8 @@
-//! Takes memory away when delays are not enough: resets incomplete messages, refuses waiting ones, and closes connections.
+//! Takes memory away when delays are not enough: resets incomplete messages, refuses waiting ones,
+//! and closes connections.
 //!
-//! Guarantees: nothing is taken from a client, however slow it is, while no request needs that memory.
+//! Guarantees: nothing is taken from a client, however slow it is, while no request needs that
+//! memory.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -11,7 +13,8 @@ use super::{Account, Claim, ClaimId, ClaimState, ClientId, Ledger, Standing};
 
 /// Interval at which stalled clients are searched while messages wait or connections are paused.
 pub(in crate::request_budget) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// A longer time between two checks means that this process did not run. Its clients could not make progress meanwhile.
+/// A longer time between two checks means that this process did not run. Its clients could not make
+/// progress meanwhile.
 const MAX_CHECK_GAP: Duration = Duration::from_secs(1);
 /// Time without progress after which a connection is stalled.
 pub(super) const SERVED_STALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -20,7 +23,8 @@ pub(super) const UNSERVED_STALL_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum wait while complete messages use the budget and none of them ends, as without a quorum.
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
-/// Maximum time for executing a message while other connections wait. A write can wait 30 s for a quota and 7 s for the log.
+/// Maximum time for executing a message while other connections wait. A write can wait 30 s for a
+/// quota and 7 s for the log.
 pub(super) const EXECUTION_TIMEOUT: Duration = Duration::from_secs(40);
 
 impl Standing {
@@ -35,7 +39,8 @@ impl Standing {
 /// The connections that wait for admission.
 struct Demand {
     all: Vec<ClientId>,
-    /// Those whose next message does not fit into the free memory. The others wait because of their share.
+    /// Those whose next message does not fit into the free memory. The others wait because of their
+    /// share.
     without_room: Vec<ClientId>,
     /// The size of all their messages.
     bytes: usize,
@@ -95,7 +100,8 @@ impl Ledger {
         claims.filter(move |(_, claim)| claim.state == state)
     }
 
-    /// Resets the stalled messages that have been incomplete the longest, until the demand is met. Returns their size.
+    /// Resets the stalled messages that have been incomplete the longest, until the demand is met.
+    /// Returns their size.
     fn reset_stalled(&mut self, demand: &Demand, now: Instant) -> usize {
         let mut stalled: Vec<_> = self
             .claims_in(ClaimState::Receiving)
@@ -128,8 +134,8 @@ impl Ledger {
         }
     }
 
-    /// Refuses waiting messages until their windows fit: the newest ones of the connections with the most, unserved first.
-    /// `newest` is the connection that has just added one.
+    /// Refuses waiting messages until their windows fit: the newest ones of the connections with
+    /// the most, unserved first. `newest` is the connection that has just added one.
     pub(super) fn refuse_excess(&mut self, newest: ClientId, now: Instant) {
         while let Some(account) = self.accounts.get(&newest)
             && account.usage.waiting > self.max_connection_waiting
@@ -178,8 +184,8 @@ impl Ledger {
         });
     }
 
-    /// Closes the connection with the most admitted bytes among those whose requests do not end, for example because the
-    /// client reads no responses.
+    /// Closes the connection with the most admitted bytes among those whose requests do not end,
+    /// for example because the client reads no responses.
     fn close_largest_holder(&mut self, demand: &Demand, now: Instant) {
         let holders = self.claims.values().filter_map(|claim| {
             let timeout = match claim.state {
@@ -198,7 +204,8 @@ impl Ledger {
         }
     }
 
-    /// Closes the stalled connections with the most buffered bytes, until the others can be read again.
+    /// Closes the stalled connections with the most buffered bytes, until the others can be read
+    /// again.
     pub(super) fn check_buffers(&mut self, now: Instant) {
         if now < self.next_buffer_check {
             return;

@@ -17,7 +17,8 @@ use super::{LogEntry, MAX_READ_BYTES};
 /// Maximum number of entries that are copied while the log is locked.
 const MAX_ENTRIES_PER_LOCK: u64 = 256;
 
-/// The entries of a range, as far as they exist. Those that are not cached are read on a thread that may block.
+/// The entries of a range, as far as they exist. Those that are not cached are read on a thread
+/// that may block.
 pub struct EntryStream {
     wal: Wal<LogEntry>,
     remaining: Range<u64>,

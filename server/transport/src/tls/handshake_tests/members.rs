@@ -128,7 +128,8 @@ async fn members_replace_their_ca_without_a_restart() {
     let pki = TestPki::new();
     let server = pki.serve(&pki.mutual());
     let member = dialer(&pki.mutual());
-    // Both sides present the same key pair, which is replaced as in Kubernetes: other files under the same names.
+    // Both sides present the same key pair, which is replaced as in Kubernetes: other files under
+    // the same names.
     let present_certificate_of = |ca: &CertificateAuthority| {
         let next = ca.issue("next", HERE).expect("issued");
         fs::rename(next.certificate_file, &pki.server.certificate_file).expect("renamed");
