@@ -1,9 +1,10 @@
-//! Compares the users and roles that Kubernetes objects request with those of the members, and
-//! plans the calls that make them equal.
+//! Compares the users and roles that Kubernetes objects request with those that the members have,
+//! and plans the calls that make them equal. The operator's controller for users and roles reads
+//! both sides, calls [`plan_auth_calls`], and sends the calls to the members.
 //!
 //! Guarantees: root and the operator's own user are never deleted. Users and roles that the
 //! operator did not create stay, unless an object of the same name takes them over. This module
-//! never sees a password: it identifies one by the version of its Secret.
+//! never sees a password: it identifies a password by the version of its Secret.
 
 mod certificate;
 mod ready;
@@ -21,11 +22,11 @@ pub use ready::{
 
 /// Name of the user with all permissions, and of the role that grants them.
 pub const ROOT_NAME: &str = "root";
-/// Range end that is after every key.
+/// The range end that lies after every key.
 const END_OF_KEY_SPACE: &[u8] = &[0];
 
-/// A key with an empty end, or the first key of a range and the first key after it. An end of one
-/// zero byte is after every key.
+/// The keys that a permission covers: a single key and an empty end, or the first key of a range
+/// and the first key after the range. An end of one zero byte lies after every key.
 pub type KeyRange = (Vec<u8>, Vec<u8>);
 /// Permissions of a role, by key range.
 pub type RangePermissions = BTreeMap<KeyRange, Grant>;
@@ -33,9 +34,9 @@ pub type RangePermissions = BTreeMap<KeyRange, Grant>;
 /// How a user authenticates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LoginMethod {
-    /// With a certificate whose common name is the user's name.
+    /// The user presents a certificate whose common name is the user's name.
     Certificate,
-    /// With the password from this version of a Secret.
+    /// The user presents the password that this version of a Secret contains.
     Password(String),
 }
 
@@ -46,7 +47,8 @@ pub struct User {
     /// nor deleted.
     pub login: Option<LoginMethod>,
     pub roles: BTreeSet<String>,
-    /// Whether users could no longer be changed without this one. Such a user is never deleted.
+    /// Whether the operator could no longer change users without this user. Such a user is never
+    /// deleted.
     pub is_essential: bool,
 }
 
@@ -76,29 +78,30 @@ pub struct ActualAccess {
 pub struct AccessRecord {
     /// The members' auth revision at which all passwords were known to be correct; 0 if unknown.
     pub revision: u64,
-    /// Users that the operator created; `None` if it may have crashed before it set the login.
+    /// The users that the operator created, each with its login. The login is `None` if the
+    /// operator may have crashed before it set the login.
     pub users: BTreeMap<String, Option<LoginMethod>>,
     /// Roles that the operator created, or was about to create.
     pub roles: BTreeSet<String>,
 }
 
 impl AccessRecord {
-    /// Returns the record to store before any call: all requested users and roles, and those
-    /// created earlier that still exist. After a crash the record thus still contains all that the
-    /// operator created.
+    /// Returns the record that the operator stores before it makes any call. That record has all
+    /// requested users and roles, and those that the operator created earlier and that still exist.
+    /// After a crash the record thus still contains everything that the operator created.
     pub fn covering_pending_changes(&self, desired: &DesiredAccess, actual: &ActualAccess) -> Self {
         let mut record = self.clone();
         record
             .users
             .retain(|name, _| actual.users.contains_key(name));
         record.roles.retain(|name| actual.roles.contains_key(name));
+
         record.roles.extend(desired.roles.keys().cloned());
-        for (name, _) in desired
-            .users
-            .iter()
-            .filter(|(_, user)| user.login.is_some())
-        {
-            record.users.entry(name.clone()).or_default();
+
+        for (name, user) in &desired.users {
+            if user.login.is_some() {
+                record.users.entry(name.clone()).or_default();
+            }
         }
         record
     }
@@ -112,13 +115,15 @@ impl AccessRecord {
         has_concurrent_changes: bool,
         failed: &[AuthCall],
     ) {
-        // If the recorded login differs from the requested one, the password is set again anyway.
+        // A failed call leaves a doubt only if the record already has the requested login. If the
+        // recorded login differs from the requested one, the password is set again anyway.
         let needs_retry = |call: &AuthCall| match call {
             AuthCall::SetPassword(name, login) => {
                 self.users.get(name).and_then(Option::as_ref) == Some(login)
             }
             _ => false,
         };
+
         let is_known = !has_concurrent_changes && !failed.iter().any(needs_retry);
         self.revision = if is_known { revision } else { 0 };
     }
@@ -194,6 +199,7 @@ impl fmt::Display for AuthCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = |bytes: &[u8]| bytes.escape_ascii().to_string();
         let range = |(key, end): &KeyRange| format!("{} {}", text(key), text(end));
+
         match self {
             Self::AddRole(role) => write!(f, "role add {role}"),
             Self::GrantPermission(role, keys, grant) => {
@@ -240,8 +246,8 @@ pub fn range(permission: &Permission) -> Option<KeyRange> {
     }
 }
 
-/// Returns the first key after all keys with this prefix. UTF-8 contains no 0xff byte that could
-/// overflow.
+/// Returns the first key after all keys with this prefix. The last byte cannot overflow, because
+/// UTF-8 never contains the byte 0xff.
 fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     let mut end = prefix.to_vec();
     if let Some(last) = end.last_mut() {
@@ -250,13 +256,15 @@ fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     end
 }
 
-/// Combines permissions. Those without a valid [`range`] are ignored.
+/// Combines the permissions of a role into one grant for each key range. Permissions without a
+/// valid [`range`] are ignored.
 pub fn effective_permissions(permissions: &[Permission]) -> RangePermissions {
     let mut effective = RangePermissions::new();
     for permission in permissions {
         let Some(range) = range(permission) else {
             continue;
         };
+        // Two different grants for the same range add up to reading and writing.
         let merge = |grant: &mut Grant| {
             if *grant != permission.grant {
                 *grant = Grant::ReadWrite;
@@ -267,6 +275,7 @@ pub fn effective_permissions(permissions: &[Permission]) -> RangePermissions {
             .and_modify(merge)
             .or_insert(permission.grant);
     }
+
     effective
 }
 
@@ -284,7 +293,8 @@ pub fn missing_roles(
     missing.filter(|(_, roles)| !roles.is_empty()).collect()
 }
 
-/// Returns whether a role exists or is about to be created.
+/// Returns whether a role exists and stays, or is about to be created. A role that the operator
+/// created and that is no longer requested is about to be deleted.
 fn has_role(
     role: &str,
     desired: &DesiredAccess,
@@ -304,7 +314,8 @@ pub fn unmanaged_root_users<'a>(actual: &'a ActualAccess, record: &AccessRecord)
     unmanaged.map(|(name, _)| name.as_str()).collect()
 }
 
-/// Returns the calls, in order, that give the members the requested users and roles.
+/// Returns the calls, in order, that give the members the requested users and roles. `record` tells
+/// which of the existing users and roles the operator created, and therefore may delete.
 pub fn plan_auth_calls(
     desired: &DesiredAccess,
     actual: &ActualAccess,
@@ -314,38 +325,45 @@ pub fn plan_auth_calls(
     for (name, permissions) in &desired.roles {
         calls.extend(role_calls(name, permissions, actual.roles.get(name)));
     }
+
     for (name, user) in &desired.users {
         let roles = user.roles.iter();
         let roles = roles.filter(|role| has_role(role, desired, actual, record));
-        let (login, has_no_roles) = login_calls(name, user, actual, record);
+        let roles: BTreeSet<String> = roles.cloned().collect();
+
         // A user that is not taken over yet may belong to another client, whose password must not
         // get the object's roles.
         let is_managed =
             user.login.is_some() || record.users.get(name).is_some_and(Option::is_some);
-        let actual_roles = actual
-            .users
-            .get(name)
-            .filter(|_| is_managed && !has_no_roles);
-        if actual_roles.is_some() || has_no_roles {
-            calls.extend(login);
-            calls.extend(role_grant_calls(
-                name,
-                &roles.cloned().collect(),
-                actual_roles,
-            ));
+        match login_calls(name, user, actual, record) {
+            LoginCalls::Create(login) => {
+                calls.extend(login);
+                calls.extend(role_grant_calls(name, &roles, None));
+            }
+            LoginCalls::Keep(set_password) => {
+                if is_managed && let Some(actual_roles) = actual.users.get(name) {
+                    calls.extend(set_password);
+                    calls.extend(role_grant_calls(name, &roles, Some(actual_roles)));
+                }
+            }
         }
     }
+
     let users = record.users.keys();
     let obsolete =
         users.filter(|name| actual.users.contains_key(*name) && !desired.users.contains_key(*name));
     calls.extend(obsolete.cloned().map(AuthCall::DeleteUser));
+
     let roles = record.roles.iter();
     let obsolete =
         roles.filter(|name| actual.roles.contains_key(*name) && !desired.roles.contains_key(*name));
     calls.extend(obsolete.cloned().map(AuthCall::DeleteRole));
+
     calls
 }
 
+/// Returns the calls that give a role the desired permissions. `actual` is `None` if the role does
+/// not exist yet.
 fn role_calls(
     name: &str,
     desired: &RangePermissions,
@@ -353,51 +371,75 @@ fn role_calls(
 ) -> Vec<AuthCall> {
     let none = RangePermissions::new();
     let current = actual.unwrap_or(&none);
-    let add = actual.is_none().then(|| AuthCall::AddRole(name.to_owned()));
-    let changed = desired
-        .iter()
-        .filter(|(range, grant)| current.get(*range) != Some(*grant));
-    let grants = changed
-        .map(|(range, grant)| AuthCall::GrantPermission(name.to_owned(), range.clone(), *grant));
-    let obsolete = current.keys().filter(|range| !desired.contains_key(*range));
-    let revocations =
-        obsolete.map(|range| AuthCall::RevokePermission(name.to_owned(), range.clone()));
-    add.into_iter().chain(grants).chain(revocations).collect()
+
+    let mut calls = Vec::new();
+    if actual.is_none() {
+        calls.push(AuthCall::AddRole(name.to_owned()));
+    }
+    for (range, grant) in desired {
+        if current.get(range) != Some(grant) {
+            calls.push(AuthCall::GrantPermission(
+                name.to_owned(),
+                range.clone(),
+                *grant,
+            ));
+        }
+    }
+    for range in current.keys() {
+        if !desired.contains_key(range) {
+            calls.push(AuthCall::RevokePermission(name.to_owned(), range.clone()));
+        }
+    }
+    calls
 }
 
-/// Returns the calls that give a user its login, and whether the user has no roles afterwards.
+/// The calls that give a user its login.
+enum LoginCalls {
+    /// These calls create the user, or delete it and create it again. It has no roles afterwards.
+    Create(Vec<AuthCall>),
+    /// The user is not created, and keeps the roles that it has. The call sets its password.
+    Keep(Option<AuthCall>),
+}
+
+/// Returns the calls that give a user its login.
 ///
-/// A password can be changed, but not added or removed. In these cases, and if the origin of the
-/// user is unknown, the user is recreated.
+/// The members can change a user's password, but they cannot add or remove one. So the user is
+/// recreated if it changes between a password and a certificate, and if the record does not tell
+/// how it authenticates.
 fn login_calls(
     name: &str,
     user: &User,
     actual: &ActualAccess,
     record: &AccessRecord,
-) -> (Vec<AuthCall>, bool) {
+) -> LoginCalls {
     let Some(login) = &user.login else {
-        return (Vec::new(), false);
+        return LoginCalls::Keep(None);
     };
     let add = AuthCall::AddUser(name.to_owned(), login.clone());
     if !actual.users.contains_key(name) {
-        return (vec![add], true);
+        return LoginCalls::Create(vec![add]);
     }
+
     let recorded = record.users.get(name).and_then(Option::as_ref);
     let keeps_method = recorded.is_some_and(|recorded| {
         (recorded == &LoginMethod::Certificate) == (login == &LoginMethod::Certificate)
     });
     if !keeps_method && !user.is_essential {
-        return (vec![AuthCall::DeleteUser(name.to_owned()), add], true);
+        return LoginCalls::Create(vec![AuthCall::DeleteUser(name.to_owned()), add]);
     }
+
     // Before authentication is enabled, any client may have set a password on a user that should
     // have none.
     let has_no_password = login == &LoginMethod::Certificate && actual.enabled;
-    let is_correct =
-        has_no_password || (recorded == Some(login) && record.revision == actual.revision);
-    let set = (!is_correct).then(|| AuthCall::SetPassword(name.to_owned(), login.clone()));
-    (set.into_iter().collect(), false)
+    let has_recorded_password = recorded == Some(login) && record.revision == actual.revision;
+    if has_no_password || has_recorded_password {
+        return LoginCalls::Keep(None);
+    }
+    LoginCalls::Keep(Some(AuthCall::SetPassword(name.to_owned(), login.clone())))
 }
 
+/// Returns the calls that give the user `name` exactly the desired roles. `actual` is `None` for a
+/// user that has just been created.
 fn role_grant_calls(
     name: &str,
     desired: &BTreeSet<String>,

@@ -1,4 +1,9 @@
-//! Backups: their files, their retention and their conditions. Times are Unix times.
+//! Decisions about backups: what their files are called, which backups retention deletes, and which
+//! conditions a backup, its schedule and its cluster report. The operator's controllers for backups
+//! and for schedules call this module with what they have read from Kubernetes.
+//!
+//! A Job writes each backup. Its containers report their results in their termination messages. All
+//! times are Unix times.
 
 pub mod change_archive;
 pub mod copies;
@@ -27,10 +32,10 @@ pub use superseded::{is_superseded, retry_time};
 
 /// Name of the container that creates a backup.
 pub const SAVE_CONTAINER: &str = "save";
-/// Name of the container that verifies it with a temporary member.
+/// Name of the container that verifies a backup by starting a temporary member from it.
 pub const VERIFY_CONTAINER: &str = "verify";
-/// Name of the container that downloads the original of a copy before [`SAVE_CONTAINER`] uploads
-/// it.
+/// Name of the first container of a Job that copies a backup. It downloads the original, which
+/// [`SAVE_CONTAINER`] then uploads.
 pub const FETCH_CONTAINER: &str = "bring";
 /// Name of the container that finds the newest backup of a cluster before it is restored.
 pub const FIND_CONTAINER: &str = "find";
@@ -41,7 +46,7 @@ pub const REMOVE_CONTAINER: &str = "remove";
 
 /// Suffix of a backup's file, which is compressed.
 pub const COMPRESSED_SUFFIX: &str = ".db.gz";
-/// Suffix of the name of a copy.
+/// Suffix that turns the name of a backup into the name of its copy.
 pub(crate) const COPY_SUFFIX: &str = "-copy";
 
 const DAY: i64 = 24 * 3600;
@@ -60,9 +65,11 @@ pub struct SavedBackup {
     pub version: String,
 }
 
-/// Result of [`VERIFY_CONTAINER`], in JSON, if it restored a file but could not compare its hash.
+/// The result that [`VERIFY_CONTAINER`] reports as JSON if it has restored a file, but could not
+/// compare the hash of the data.
 #[derive(Deserialize)]
 struct UnverifiableBackup {
+    /// Why the hash could not be compared.
     unproven: String,
 }
 
@@ -70,10 +77,13 @@ impl BackupJob {
     /// Returns the termination message of a container that has succeeded.
     fn success_message(&self, container: &str) -> Option<&str> {
         let result = self.container_results.get(container)?;
-        result.succeeded.then_some(result.message.as_str())
+        if !result.succeeded {
+            return None;
+        }
+        Some(result.message.as_str())
     }
 
-    /// Returns what was written, if the container succeeded.
+    /// Returns what [`SAVE_CONTAINER`] has written; `None` unless that container has succeeded.
     pub fn saved(&self) -> Option<SavedBackup> {
         serde_json::from_str(self.success_message(SAVE_CONTAINER)?).ok()
     }
@@ -85,7 +95,8 @@ impl BackupJob {
         Some((lines.next()?, lines.next()))
     }
 
-    /// Returns why the restored file could not be compared, if that is so.
+    /// Returns why [`VERIFY_CONTAINER`] could not compare the hash of the restored file; `None` if
+    /// it has reported no such reason.
     fn unverifiable_reason(&self) -> Option<String> {
         let message = self.success_message(VERIFY_CONTAINER)?;
         let backup = serde_json::from_str::<UnverifiableBackup>(message).ok()?;
@@ -93,8 +104,8 @@ impl BackupJob {
     }
 }
 
-/// Returns the file of the backup with this name and UID in the requested directory. The name is
-/// unique.
+/// Returns the file of the backup with this name and UID in the requested directory. The start of
+/// the UID makes the name of the file unique.
 pub fn backup_file(name: &str, uid: &str, directory: &Destination) -> Destination {
     let uid_prefix = uid.get(..8).unwrap_or(uid);
     file_in(
@@ -126,15 +137,15 @@ pub fn backup_destination(backup: &MetaStoreBackup) -> Destination {
     let uid = backup.metadata.uid.as_deref().unwrap_or_default();
     let status = backup.status.as_ref();
     let location = status.and_then(|status| status.location.as_deref());
-    // The recorded name may be that of an uncompressed file, or have the UID from before the object
-    // was restored.
+    // The name in the status takes precedence over a computed one. It may be that of an
+    // uncompressed file, or contain the UID that the object had before a tool restored it.
     match location.and_then(|location| location.rsplit('/').next()) {
         Some(file) => file_in(&backup.spec.destination, file),
         None => backup_file(name, uid, &backup.spec.destination),
     }
 }
 
-/// Returns the location that a source names instead of a MetaStoreBackup.
+/// Returns the location that the source of a restore names, if it does not name a MetaStoreBackup.
 pub fn source_location(source: &BackupSource) -> Destination {
     Destination {
         s3: source.s3.clone(),
@@ -169,11 +180,15 @@ pub fn conditions(job: &BackupJob, verify: bool) -> Vec<ConditionUpdate> {
         SAVE_CONTAINER,
         "the backup is written",
     );
+
     // A failed backup cannot be verified.
-    let verify = verify && saved.status != Some(false);
+    if !verify || saved.status == Some(false) {
+        return vec![saved];
+    }
+
     let success_message =
         "a member restored from the backup has the same hash as the cluster's members";
-    let verified = verify.then(|| match job.unverifiable_reason() {
+    let verified = match job.unverifiable_reason() {
         Some(message) => {
             ConditionUpdate::new(ConditionType::Verified, None, Reason::Unproven, message)
         }
@@ -183,22 +198,26 @@ pub fn conditions(job: &BackupJob, verify: bool) -> Vec<ConditionUpdate> {
             VERIFY_CONTAINER,
             success_message,
         ),
-    });
-    std::iter::once(saved).chain(verified).collect()
+    };
+    vec![saved, verified]
 }
 
+/// Returns the condition that reports the work of one container of a Job. A failed container makes
+/// the condition false only when the Job has ended, because the Job tries again until then.
 fn container_condition(
     condition: ConditionType,
     job: &BackupJob,
     container: &str,
     success_message: &str,
 ) -> ConditionUpdate {
-    // A copy cannot start without its original.
+    // A copy cannot start without its original, so a failed download stands in for the result of a
+    // container that has not run.
     let failed_fetch = job
         .container_results
         .get(FETCH_CONTAINER)
         .filter(|result| !result.succeeded);
     let container_result = job.container_results.get(container).or(failed_fetch);
+
     let (status, reason, message) = match (container_result, &job.result) {
         (Some(result), _) if result.succeeded => {
             (Some(true), Reason::AsWanted, success_message.to_owned())
@@ -215,6 +234,7 @@ fn container_condition(
             (None, None) => (None, Reason::BackingUp, Reason::BackingUp.sentence().into()),
         },
     };
+
     ConditionUpdate::new(condition, status, reason, message)
 }
 
@@ -224,18 +244,20 @@ pub fn has_succeeded(status: Option<&BackupStatus>) -> Option<bool> {
     Some(file_conditions(status).all(|condition| condition.status != "False"))
 }
 
-/// Returns the status from which a backup continues. One that has failed without a file starts
-/// again when its spec is corrected.
+/// Returns the status from which the operator continues a backup. A backup that has written no file
+/// starts again with an empty status when its spec is corrected.
 pub fn status_for_spec(backup: &MetaStoreBackup) -> BackupStatus {
-    let generation = backup.metadata.generation;
-    let is_outdated = |status: &BackupStatus| {
-        let observed = status.observed_generation.or(Some(1));
-        observed < generation && status.location.is_none() && !is_restorable(Some(status))
+    let Some(status) = &backup.status else {
+        return BackupStatus::default();
     };
-    let status = backup.status.clone();
-    status
-        .filter(|status| !is_outdated(status))
-        .unwrap_or_default()
+
+    let observed_generation = status.observed_generation.or(Some(1));
+    let has_new_spec = observed_generation < backup.metadata.generation;
+    let has_file = status.location.is_some() || is_restorable(Some(status));
+    if has_new_spec && !has_file {
+        return BackupStatus::default();
+    }
+    status.clone()
 }
 
 /// Returns whether a backup can be restored: its file is written, and was not found corrupt. Its
@@ -270,22 +292,23 @@ pub(crate) fn file_conditions(status: &BackupStatus) -> impl Iterator<Item = &Co
 /// Progress of a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum BackupPhase {
-    /// Not started: the cluster has no reachable member.
+    /// The backup has not started, because the cluster has no reachable member.
     #[default]
     Pending,
     Running {
         /// Time of the last progress.
         since: i64,
-        /// Its condition message.
+        /// The message of the condition that is still unknown.
         message: String,
     },
-    /// Finished after this number of seconds.
+    /// The backup has finished after this number of seconds.
     Finished(i64),
 }
 
 impl BackupPhase {
-    /// Returns the phase without the time before the operator's contact with the API server, in
-    /// which no progress could be reported.
+    /// Returns the phase without the time in which the operator could not reach the API server,
+    /// because no progress could be reported then. `contact` is the time since which the operator
+    /// has reached the API server.
     #[must_use]
     pub fn observed_since(mut self, contact: i64) -> Self {
         if let Self::Running { since, .. } = &mut self {
@@ -296,14 +319,18 @@ impl BackupPhase {
 
     /// Returns the progress according to a backup's status.
     pub fn of(status: Option<&BackupStatus>) -> Self {
-        let started_at = status.and_then(|status| status.started_at.as_ref());
-        let (Some(status), Some(started_at)) = (status, started_at) else {
+        let Some(status) = status else {
+            return Self::Pending;
+        };
+        let Some(started_at) = &status.started_at else {
             return Self::Pending;
         };
         let started_at = started_at.0.as_second();
         if let Some(completed_at) = &status.completed_at {
             return Self::Finished(completed_at.0.as_second() - started_at);
         }
+
+        // Each condition that has become true counts as progress.
         let fulfilled = file_conditions(status).filter(|condition| condition.status == "True");
         let pending = file_conditions(status).find(|condition| condition.status == "Unknown");
         Self::Running {
@@ -322,15 +349,16 @@ impl BackupPhase {
 pub struct ScheduledBackup {
     pub name: String,
     pub started_at: i64,
-    /// Its result: see [`has_succeeded`].
+    /// Whether the backup has succeeded; `None` while it is running. See [`has_succeeded`].
     pub succeeded: Option<bool>,
-    /// Why it has failed: see [`failure_message`].
+    /// Why the backup has failed. See [`failure_message`].
     pub failure: Option<String>,
     pub progress: BackupPhase,
-    /// State of its change archive.
+    /// The state of the backup's change archive.
     pub changes: ChangeArchive,
-    /// 0 for a scheduled backup. Others replace one whose change archive could not continue: the
-    /// number of consecutive replacements, including this one.
+    /// 0 for a backup that the cron expression has started. A schedule also starts a replacement
+    /// when the change archive of its last backup cannot continue. For such a backup this is the
+    /// number of consecutive replacements, including itself.
     pub replacement: u32,
 }
 
@@ -349,7 +377,8 @@ fn successful_backups(backups: &[ScheduledBackup]) -> impl Iterator<Item = &Sche
     backups.filter(|backup| backup.succeeded == Some(true))
 }
 
-/// Returns the backups to delete.
+/// Returns the backups of a schedule that `retention` no longer keeps, and that are therefore to be
+/// deleted.
 pub fn expired<'a>(
     backups: &'a [ScheduledBackup],
     retention: &BackupRetention,
@@ -358,6 +387,7 @@ pub fn expired<'a>(
     let mut successful: Vec<_> = successful_backups(backups).collect();
     successful.sort_by_key(|backup| Reverse(backup.started_at));
     let newest = successful.first().map(|backup| backup.started_at);
+
     let retained_backups = retained(&successful, retention);
     let oldest = retention.days.map(|days| now - i64::from(days) * DAY);
     let is_expired = |backup: &&ScheduledBackup| {
@@ -367,16 +397,20 @@ pub fn expired<'a>(
     // The newest backup is always retained, and so is one whose changes are still being archived.
     let outdated = successful.into_iter().skip(1).filter(is_expired);
     let outdated = outdated.filter(|backup| !backup.changes.may_continue());
+
+    // A failed backup is deleted as soon as a later one has succeeded.
     let failed = backups.iter().filter(|backup| {
         backup.succeeded == Some(false) && newest.is_some_and(|newest| backup.started_at < newest)
     });
     outdated.chain(failed).collect()
 }
 
-/// Returns the backups to retain, whatever their age, from `successful`, which is sorted from
-/// newest to oldest. Replacements do not displace scheduled backups: the same number of them is
-/// retained, as far back as the scheduled ones reach. A replacement can also be the last backup of
-/// an hour, a day, a week or a month.
+/// Returns the backups that `retention` keeps by their number or by their period. The caller
+/// applies the limit of age. `successful` is sorted from newest to oldest.
+///
+/// Replacements do not displace scheduled backups. They are counted separately: up to the same
+/// number of them is retained, as far back as the retained scheduled backups reach. A replacement
+/// can also be retained as the last backup of an hour, a day, a week or a month.
 fn retained<'a>(
     successful: &[&'a ScheduledBackup],
     retention: &BackupRetention,
@@ -386,40 +420,49 @@ fn retained<'a>(
         .iter()
         .copied()
         .partition(|backup| backup.replacement == 0);
+
     let oldest = regular
         .get(count.saturating_sub(1))
         .map(|backup| backup.started_at);
     let replacements = replacements
         .into_iter()
         .filter(|backup| oldest.is_none_or(|oldest| backup.started_at > oldest));
+
     let last_of_periods = retained_positions(successful, 0, retention).into_iter();
     let last_of_periods = last_of_periods.filter_map(|position| successful.get(position).copied());
+
     let positions = retained_positions(&regular, count, retention).into_iter();
     let regular = positions.filter_map(|position| regular.get(position).copied());
+
     let selected = regular.chain(last_of_periods);
     selected.chain(replacements.take(count)).collect()
 }
 
-/// Returns the positions in `successful` of the backups that are retained by number, or as the last
-/// of an hour, a day, a week or a month. `successful` is sorted from newest to oldest.
+/// Returns the positions in `successful` of the newest `count` backups, and of those that are
+/// retained as the last backup of an hour, a day, a week or a month. `successful` is sorted from
+/// newest to oldest.
 fn retained_positions(
     successful: &[&ScheduledBackup],
     count: usize,
     retention: &BackupRetention,
 ) -> BTreeSet<usize> {
     let mut positions: BTreeSet<_> = (0..count).collect();
-    for (limit, format) in [
+
+    // Two backups belong to the same period if their times are equal in the period's format.
+    let periods = [
         (retention.hourly, "%Y-%m-%d %H"),
         (retention.daily, "%Y-%m-%d"),
         (retention.weekly, "%G-%V"),
         (retention.monthly, "%Y-%m"),
-    ] {
+    ];
+    for (limit, format) in periods {
         let time = |backup: &ScheduledBackup| {
             Timestamp::from_second(backup.started_at).unwrap_or_default()
         };
         let period = |position: usize| time(successful[position]).strftime(format).to_string();
         let is_last =
             |position: &usize| *position == 0 || period(*position) != period(position - 1);
+
         let limit = limit.and_then(|limit| usize::try_from(limit).ok());
         let last_positions = (0..successful.len()).filter(is_last);
         positions.extend(last_positions.take(limit.unwrap_or_default()));
@@ -432,6 +475,7 @@ pub fn schedule_condition(backups: &[ScheduledBackup], now: i64) -> ConditionUpd
     if let Some(condition) = stalled_condition(backups, now) {
         return condition;
     }
+
     let finished = backups.iter().filter(|backup| backup.succeeded.is_some());
     let (status, reason, message) = match finished.max_by_key(|backup| backup.started_at) {
         None => (
@@ -452,35 +496,42 @@ pub fn schedule_condition(backups: &[ScheduledBackup], now: i64) -> ConditionUpd
             (Some(false), Reason::BackupFailed, message)
         }
     };
+
     backup_condition(status, reason, message)
 }
 
-/// Returns the condition of a schedule with the cause for which one of its `backups` cannot start.
-/// Its status changes only when that backup is stalled: the cause may be a node that is being
-/// added.
+/// Returns the condition of a schedule, with the cause for which one of its `backups` cannot start
+/// as the reason and the message. The status of the condition stays as it is until that backup
+/// counts as stalled, because the cause may pass, for example when a node is being added.
 pub fn with_blocked_backup<'a>(
     condition: ConditionUpdate,
     backups: impl IntoIterator<Item = &'a MetaStoreBackup>,
 ) -> ConditionUpdate {
+    if condition.reason == Reason::BackupStalled {
+        return condition;
+    }
+
     let blocked = backups.into_iter().find_map(|backup| {
         let name = backup.metadata.name.as_deref()?;
         let message = blocked_message(backup.status.as_ref()?)?;
         Some(format!("{name} waits: {message}"))
     });
-    match blocked.filter(|_| condition.reason != Reason::BackupStalled) {
+    match blocked {
         Some(message) => backup_condition(condition.status, Reason::JobBlocked, message),
         None => condition,
     }
 }
 
-/// Returns the condition for a stalled backup. Each may take twice as long as the slowest one
-/// before.
+/// Returns the condition of a schedule if one of its backups is stalled. A backup may go without
+/// progress for twice as long as the slowest successful backup took, and at least for
+/// [`STALL_TIMEOUT_SECONDS`].
 fn stalled_condition(backups: &[ScheduledBackup], now: i64) -> Option<ConditionUpdate> {
     let timeouts = successful_backups(backups).filter_map(|backup| match backup.progress {
         BackupPhase::Finished(seconds) => Some(2 * seconds),
         _ => None,
     });
     let timeout = timeouts.fold(STALL_TIMEOUT_SECONDS, i64::max);
+
     backups.iter().find_map(|backup| match &backup.progress {
         BackupPhase::Running { since, message } if now - since >= timeout => {
             let name = &backup.name;
@@ -504,7 +555,8 @@ pub struct ScheduleHealth {
     pub message: String,
 }
 
-/// Returns the condition of a cluster from those of its schedules; `None` without a schedule.
+/// Returns the condition `BackupHealthy` of a cluster from the conditions of its schedules; `None`
+/// if it has no schedule.
 pub fn cluster_backup_condition(schedules: &[ScheduleHealth]) -> Option<ConditionUpdate> {
     let with_status = |status: Option<bool>| {
         let schedules = schedules.iter();
@@ -524,11 +576,13 @@ pub fn cluster_backup_condition(schedules: &[ScheduleHealth]) -> Option<Conditio
         }
         return Some(backup_condition(Some(false), Reason::BackupFailed, message));
     }
+
     if let Some(names) = names_with(None) {
         let message =
             format!("no backup has finished yet, or the change archive is behind: {names}");
         return Some(backup_condition(None, Reason::BackingUp, message));
     }
+
     let names = names_with(Some(true))?;
     let message = format!("the last backup succeeded: {names}");
     Some(backup_condition(Some(true), Reason::AsWanted, message))

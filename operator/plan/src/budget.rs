@@ -1,10 +1,11 @@
-//! Computes the PodDisruptionBudget, so that no eviction takes a vote or a copy that the cluster
-//! needs (docs/decisions/0087-drains-take-nothing-needed.md).
+//! Computes the PodDisruptionBudget, so that no eviction takes a vote or a copy of the data that
+//! the cluster needs (docs/decisions/0087-drains-take-nothing-needed.md). The operator applies the
+//! budget in every reconcile pass, and once more before it removes a member.
 //!
-//! Kubernetes counts the ready pods, and the budget applies until the next reconcile pass, so it
-//! must also hold for what happens in between. A learner that responds may be promoted, so it
-//! counts as a voter already. The pod of a removed member stays ready for a while, and the
-//! remaining voters tolerate fewer failures, so the budget is raised before a removal.
+//! Kubernetes counts the ready pods. The budget applies until the next reconcile pass, so it must
+//! also hold for what happens in between. A learner that responds may be promoted, so it counts as
+//! a voter already. The pod of a removed member stays ready for a while, and the remaining voters
+//! tolerate fewer failures, so the budget is raised before a removal.
 
 use serde::Serialize;
 
@@ -24,7 +25,8 @@ pub struct Budget {
 pub enum UnreadyPods {
     #[default]
     AlwaysAllow,
-    /// Only while `min_available` other pods are ready. Without a quorum none is.
+    /// Such a pod may be evicted only while `min_available` other pods are ready. Without a quorum
+    /// no pod is ready.
     IfHealthyBudget,
 }
 
@@ -41,16 +43,16 @@ pub fn budget(observed: &ObservedCluster, removed: Option<u64>) -> Budget {
     }
 }
 
-/// Returns whether so few pods are ready that the budget refuses the eviction of any other one. The
-/// operator then has to delete an unready pod that it wants to restart.
+/// Returns whether so few pods are ready that the budget refuses even the eviction of an unready
+/// pod. The operator then has to delete an unready pod that it wants to restart.
 pub fn is_short(observed: &ObservedCluster) -> bool {
     let budget = budget(observed, None);
     budget.unready_pods == UnreadyPods::IfHealthyBudget
         && counted_pods(observed).count() < budget.min_available
 }
 
-/// Returns the UIDs of the pods that must still exist when a member is removed: all but its own pod
-/// and those that are terminating already.
+/// Returns the UIDs of the pods that must still exist when the member `removed` is removed. These
+/// are all pods except that member's own pod and those that are terminating already.
 pub fn other_pods(observed: &ObservedCluster, removed: u64) -> impl Iterator<Item = &str> {
     let removed_ordinal = observed.member_by_id(removed).map(|member| member.ordinal);
     let pods = observed.pods.iter();
@@ -58,8 +60,9 @@ pub fn other_pods(observed: &ObservedCluster, removed: u64) -> impl Iterator<Ite
         .map(|(_, pod)| pod.uid.as_str())
 }
 
-/// An unready member can be needed: all members are unready without a quorum, and a damaged one
-/// still votes. But the nodes of a cluster of one or two can be drained in any state.
+/// Returns when unready pods may be evicted. The cluster can need an unready member: all members
+/// are unready without a quorum, and a damaged member still votes. But the nodes of a cluster of
+/// one or two members can be drained in any state, unless interruptions are forbidden.
 fn unready_pods(observed: &ObservedCluster) -> UnreadyPods {
     let voters = match observed.members {
         Some(_) => observed.voters().count(),
@@ -72,6 +75,7 @@ fn unready_pods(observed: &ObservedCluster) -> UnreadyPods {
     }
 }
 
+/// Returns how many pods must stay ready, according to the members that a quorum has reported.
 fn min_available_with_quorum(observed: &ObservedCluster, removed: Option<u64>) -> usize {
     let remaining: Vec<&Member> = observed
         .known_members()
@@ -82,7 +86,8 @@ fn min_available_with_quorum(observed: &ObservedCluster, removed: Option<u64>) -
     let mut min_available = voters.saturating_sub(tolerated_failures(observed, voters));
 
     // Kubernetes notices only after some time that a member is removed, or that its node is off.
-    // Until then its pod counts, and has to be made up for.
+    // Until then it counts the pod as ready although the pod has no vote, so the budget requires
+    // one more pod for each such pod.
     let has_vote = |ordinal: Ordinal, pod: &Pod| {
         let member = member_of(observed, ordinal, pod);
         member.is_some_and(|member| member.health != Health::Unreachable)
@@ -99,8 +104,9 @@ fn min_available_with_quorum(observed: &ObservedCluster, removed: Option<u64>) -
     min_available
 }
 
-/// The voters are unknown. The budget must not fall because `replicas` was lowered or because a
-/// request failed: the last known members may still run.
+/// Returns how many pods must stay ready while the voters are unknown. The budget must not fall
+/// because `replicas` was lowered or because a request failed: the last known members may still
+/// run.
 fn min_available_without_quorum(observed: &ObservedCluster) -> usize {
     let desired = usize::try_from(observed.desired_members()).unwrap_or(0);
     let expected = desired.max(observed.record.members.len());
@@ -111,7 +117,8 @@ fn min_available_without_quorum(observed: &ObservedCluster) -> usize {
     min_available.max(observed.min_available)
 }
 
-/// Returns how many of this number of voters may be unavailable at the same time.
+/// Returns how many of this number of voters may be unavailable at the same time. That is at least
+/// one, unless interruptions are forbidden.
 fn tolerated_failures(observed: &ObservedCluster, voters: usize) -> usize {
     let spare = voters - quorum_size(voters).min(voters);
     if forbids_interruption(observed) {
@@ -121,8 +128,10 @@ fn tolerated_failures(observed: &ObservedCluster, voters: usize) -> usize {
     }
 }
 
-/// Clusters of one or two tolerate no failure, so their nodes could never be drained without an
-/// interruption. Larger clusters have so few members only for a while, and a drain waits for that.
+/// Returns whether a drain must wait rather than interrupt the cluster. Clusters of one or two
+/// members tolerate no failure, so their nodes could never be drained without an interruption; it
+/// is forbidden only if their spec says so. A larger cluster has so few members only for a while,
+/// and a drain waits for that to end.
 fn forbids_interruption(observed: &ObservedCluster) -> bool {
     observed.cluster.spec.scheduling.forbid_interruption || observed.tolerates_failure()
 }

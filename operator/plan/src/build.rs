@@ -1,8 +1,10 @@
-//! The Kubernetes objects of a cluster, in the form for server-side apply.
+//! Builds the Kubernetes objects of a cluster as JSON, in the form for server-side apply. Nothing
+//! is sent from here: the operator applies the objects when it carries out a step or a write.
 //!
-//! Their names derive from the cluster's name: `orders` is the StatefulSet, the client service, the
-//! service account and the disruption budget, `orders-peer` the headless service for the members,
-//! `orders-0` the first member's pod.
+//! The names of the objects derive from the cluster's name. For a cluster `orders`, the
+//! StatefulSet, the client service, the service account and the disruption budget are all named
+//! `orders`. The headless service for the members is `orders-peer`, and the first member's pod is
+//! `orders-0`.
 
 mod alerts;
 pub mod backup_jobs;
@@ -59,7 +61,8 @@ pub use stateful_set::{STORAGE_CLASS_ANNOTATION, set_halted_pod, set_incarnation
 
 /// Client port. While some clients do not use TLS yet, it accepts both TLS and plaintext.
 const CLIENT_PORT: u16 = 2379;
-/// Additional client port that accepts only plaintext, while both are accepted.
+/// Additional client port that accepts only plaintext. It exists while the client port accepts both
+/// TLS and plaintext.
 const PLAINTEXT_PORT: u16 = 2378;
 const PEER_PORT: u16 = 2380;
 /// Port of metrics and health checks, plain HTTP.
@@ -85,34 +88,44 @@ pub fn desired_objects(observed: &ObservedCluster) -> Vec<Value> {
     objects
 }
 
-/// Returns the disruption budget to apply before this member is removed, if it differs from the
-/// current one. If the API server just rejected the budget, `None`: repairs must not wait for it.
+/// Returns the disruption budget to apply before this member is removed; `None` if it equals the
+/// current budget. The result is also `None` if the API server has just rejected the budget,
+/// because repairs must not wait for it.
 pub fn budget_after_removal<'a>(input: impl Into<PlanInput<'a>>, member: u64) -> Option<Value> {
     let input @ PlanInput { observed, .. } = input.into();
     let is_same = budget(observed, Some(member)) == budget(observed, None);
     let budget = service::disruption_budget(observed, Some(member));
+
     let mut conflicts = input.conflicts();
     let is_rejected = conflicts.any(|conflict| budget["kind"] == conflict.kind.as_str());
-    (!is_same && !is_rejected).then_some(budget)
+    if is_same || is_rejected {
+        return None;
+    }
+    Some(budget)
 }
 
 /// Returns objects that an earlier spec may have requested and the current one does not, so that
 /// they are deleted.
 pub fn obsolete_objects(cluster: &ClusterObject) -> Vec<Value> {
+    // The spec with the opposite setting yields the monitoring objects exactly if monitoring is
+    // disabled now.
     let mut other = cluster.clone();
     let spec = &mut other.spec;
     spec.monitoring.enabled = !spec.monitoring.enabled;
     let mut objects = monitoring_objects(&other, "");
+
     if !cluster.spec.network_policy.enabled {
         objects.push(service::network_policy(cluster));
     }
     objects
 }
 
-/// Returns patches, by ordinal, for claims whose owner does not match `storage.retention`: with
-/// `Delete`, the cluster owns its claims, and Kubernetes deletes them with it. Claims with data of
-/// another cluster of the same name are excluded. A protected cluster owns none, because no policy
-/// can keep it from being deleted with its CRD.
+/// Returns patches, by ordinal, for claims whose owner does not match `storage.retention`. With
+/// `Delete`, the cluster owns its claims, and Kubernetes deletes them with the cluster.
+///
+/// The cluster takes only the claims of its recorded members, which excludes claims with data of
+/// another cluster of the same name. A cluster with `deletionProtection` owns no claim, because no
+/// policy can keep it from being deleted with its CRD.
 pub fn claim_owner_patches(observed: &ObservedCluster) -> Vec<(Ordinal, Value)> {
     let cluster = &observed.cluster;
     let should_own = cluster.spec.storage.retention == VolumeRetention::Delete
@@ -122,6 +135,7 @@ pub fn claim_owner_patches(observed: &ObservedCluster) -> Vec<(Ordinal, Value)> 
     } else {
         json!([])
     };
+
     let can_own = |ordinal: &Ordinal| !should_own || observed.record.members.contains(ordinal);
     let claims = observed.claims.iter();
     claims
@@ -154,7 +168,8 @@ pub fn object_meta(cluster: &ClusterObject, name: &str) -> ObjectMeta {
     }
 }
 
-/// Returns an object of the cluster with the recommended labels of Kubernetes.
+/// Returns an object that the cluster owns, with the recommended labels of Kubernetes. `body` has
+/// the other fields of the object, such as `spec`.
 fn cluster_object(
     cluster: &ClusterObject,
     api: &str,

@@ -1,4 +1,5 @@
-//! The client certificates that users request for their applications.
+//! The client certificate that a MetaStoreUser requests for its application. The operator's
+//! controller for users calls [`user_certificate`] before it issues such a certificate.
 //!
 //! Guarantees: a certificate contains no name with which a client would have the permissions of
 //! root, of the operator or of a member.
@@ -9,9 +10,11 @@ use crate::build::{Certificate, MAX_LIFETIME};
 use crate::names::{OPERATOR_USER, PEER_SUFFIX, peer_service};
 use crate::{ClusterObject, ConditionUpdate, Reason};
 
-/// Returns the certificate with which a user authenticates, if its application mounts this Secret.
-/// cert-manager fills another Secret, from which the operator copies the certificate. If the
-/// cluster cannot issue it, returns the condition of the user.
+/// Returns the certificate with which `user` authenticates. `secret` is the Secret that the user's
+/// application mounts. cert-manager does not fill that Secret but another one, from which the
+/// operator copies the certificate.
+///
+/// If the cluster cannot issue the certificate, the error is the user's condition `Ready`.
 pub fn user_certificate(
     cluster: &ClusterObject,
     user: &str,
@@ -29,12 +32,14 @@ pub fn user_certificate(
         );
         return Err(not_ready_condition(Reason::NoClientCa, message));
     }
+
     // An issuer of cert-manager may sign the certificates of both ports, and those of clusters in
     // other namespaces. Members then recognize each other by the common name.
     let is_member = tls.cert_manager.is_some() && user.ends_with(PEER_SUFFIX);
     if is_member || [ROOT_NAME, OPERATOR_USER, &peer_service(cluster)].contains(&user) {
         return Err(inactive_condition(Reason::NameReserved));
     }
+
     Ok(Certificate {
         secret: match tls.cert_manager {
             Some(_) => format!("{secret}-issued"),

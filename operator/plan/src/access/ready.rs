@@ -1,12 +1,14 @@
-//! The condition `Ready` of users and roles: whether the cluster has them as their spec requests,
-//! and if not, why.
+//! The condition `Ready` of a MetaStoreUser or a MetaStoreRole. It tells whether the cluster has
+//! the user or the role as the spec requests, and if not, why. The operator's controller for users
+//! and roles writes it after it has sent its calls to the members.
 
 use metastore_crd::{ConditionType, Permission};
 
 use super::{LoginMethod, range};
 use crate::{ConditionUpdate, Reason};
 
-/// Returns the condition of a role. `rejection` is the error of the members, if any.
+/// Returns the condition of a role. `rejection` is the error with which the members rejected a call
+/// for this role, if they did.
 pub fn role_condition(permissions: &[Permission], rejection: Option<&str>) -> ConditionUpdate {
     let empty = permissions
         .iter()
@@ -22,8 +24,9 @@ pub fn role_condition(permissions: &[Permission], rejection: Option<&str>) -> Co
     }
 }
 
-/// Returns the condition of a user. `login` is an error if its Secret is invalid, `missing_roles`
-/// are requested roles that do not exist, and `rejection` is the error of the members, if any.
+/// Returns the condition of a user. `login` is an error if the user's Secret is invalid,
+/// `missing_roles` are requested roles that do not exist, and `rejection` is the error with which
+/// the members rejected a call for this user, if they did.
 pub fn user_condition(
     login: &Result<LoginMethod, String>,
     missing_roles: &[String],

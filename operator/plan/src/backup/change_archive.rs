@@ -1,5 +1,10 @@
-//! Change archives: the condition of a backup whose changes are archived, which backup succeeds it,
-//! and when a replacement is due because its archive can no longer continue. Times are Unix times.
+//! Decisions about the change archives of a schedule's backups. The operator's controllers for
+//! backups and for schedules ask this module three things: which condition a backup with a change
+//! archive has, which later backup makes its archive unnecessary, and when a replacement is due. A
+//! replacement is a backup outside of the cron expression, which is taken because the archive of
+//! the last backup can no longer continue.
+//!
+//! All times are Unix times, and all durations are seconds.
 
 use k8s_openapi::jiff::Timestamp;
 use metastore_crd::{ConditionType, MetaStoreBackup};
@@ -10,20 +15,22 @@ use crate::{BackupJob, ConditionUpdate, Reason};
 /// Name of the container that archives changes.
 pub const ARCHIVE_CONTAINER: &str = "follow";
 
-/// Time for which an archive may be behind before its schedule is unhealthy. Its pod moves to
-/// another node in less.
+/// Time for which an archive may be behind before its schedule counts as unhealthy. The pod that
+/// archives the changes needs less than this to move to another node.
 const MAX_DELAY: i64 = 60;
-/// Time for which an archive may be interrupted before a later backup takes over without it.
+/// Time for which an archive may be interrupted before a later backup takes over, even if the
+/// archive of that backup does not work yet.
 const GRACE_PERIOD: i64 = 5 * 60;
-/// Minimum time between two backups that replace one whose archive cannot continue. It doubles with
-/// each replacement that did not help, up to [`RECOVERABLE_BACKOFF`].
+/// Minimum time between two replacements. It doubles with each replacement that did not help, up to
+/// [`RECOVERABLE_BACKOFF`].
 const REPLACEMENT_BACKOFF: i64 = 10 * 60;
 /// Maximum number of times that [`REPLACEMENT_BACKOFF`] doubles.
 const MAX_BACKOFF_DOUBLINGS: u32 = 8;
-/// Like [`REPLACEMENT_BACKOFF`], while no backup has succeeded yet.
+/// Time between two attempts while no backup of the schedule has succeeded yet.
 const FIRST_BACKUP_RETRY: i64 = 3600;
-/// Like [`REPLACEMENT_BACKOFF`], while the archive may still recover, and the upper limit of both.
-/// If the bucket is unavailable, another backup would fail as well.
+/// Time until a replacement while the interrupted archive may still recover: if the bucket is
+/// unavailable, another backup would fail as well. This is also the longest pause between two
+/// replacements.
 const RECOVERABLE_BACKOFF: i64 = 24 * 3600;
 /// Time without a replacement after which the pause starts from [`REPLACEMENT_BACKOFF`] again.
 const BACKOFF_RESET: i64 = 2 * RECOVERABLE_BACKOFF;
@@ -50,6 +57,7 @@ impl ChangeArchive {
         if backup.spec.continuous.is_none() {
             return Self::Disabled;
         }
+
         let status = backup.status.as_ref();
         let conditions = status.iter().flat_map(|status| &status.conditions);
         let condition = ConditionType::Continuous.find_in(conditions);
@@ -57,6 +65,7 @@ impl ChangeArchive {
         let since = condition
             .map(|condition| &condition.last_transition_time)
             .or(created_at);
+
         match condition.map(|condition| condition.status.as_str()) {
             Some("True") => Self::Running,
             Some("False") => Self::Ended,
@@ -68,7 +77,8 @@ impl ChangeArchive {
         }
     }
 
-    /// Returns whether a backup may have a change archive. A copy has one if its original did.
+    /// Returns whether a backup may have a change archive. A copy has one if its original had one,
+    /// which is assumed unless the copy's status denies it.
     pub fn may_have_changes(backup: &MetaStoreBackup) -> bool {
         let status = backup.status.as_ref();
         let recorded = status.and_then(|status| status.may_have_changes);
@@ -88,6 +98,7 @@ pub fn archive_condition(job: &BackupJob) -> ConditionUpdate {
         .container_results
         .get(ARCHIVE_CONTAINER)
         .map(|result| result.message.clone());
+
     let (status, reason, message) = match &job.result {
         Some(result) => {
             let cause = result.as_ref().err().cloned();
@@ -111,12 +122,14 @@ pub fn archive_condition(job: &BackupJob) -> ConditionUpdate {
             ),
         },
     };
+
     continuous_condition(status, reason, message)
 }
 
-/// Returns whether a new Job has to continue the archive. Kubernetes would wait twice as long after
-/// each pod that a Job loses. The former pod may still run: a restore accepts files that overlap,
-/// and compares them.
+/// Returns whether a new Job has to continue the archive, because the current Job has lost its pod.
+/// Kubernetes would replace the pod as well, but it waits twice as long after each pod that a Job
+/// loses. It does no harm if the former pod still runs: a restore accepts files that overlap, and
+/// compares them.
 pub fn needs_new_job(job: &BackupJob) -> bool {
     job.has_lost_pod && job.result.is_none()
 }
@@ -130,9 +143,10 @@ fn continuous_condition(status: Option<bool>, reason: Reason, message: String) -
     ConditionUpdate::new(ConditionType::Continuous, status, reason, message)
 }
 
-/// Returns the later backup of the same schedule that makes this backup's change archive
-/// unnecessary. If this archive had been interrupted for minutes when the later backup started,
-/// that one succeeds it even before its own archive works.
+/// Returns the later backup of the same schedule that makes the change archive of the backup `name`
+/// unnecessary. Usually the archive of the later backup must be running for that. But if the
+/// archive of `name` had been interrupted for [`GRACE_PERIOD`] when the later backup started, the
+/// later backup takes over at once.
 pub fn succeeding_backup<'a>(
     backups: &'a [ScheduledBackup],
     name: &str,
@@ -148,6 +162,7 @@ pub fn succeeding_backup<'a>(
         };
         later.started_at > current.started_at && later.succeeded == Some(true) && can_take_over
     };
+
     backups
         .iter()
         .filter(is_successor)
@@ -163,6 +178,7 @@ pub fn replacement_due_at(backups: &[ScheduledBackup]) -> Option<i64> {
     if backups.iter().any(|backup| backup.succeeded.is_none()) {
         return None;
     }
+
     match newest(backups).map(|backup| backup.changes) {
         Some(ChangeArchive::Running) => None,
         Some(ChangeArchive::Ended | ChangeArchive::Disabled) => {
@@ -174,12 +190,16 @@ pub fn replacement_due_at(backups: &[ScheduledBackup]) -> Option<i64> {
 }
 
 /// Returns the value of [`ScheduledBackup::replacement`] for a backup that starts now because the
-/// archive cannot continue. Without an earlier successful backup it is no replacement but counts as
-/// scheduled.
+/// archive cannot continue. If no earlier backup has succeeded, the new backup replaces nothing,
+/// and counts as a scheduled one.
 pub fn next_replacement(backups: &[ScheduledBackup], now: i64) -> u32 {
-    let Some(last) = last_finished_at(backups).filter(|_| newest(backups).is_some()) else {
+    let Some(last) = last_finished_at(backups) else {
         return 0;
     };
+    if newest(backups).is_none() {
+        return 0;
+    }
+
     // A pause that is longer than required means that the last replacement archived changes for a
     // while.
     let replacements = consecutive_replacements(backups);
@@ -204,7 +224,8 @@ fn replacement_backoff(replacements: u32) -> i64 {
     (REPLACEMENT_BACKOFF << replacements.min(MAX_BACKOFF_DOUBLINGS)).min(RECOVERABLE_BACKOFF)
 }
 
-/// Returns the end of the last backup: see [`ScheduledBackup::finished_at`].
+/// Returns the time at which the backup that started last has ended. See
+/// [`ScheduledBackup::finished_at`].
 fn last_finished_at(backups: &[ScheduledBackup]) -> Option<i64> {
     backups
         .iter()
@@ -212,8 +233,9 @@ fn last_finished_at(backups: &[ScheduledBackup]) -> Option<i64> {
         .map(ScheduledBackup::finished_at)
 }
 
-/// Returns the condition of a schedule whose changes are not archived: unknown at first, and then
-/// false, with the time of the next backup.
+/// Returns the condition of a schedule whose changes are not being archived; `None` if nothing is
+/// wrong with its archive. The condition is unknown for [`MAX_DELAY`]. After that it is false, and
+/// names the time of the next backup.
 pub fn archive_warning(backups: &[ScheduledBackup], now: i64) -> Option<ConditionUpdate> {
     let newest = newest(backups)?;
     let name = &newest.name;
@@ -229,6 +251,7 @@ pub fn archive_warning(backups: &[ScheduledBackup], now: i64) -> Option<Conditio
         }
         ChangeArchive::Ended => format!("changes since {name} are not archived"),
     };
+
     let next = replacement_due_at(backups).and_then(format_time);
     let next = next.map_or_else(String::new, |time| {
         format!("; the next backup is due by {time}")

@@ -1,6 +1,8 @@
-//! Which backups a restore or a copy uses or waits for. Retention deletes none of them.
+//! Finds the backups that a restore or a copy uses or waits for. A schedule asks before it deletes
+//! an expired backup, and keeps the backup if such work needs it.
 //!
-//! The references follow from the objects that request the work, so none outlives its object.
+//! The references are not stored. They are derived from the objects that request the work, so no
+//! reference outlives its object.
 
 use std::cmp::Reverse;
 
@@ -11,22 +13,26 @@ use super::managed::scheduled_time;
 use super::{backup_destination, backup_origin, file_in, has_succeeded, location, source_location};
 use crate::{BackupSearch, ConditionUpdate};
 
-/// Number of kept backups that a condition names.
+/// Maximum number of kept backups that the condition of a schedule names.
 const MAX_NAMED_BACKUPS: usize = 5;
 
 /// A restore or a copy that has not finished, and the backup that it needs.
 #[derive(Clone, Debug)]
 pub struct BackupReference {
-    /// The work and its object, for messages.
+    /// Describes the work and the object that requests it, for messages.
     purpose: String,
     namespace: String,
     target: Target,
 }
 
+/// How the work names the backup that it needs.
 #[derive(Clone, Debug)]
 enum Target {
+    /// The work names a MetaStoreBackup in its own namespace.
     Name(String),
+    /// The work names the location of a file.
     File(Destination),
+    /// The work searches a directory for the newest backup of a cluster.
     Search {
         directory: Destination,
         search: BackupSearch,
@@ -39,7 +45,7 @@ enum Target {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeptBackup {
     pub name: String,
-    /// The work that needs it.
+    /// The work that needs the backup.
     pub purpose: String,
 }
 
@@ -60,7 +66,8 @@ impl BackupReference {
         ))
     }
 
-    /// Returns the reference of an unfinished in-place restore. `cluster` is the one that it names.
+    /// Returns the reference of an unfinished in-place restore. `cluster` is the cluster that the
+    /// task names.
     pub fn of_task(task: &MetaStoreTask, cluster: Option<&MetaStoreCluster>) -> Option<Self> {
         let source = &task.spec.restore.as_ref()?.source;
         let status = task.status.as_ref();
@@ -111,21 +118,23 @@ impl BackupReference {
         }
     }
 
+    /// Returns whether a backup is in the same namespace as the work.
     fn is_beside(&self, backup: &MetaStoreBackup) -> bool {
         self.namespace == namespace_of(&backup.metadata)
     }
 
-    /// A bucket has the same name in all namespaces, unlike a claim. Its endpoint is not compared:
-    /// a service can have several, and the name of a file is unique.
+    /// Returns whether `url` names the file of a backup. A bucket has the same name in all
+    /// namespaces, but a claim belongs to one namespace. The endpoint of a bucket is not compared:
+    /// a service can have several endpoints, and the name of a file is unique.
     fn is_file_of(&self, url: &str, backup: &MetaStoreBackup) -> bool {
         let file = backup_destination(backup);
         let is_reachable = file.claim.is_none() || self.is_beside(backup);
         is_reachable && path_segments(url).eq(path_segments(&location(&file)))
     }
 
-    /// Returns the names of the backups that a search may find now. Only a file has the exact time
-    /// of its data, so these are the newest one that is certainly early enough, and the later ones
-    /// that may be.
+    /// Returns the names of the backups that a search may find now. Only the file of a backup has
+    /// the exact time of its data, and the operator knows just a range. So the candidates are the
+    /// newest backup that is certainly early enough, and the later ones that may be early enough.
     fn candidates<'a>(
         &self,
         directory: &Destination,
@@ -173,8 +182,8 @@ impl Target {
     }
 }
 
-/// Returns why an expired backup is kept, if it is. `all` are the backups and the copies of its
-/// schedule.
+/// Returns why an expired backup must be kept; `None` if no reference needs it. `all` are the
+/// backups and the copies of its schedule.
 pub fn kept_backup(
     backup: &MetaStoreBackup,
     all: &[&MetaStoreBackup],
@@ -200,8 +209,8 @@ pub fn with_kept_backups(mut condition: ConditionUpdate, kept: &[KeptBackup]) ->
     condition
 }
 
-/// Returns the earliest time that the data of a backup can have. That of a copy is older than its
-/// object.
+/// Returns the earliest time that the data of a backup can have. The data of a copy is older than
+/// the copy's object, so the time in the name of the original counts as well.
 fn earliest_time(backup: &MetaStoreBackup) -> i64 {
     let created = backup.metadata.creation_timestamp.as_ref();
     let created = created.map_or(i64::MIN, |time| time.0.as_second());
@@ -211,6 +220,7 @@ fn earliest_time(backup: &MetaStoreBackup) -> i64 {
     }
 }
 
+/// Returns the latest time that the data of a backup can have.
 fn latest_time(backup: &MetaStoreBackup) -> i64 {
     let status = backup.status.as_ref();
     let completed = status.and_then(|status| status.completed_at.as_ref());

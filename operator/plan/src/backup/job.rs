@@ -1,8 +1,10 @@
-//! The operator's Jobs: their state, and when one is stopped or replaced
-//! (docs/decisions/0063-jobs-are-judged-by-their-containers.md).
+//! Decides when one of the operator's Jobs is stopped or replaced
+//! (docs/decisions/0063-jobs-are-judged-by-their-containers.md). This applies to the Jobs that
+//! write, copy, restore and delete backups. Each Job records from which inputs it was created, and
+//! the owner of a Job compares them with the current ones in every reconcile pass.
 //!
-//! The state depends only on the operator's own containers, whatever an admission webhook has added
-//! to the pods.
+//! The state of a Job depends only on the operator's own containers, whatever an admission webhook
+//! has added to its pods.
 
 mod state;
 
@@ -21,7 +23,8 @@ pub const SETTINGS_ANNOTATION: &str = "metastore.io/settings";
 pub const REQUEST_ANNOTATION: &str = "metastore.io/request";
 
 impl JobInputs {
-    /// Returns the inputs of a Job whose work cannot be changed.
+    /// Returns the inputs of a Job whose work a user cannot change. They consist of the cluster's
+    /// settings for pods.
     pub fn for_cluster(cluster: &ClusterObject) -> Self {
         let spec = &cluster.spec;
         let image = (&spec.version, &spec.image, &cluster.default_image);
@@ -33,7 +36,7 @@ impl JobInputs {
         }
     }
 
-    /// Returns those of the Job that restores or migrates the initial data.
+    /// Returns the inputs of the Job that restores or migrates the initial data of a cluster.
     pub fn for_bootstrap(cluster: &ClusterObject) -> Self {
         let settings = Self::for_cluster(cluster).settings;
         let storage = &cluster.spec.storage;
@@ -47,8 +50,9 @@ impl JobInputs {
         }
     }
 
-    /// Returns those of the Job that writes a backup. An unchanged backup has no request, like the
-    /// Jobs of earlier operators.
+    /// Returns the inputs of the Job that writes a backup. They contain no request while the spec
+    /// of the backup is unchanged, so that they equal those of a Job that an earlier operator
+    /// created.
     pub fn for_backup(cluster: Option<&ClusterObject>, backup: &MetaStoreBackup) -> Self {
         let generation = backup.metadata.generation;
         let changed = generation.filter(|generation| *generation > 1);
@@ -62,15 +66,16 @@ impl JobInputs {
 /// Whether a Job that has failed is replaced when the cluster's settings change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AfterFailure {
-    /// Its owner still needs the work.
+    /// The Job is replaced, because its owner still needs the work.
     Retry,
-    /// Its owner has failed with it.
+    /// The Job stays, because its owner has failed with it.
     Keep,
 }
 
 impl BackupJob {
-    /// Returns the change that the Job needs now. Other settings do not interrupt its work, but
-    /// another request does.
+    /// Returns the change that the Job needs now, if any. A Job is always replaced if its request
+    /// has changed. If only the cluster's settings have changed, it is replaced only while it is
+    /// stuck, so that its work is not interrupted.
     pub fn next_change(
         &self,
         desired: &JobInputs,
@@ -79,6 +84,7 @@ impl BackupJob {
         if self.is_terminating {
             return None;
         }
+
         let is_stuck = match self.result {
             None => !self.is_working,
             Some(Err(_)) => after_failure == AfterFailure::Retry,
@@ -86,14 +92,18 @@ impl BackupJob {
         };
         let has_former_settings =
             desired.settings.is_some() && desired.settings != self.inputs.settings;
-        let is_outdated = desired.request != self.inputs.request || is_stuck && has_former_settings;
-        let action = match &self.lingering_pod {
-            _ if is_outdated => JobAction::Delete,
-            Some(_) if self.result == Some(Ok(())) => JobAction::Suspend {
+        if desired.request != self.inputs.request || (is_stuck && has_former_settings) {
+            return Some(self.change(JobAction::Delete));
+        }
+
+        // Kubernetes does not end a Job while a sidecar keeps its pod running.
+        let pod = self.lingering_pod.as_ref()?;
+        let action = if self.result == Some(Ok(())) {
+            JobAction::Suspend {
                 results: json!(self.container_results).to_string(),
-            },
-            Some(pod) => JobAction::FailPod { pod: pod.clone() },
-            None => return None,
+            }
+        } else {
+            JobAction::FailPod { pod: pod.clone() }
         };
         Some(self.change(action))
     }
@@ -117,8 +127,11 @@ impl BackupJob {
 
     /// Returns the error of the last attempt, while the Job tries again.
     pub fn retried_error(&self) -> Option<&str> {
+        if self.result.is_some() {
+            return None;
+        }
         let mut results = self.container_results.values();
-        let failed = results.find(|result| !result.succeeded && self.result.is_none())?;
+        let failed = results.find(|result| !result.succeeded)?;
         Some(&failed.message)
     }
 }

@@ -1,17 +1,21 @@
-//! Which backups a schedule counts and deletes. A GitOps tool may apply a manifest again at any
-//! time: that of a backup which the schedule has deleted, or that of a cluster whose data is lost.
+//! Decides which backups a schedule counts and deletes, for two cases that plain retention would
+//! get wrong. Both arise because a GitOps tool may apply a manifest again at any time: the manifest
+//! of a backup that the schedule has deleted, or that of a cluster whose data is lost. The
+//! operator's controller for schedules asks this module when it applies retention. Times are Unix
+//! times.
 
 use metastore_crd::BackupRetention;
 
 use super::{COPY_SUFFIX, DAY, ScheduledBackup, expired, successful_backups};
 
-/// Time after the creation of a cluster in which its backups displace none of a former cluster with
-/// the same name.
+/// Seconds after the creation of a cluster in which its backups displace no backup of a former
+/// cluster with the same name.
 const FORMER_CLUSTER_PERIOD: i64 = 30 * DAY;
 /// Allowed difference between clocks, in seconds.
 const MAX_CLOCK_SKEW: i64 = 3600;
 
-/// Returns the name of a schedule's backup for a time.
+/// Returns the name of the backup that a schedule creates for this time. It ends with the time in
+/// minutes.
 pub fn scheduled_name(schedule: &str, time: i64) -> String {
     format!("{schedule}-{}", time / 60)
 }
@@ -23,14 +27,18 @@ pub(super) fn scheduled_time(backup: &str) -> Option<i64> {
     minutes.parse::<i64>().ok()?.checked_mul(60)
 }
 
-/// Returns whether a backup was created again after its schedule had deleted it: a schedule creates
+/// Returns whether a backup was created again after its schedule had deleted it. A schedule creates
 /// its backups in the order of their times, and deletes one only after a later one has succeeded.
+/// So a backup is recreated if a successful backup with a later time in its name has started before
+/// it.
+///
 /// The schedule neither counts nor deletes such a backup. Its copy would otherwise be the newest
-/// one, although its data is old, and displace the others.
+/// copy, although its data is old, and would displace the others.
 pub fn is_recreated(backup: &ScheduledBackup, all: &[ScheduledBackup]) -> bool {
     let Some(time) = scheduled_time(&backup.name) else {
         return false;
     };
+
     all.iter().any(|other| {
         let later = scheduled_time(&other.name).filter(|later| *later > time);
         // A wrong clock may have led to a name with a time in the future.
@@ -40,9 +48,9 @@ pub fn is_recreated(backup: &ScheduledBackup, all: &[ScheduledBackup]) -> bool {
 }
 
 /// Returns whether an expired backup must remain because it belongs to a former cluster with the
-/// same name. `created` is the time when the current cluster was created: it may be empty, and its
-/// backups must not displace the last ones with data. Those of the former cluster are retained as
-/// if there were no others.
+/// same name. `created` is the time when the current cluster was created. That cluster may be
+/// empty, and its backups must not displace the last backups with data. So the backups of the
+/// former cluster are retained as if there were no others.
 pub fn is_needed_for_former_cluster(
     backup: &str,
     all: &[ScheduledBackup],
@@ -52,10 +60,12 @@ pub fn is_needed_for_former_cluster(
     if now - created >= FORMER_CLUSTER_PERIOD {
         return false;
     }
+
     let former = all
         .iter()
         .filter(|candidate| candidate.started_at < created);
     let former: Vec<_> = former.cloned().collect();
+
     let has_succeeded = successful_backups(&former).any(|candidate| candidate.name == backup);
     let expired_backups = expired(&former, retention, now);
     has_succeeded

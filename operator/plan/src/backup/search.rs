@@ -1,16 +1,19 @@
-//! The search for the newest backup of a cluster in a directory, after all objects of Kubernetes
-//! were lost.
+//! Describes the search for the newest backup of a cluster in a directory. A restore requests it
+//! with `newest` instead of naming a backup, for example after all objects of Kubernetes were lost.
+//! A container of the restore's Job carries out the search.
 
 use metastore_crd::BackupSource;
 
 use crate::BackupSearch;
 
 impl BackupSearch {
-    /// Returns the search that a source in this namespace requests, if any.
+    /// Returns the search that the source of a restore requests, if any. `namespace` is that of the
+    /// restore, which applies unless the source names another one.
     pub fn for_source(source: &BackupSource, namespace: &str) -> Option<Self> {
         let newest = source.newest.as_ref()?;
         let namespace = newest.namespace.as_deref().unwrap_or(namespace);
-        // Changes can be added to a backup, but not removed.
+        // A recovery target limits the search as well: archived changes can be added to a backup,
+        // but nothing can be removed from it.
         let until = source.until.as_ref().and_then(|until| until.time.as_ref());
         let times = newest.before.iter().chain(until);
         Some(Self {

@@ -1,6 +1,7 @@
-//! Backups of a schedule whose destination was changed before they had written their file. They may
-//! never succeed, so the schedule deletes them instead of waiting. There is no file to delete, and
-//! their destination may not even exist.
+//! Finds superseded backups. A backup is superseded if the destination of its schedule was changed
+//! before the backup had written its file. Such a backup may never succeed, so the schedule deletes
+//! it instead of waiting, and starts another one. There is no file to delete, and the former
+//! destination may not even exist.
 
 use metastore_crd::{Destination, MetaStoreBackup, MetaStoreBackupSchedule};
 
@@ -14,6 +15,7 @@ pub fn is_superseded(schedule: &MetaStoreBackupSchedule, backup: &MetaStoreBacku
         Some(_) => spec.copies.as_ref().map(|copies| &copies.destination),
         None => Some(&spec.destination),
     };
+
     let status = backup.status.as_ref();
     let has_file = status.is_some_and(|status| status.location.is_some())
         || has_succeeded(status) == Some(true);
@@ -22,8 +24,9 @@ pub fn is_superseded(schedule: &MetaStoreBackupSchedule, backup: &MetaStoreBacku
         && time_of(schedule, backup).is_some()
 }
 
-/// Returns the scheduled time of the backup that is due now because the last one is superseded. It
-/// gives the backup another name, also within the same minute.
+/// Returns the scheduled time for a new backup if the last backup is superseded and no other one is
+/// running; `None` otherwise. The time is at least a minute after that of the last backup, so that
+/// the new backup gets another name.
 pub fn retry_time(
     schedule: &MetaStoreBackupSchedule,
     backups: &[MetaStoreBackup],
@@ -33,11 +36,14 @@ pub fn retry_time(
         .iter()
         .filter_map(|backup| Some((time_of(schedule, backup)?, backup)));
     let (time, last) = times.max_by_key(|(time, _)| *time)?;
+
     let is_running = |backup: &MetaStoreBackup| {
         has_succeeded(backup.status.as_ref()).is_none() && !is_superseded(schedule, backup)
     };
-    let is_due = is_superseded(schedule, last) && !backups.iter().any(is_running);
-    is_due.then(|| now.max(time + 60))
+    if !is_superseded(schedule, last) || backups.iter().any(is_running) {
+        return None;
+    }
+    Some(now.max(time + 60))
 }
 
 /// Returns the time in the name of a backup; `None` if the schedule has not named it.

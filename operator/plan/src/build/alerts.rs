@@ -1,8 +1,9 @@
-//! Alerts for the members of one cluster. Names and thresholds are those of etcd's own alerts, so
-//! that users' knowledge of them applies.
+//! The Prometheus alerts for the members of one cluster. `monitoring.rs` puts them into a
+//! PrometheusRule if the spec enables monitoring. Where etcd has the same alert, the name and the
+//! threshold are etcd's, so that users' knowledge of it applies.
 //!
 //! The labels `pod` and `instance` identify a member. A member without a pod has no series at all,
-//! so the number of members comes from the others.
+//! so the number of members is taken from the metrics of the other members.
 
 use serde_json::{Value, json};
 
@@ -13,7 +14,7 @@ struct Alert {
     severity: Severity,
     /// Minutes for which the condition must hold.
     minutes: u32,
-    /// PromQL; `$job` selects the members' series.
+    /// The condition in PromQL. `$job` is replaced with the selector of the members' series.
     condition: &'static str,
     summary: &'static str,
 }
@@ -211,7 +212,8 @@ const ALERTS: &[Alert] = &[
         name: "metastoreSyncHangs",
         severity: Critical,
         minutes: 1,
-        // The histogram of the syncs has only those that have returned.
+        // The histogram of the syncs cannot show this, because it has only the syncs that have
+        // returned.
         condition: "metastore_wal_running_sync_seconds{$job} > 5",
         summary: "a sync of the log on {{ $labels.pod }} has not returned for {{ $value | humanize }} s",
     },
@@ -219,7 +221,7 @@ const ALERTS: &[Alert] = &[
         name: "metastoreReplicationBlocked",
         severity: Critical,
         minutes: 1,
-        // Both ends of a path may report it.
+        // The members at both ends of a connection may report the problem.
         condition: "max by (job, namespace, From, To) (metastore_raft_replication_blocked{$job}) == 1",
         summary: "heartbeats pass from member {{ $labels.From }} to {{ $labels.To }}, but entries do not; check the MTU",
     },
@@ -258,6 +260,7 @@ fn rule(alert: &Alert, job: &str, runbooks: &str) -> Value {
         Warning => "warning",
         Critical => "critical",
     };
+
     let mut rule = json!({
         "alert": alert.name,
         "expr": alert.condition.replace("$job", &format!("job=\"{job}\"")),
@@ -265,6 +268,7 @@ fn rule(alert: &Alert, job: &str, runbooks: &str) -> Value {
         "labels": { "severity": severity },
         "annotations": { "summary": format!("{job}: {}", alert.summary) },
     });
+
     if !runbooks.is_empty() {
         let heading = alert.name.to_lowercase();
         rule["annotations"]["runbook_url"] = json!(format!("{runbooks}#{heading}"));

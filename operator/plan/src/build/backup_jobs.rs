@@ -1,9 +1,10 @@
-//! Jobs that create, verify, copy, restore and delete backups. Their pods run the binary
-//! `metastore-archive` from the members' image.
+//! Builds the Jobs that create, verify, copy, restore and delete backups. The operator creates them
+//! for a MetaStoreBackup, for the initial data of a cluster, and for a task. Their pods run the
+//! binary `metastore-archive` from the members' image.
 //!
 //! The pods have the members' security settings and no Kubernetes token, and no service selects
-//! them. Credentials are passed by reference. A Job is tried four times and kept for a day, so that
-//! users can read its logs.
+//! them. Credentials are passed as references to Secrets. A Job is tried four times, and is kept
+//! for a day so that users can read its logs.
 
 mod access;
 mod change_archive;
@@ -52,14 +53,15 @@ const TLS_MOUNT: &str = "/etc/metastore/operator";
 const AZURE_IDENTITY: &str = "azure.workload.identity/use";
 /// Variables with the proxy for HTTP and its exceptions, in upper or lower case.
 const PROXY_ENV: [&str; 4] = ["HTTPS_PROXY", "HTTP_PROXY", "ALL_PROXY", "NO_PROXY"];
-/// Labels that Kubernetes gives the pods of a Job itself, and others with this prefix. It rejects a
-/// Job that sets them.
+/// Labels that Kubernetes itself gives the pods of a Job. It rejects a Job that sets them, or any
+/// label with [`JOB_LABEL_PREFIX`].
 const JOB_LABELS: [&str; 2] = ["job-name", "controller-uid"];
 const JOB_LABEL_PREFIX: &str = "batch.kubernetes.io/";
 /// Prefix of annotations that name a container. Kubernetes rejects them in a pod without this
 /// container.
 pub(super) const APPARMOR_PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
-/// A condition that the pods of Jobs and of a recovery never have.
+/// A pod condition that is never set. As a readiness gate it keeps the pods of Jobs and of a
+/// recovery unready, so that no Service sends them clients.
 pub(super) const SERVES_CONDITION: &str = "metastore.io/serves-clients";
 /// Ordinal of the member that restores a backup for its cluster.
 const FIRST_ORDINAL: Ordinal = 0;
@@ -72,7 +74,7 @@ pub fn save_name(uid: &str) -> String {
     format!("backup-{uid}")
 }
 
-/// Returns the name of the Job that deletes that backup's file.
+/// Returns the name of the Job that deletes the file of the backup with this UID.
 pub fn remove_name(uid: &str) -> String {
     format!("removal-{uid}")
 }
@@ -82,8 +84,8 @@ pub fn restore_name(cluster: &ClusterObject) -> String {
     format!("{}-restore", cluster.name)
 }
 
-/// Returns the arguments with which a container connects to the members, and its access to the
-/// backup file.
+/// Returns the arguments with which a container connects to the members, and what it needs to
+/// access the backup file. `verb` is the subcommand of `metastore-archive`.
 fn member_arguments(
     cluster: &ClusterObject,
     verb: &str,
@@ -96,6 +98,7 @@ fn member_arguments(
         .map(|name| client_url(cluster, name))
         .collect();
     let mut arguments = vec![verb.to_owned(), format!("--members={}", urls.join(","))];
+
     if cluster.is_secure() {
         arguments.push(format!("--tls={TLS_MOUNT}"));
         access
@@ -106,15 +109,21 @@ fn member_arguments(
     (arguments, access)
 }
 
-/// Returns the volume with the operator's certificate and the CAs that it trusts: those of both
-/// issuers while members may present certificates of either.
+/// Returns the volume with the operator's certificate and the CAs that the container trusts. While
+/// the issuer is being changed, members may present certificates of either issuer, so the volume
+/// has the CAs of both.
 fn operator_certificate(cluster: &ClusterObject) -> Value {
     let operator = secrets(cluster).operator;
-    let trust = trust_secret(cluster).filter(|_| cluster.issuer_change.trusts_both());
+    let trust = if cluster.issuer_change.trusts_both() {
+        trust_secret(cluster)
+    } else {
+        None
+    };
     let Some(trust) = trust else {
         let secret = json!({ "secretName": operator, "defaultMode": 0o440 });
         return json!({ "name": OPERATOR_VOLUME, "secret": secret });
     };
+
     let projection = |secret: &str, files: &[(&str, &str)]| {
         let item = |(key, path): &(&str, &str)| json!({ "key": key, "path": path });
         let items: Vec<_> = files.iter().map(item).collect();
@@ -137,14 +146,17 @@ pub fn save(cluster: &ClusterObject, backup: &MetaStoreBackup, members: &[String
             &self::backup_access(&file),
         )
     });
+
     let (mut arguments, mut access) = member_arguments(cluster, SAVE_CONTAINER, &file, members);
-    // An environment variable for the same reason as in `add_changes`.
+    // This is an environment variable, because an older image would reject an unknown argument.
     let origin = backup_origin(&cluster.namespace, &cluster.name);
     access
         .env
         .push(json!({ "name": "METASTORE_ORIGIN", "value": origin }));
     arguments.extend(change_archive::interval_argument(backup));
     let save = container(cluster, SAVE_CONTAINER, arguments, &access);
+
+    // Init containers run first, so the backup is saved before it is verified.
     let (init_containers, main_container) = match verify {
         Some(verify) => (vec![save], verify),
         None => (Vec::new(), save),
@@ -194,8 +206,9 @@ fn bootstrap_job(cluster: &ClusterObject, pod: &Value) -> Value {
     with_inputs(job, JobInputs::for_bootstrap(cluster))
 }
 
-/// Returns the argument with which that Job marks the volume. It identifies the source, too: the
-/// complete data of a former source must not count as that of the current one.
+/// Returns the argument with which the Job for the initial data marks the volume as complete. The
+/// mark identifies the source as well as the cluster, because the complete data of a former source
+/// must not count as that of the current one.
 fn marker_argument(cluster: &ClusterObject) -> String {
     let request = JobInputs::for_bootstrap(cluster).request;
     format!("--cluster={}/{}", cluster.uid, request.unwrap_or_default())
@@ -219,6 +232,7 @@ fn restore_pod(
     flags: Vec<String>,
 ) -> Value {
     let mut access = backup_access(&archive.file);
+
     let find = find_container(cluster, archive, &access);
     let init_volume = first_volume(cluster, &mut access);
     let init_containers: Vec<_> = find.into_iter().chain([init_volume]).collect();
@@ -242,7 +256,7 @@ fn find_container(
     ];
     let arguments = arguments.into_iter().chain(before);
     let mut container = container(cluster, FIND_CONTAINER, arguments, access);
-    // An environment variable for the same reason as in `add_changes`.
+    // This is an environment variable, because an older image would reject an unknown argument.
     if let Some(env) = container["env"].as_array_mut() {
         env.push(json!({ "name": "METASTORE_REPORT_SKIPPED", "value": "true" }));
     }
@@ -260,6 +274,8 @@ fn first_volume(cluster: &ClusterObject, access: &mut BackupAccess) -> Value {
     container
 }
 
+/// Returns the container that restores the backup. `flags` follow after `--`, and are passed on to
+/// `metastore snapshot restore`.
 fn restore_container(
     cluster: &ClusterObject,
     mut arguments: Vec<String>,
@@ -267,9 +283,16 @@ fn restore_container(
     flags: Vec<String>,
     access: &mut BackupAccess,
 ) -> Value {
-    arguments.extend(archive.sha256.iter().map(|sum| format!("--sha256={sum}")));
-    arguments.extend(archive.until.iter().map(|_| "--changes".to_owned()));
-    arguments.extend(archive.search.iter().map(|_| "--found".to_owned()));
+    if let Some(sum) = &archive.sha256 {
+        arguments.push(format!("--sha256={sum}"));
+    }
+    if archive.until.is_some() {
+        arguments.push("--changes".to_owned());
+    }
+    if archive.search.is_some() {
+        arguments.push("--found".to_owned());
+    }
+
     access.arguments.push("--".into());
     access.arguments.extend(flags);
     access
@@ -278,7 +301,7 @@ fn restore_container(
     container(cluster, RESTORE_CONTAINER, arguments, access)
 }
 
-/// Returns the flag with the recovery target; none to restore all changes.
+/// Returns the flag with the recovery target; `None` if all archived changes are to be restored.
 fn recovery_target_flag(until: &RecoveryTarget) -> Option<String> {
     let time = until.time.as_ref().map(|time| {
         let time = time.0.strftime("%Y-%m-%dT%H:%M:%SZ");
@@ -298,19 +321,21 @@ fn restore_flags(
 ) -> Vec<String> {
     let member = cluster.name_of(FIRST_ORDINAL);
     let url = peer_url(cluster, &member);
+
     let mut flags = vec![
         format!("--name={member}"),
         format!("--initial-cluster={member}={url}"),
         format!("--initial-cluster-token={token}"),
         format!("--initial-advertise-peer-urls={url}"),
         format!("--storage-engine={}", engine(&cluster.spec)),
-        // A backup of another cluster may contain users but not the operator's.
+        // A backup of another cluster may contain users, but not the user of the operator.
         if cluster.spec.auth.enabled {
             format!("--root-user={operator}")
         } else {
             "--disable-auth".into()
         },
     ];
+
     if revision_bump > 0 {
         flags.push(format!("--bump-revision={revision_bump}"));
         flags.push("--mark-compacted".into());
@@ -318,7 +343,8 @@ fn restore_flags(
     flags
 }
 
-/// `arguments` are placed before those of the backup file.
+/// Returns a container that runs `metastore-archive`. Its command line has `arguments` first, and
+/// then the arguments in `access`, which locate the backup file.
 fn container(
     cluster: &ClusterObject,
     name: &str,
@@ -327,6 +353,7 @@ fn container(
 ) -> Value {
     let location_arguments = access.arguments.iter().cloned();
     let env: Vec<_> = proxy_env(cluster).chain(access.env.clone()).collect();
+
     json!({
         "name": name,
         "image": image(cluster),
@@ -343,8 +370,8 @@ fn container(
     })
 }
 
-/// Returns the members' environment variables that name a proxy. `metastore-archive` uses it for
-/// buckets.
+/// Returns those of the members' environment variables that name a proxy. `metastore-archive` uses
+/// the proxy for buckets.
 fn proxy_env(cluster: &ClusterObject) -> impl Iterator<Item = Value> {
     let variables = cluster.spec.pod.env.iter().filter(|variable| {
         let mut names = PROXY_ENV.iter();
@@ -370,6 +397,7 @@ fn pod(
     spec["initContainers"] = json!(init_containers);
     spec["containers"] = json!([main_container]);
     spec["volumes"] = json!(access.volumes);
+
     let overrides = &cluster.spec.pod;
     let mut labels = overrides.labels.clone();
     let mut annotations = overrides.annotations.clone();
@@ -382,12 +410,13 @@ fn pod(
         // not ready.
         spec["readinessGates"] = json!([{ "conditionType": SERVES_CONDITION }]);
     }
+
     let mut labels = json!(labels);
     labels[NAME_LABEL] = json!(ARCHIVE_NAME);
     if let Some(claim) = &access.claim {
         labels[CLAIM_LABEL] = json!(claim);
-        // Many volumes can be attached to one node at a time, and the pod that archives changes
-        // uses its volume permanently.
+        // The pods that use the same claim prefer the same node. Many volumes can be attached to
+        // only one node at a time, and the pod that archives changes uses its volume permanently.
         let selector = json!({ "matchLabels": { CLAIM_LABEL: claim } });
         let affinity_term =
             json!({ "topologyKey": "kubernetes.io/hostname", "labelSelector": selector });
@@ -395,10 +424,12 @@ fn pod(
             "preferredDuringSchedulingIgnoredDuringExecution": [{ "weight": 100, "podAffinityTerm": affinity_term }],
         });
     }
+
     if let Some(account) = &access.account {
         labels[AZURE_IDENTITY] = json!("true");
         spec["serviceAccountName"] = json!(account);
     }
+
     json!({ "metadata": { "labels": labels, "annotations": annotations }, "spec": spec })
 }
 
@@ -413,7 +444,8 @@ fn job(cluster: &ClusterObject, name: &str, pod: &Value) -> Value {
     with_inputs(job, JobInputs::for_cluster(cluster))
 }
 
-/// Records in a Job what it is created from.
+/// Records in the annotations of a Job from which inputs it is created, so that the operator
+/// notices when they change.
 fn with_inputs(mut job: Value, inputs: JobInputs) -> Value {
     let annotations = &mut job["metadata"]["annotations"];
     annotations[SETTINGS_ANNOTATION] = json!(inputs.settings);

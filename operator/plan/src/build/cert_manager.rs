@@ -1,5 +1,6 @@
-//! The certificates of a cluster as objects of cert-manager. It writes them into the same Secrets
-//! that the operator would use.
+//! Builds the `Certificate` objects with which the operator requests a cluster's certificates from
+//! cert-manager, if the spec has `tls.certManager`. cert-manager writes the certificates into the
+//! same Secrets that the operator would use for its own.
 
 use std::net::IpAddr;
 
@@ -14,8 +15,8 @@ use crate::names::CLUSTER_LABEL;
 const API_VERSION: &str = "cert-manager.io/v1";
 const KIND: &str = "Certificate";
 
-/// Returns one `Certificate` for each that the cluster needs; none unless the spec requests
-/// cert-manager.
+/// Returns a `Certificate` object for each certificate that the cluster needs. The list is empty
+/// unless the spec requests cert-manager.
 pub fn certificate_objects(cluster: &ClusterObject) -> Vec<Value> {
     let object = |certificate: Certificate| {
         let mut spec = certificate_spec(certificate_issuer(cluster, &certificate)?, &certificate);
@@ -44,8 +45,8 @@ pub fn certificate_issuer<'a>(
     })
 }
 
-/// Returns the objects with which cert-manager would fill the Secrets that the operator fills,
-/// without their contents.
+/// Returns the `Certificate` objects that would make cert-manager overwrite the Secrets that the
+/// operator fills itself. The objects have no spec, because they are only used to delete them.
 pub(crate) fn competing_certificate_objects(cluster: &ClusterObject) -> Vec<Value> {
     let object = |certificate: Certificate| {
         cluster_object(cluster, API_VERSION, KIND, &certificate.secret, json!({}))
@@ -73,6 +74,7 @@ fn certificate_spec(issuer: &IssuerReference, certificate: &Certificate) -> Valu
     let names = certificate.names.iter();
     let (addresses, names): (Vec<_>, Vec<_>) =
         names.partition(|name| name.parse::<IpAddr>().is_ok());
+
     let hours = certificate.lifetime.as_secs() / 3600;
     let mut spec = json!({
         "secretName": certificate.secret,
@@ -83,6 +85,7 @@ fn certificate_spec(issuer: &IssuerReference, certificate: &Certificate) -> Valu
         "usages": ["digital signature", "server auth", "client auth"],
         "issuerRef": { "group": issuer.group, "kind": issuer.kind, "name": issuer.name },
     });
+
     for (field, values) in [("dnsNames", names), ("ipAddresses", addresses)] {
         if !values.is_empty() {
             spec[field] = json!(values);

@@ -1,4 +1,5 @@
-//! The certificates that a cluster needs, independent of their issuer.
+//! Lists the certificates that a cluster needs, and names their Secrets. The list is the same
+//! whether the operator or cert-manager issues the certificates.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ pub struct Certificate {
     pub names: Vec<String>,
     /// Whether the peer CA issues it, not the client CA.
     pub peer: bool,
-    /// Its lifetime. It is renewed when a third of that is left.
+    /// The lifetime of the certificate. It is renewed when a third of that is left.
     pub lifetime: Duration,
 }
 
@@ -41,8 +42,9 @@ pub fn client_secret(cluster: &ClusterObject) -> String {
     format!("{}-client-tls", cluster.name)
 }
 
-/// Returns the name of the Secret from which the operator copies that client certificate; `None` if
-/// its issuer fills the Secret itself, or if the user provides all certificates.
+/// Returns the name of the Secret from which the operator copies the applications' client
+/// certificate into [`client_secret`]. The result is `None` if the issuer fills that Secret itself,
+/// or if the user provides all certificates.
 pub fn client_secret_source(cluster: &ClusterObject) -> Option<String> {
     let cluster = cluster.with_issuer_for_clients();
     let tls = &cluster.spec.tls;
@@ -56,6 +58,7 @@ pub fn certificates(cluster: &ClusterObject) -> Vec<Certificate> {
     if !tls.enabled || tls.secrets.is_some() {
         return Vec::new();
     }
+
     let name = &cluster.name;
     let namespace = &cluster.namespace;
     let domain = &cluster.spec.cluster_domain;
@@ -73,6 +76,7 @@ pub fn certificates(cluster: &ClusterObject) -> Vec<Certificate> {
         "localhost".into(),
         "127.0.0.1".into(),
     ];
+
     let secrets = secrets(cluster);
     let mut all = vec![
         Certificate {
@@ -93,9 +97,11 @@ pub fn certificates(cluster: &ClusterObject) -> Vec<Certificate> {
             peer: true,
             lifetime: MAX_LIFETIME,
         },
-        // A stolen one is valid for at most a day.
+        // The lifetime is short, so that a stolen certificate of the operator is valid for at most
+        // a day.
         client_certificate(secrets.operator, OPERATOR_USER, DAY),
     ];
+
     if !cluster.issuer_change.serves_no_clients() {
         let secret = issuer_secret(cluster, "client-tls");
         all.push(client_certificate(secret, "client", MAX_LIFETIME));
@@ -103,7 +109,8 @@ pub fn certificates(cluster: &ClusterObject) -> Vec<Certificate> {
     all
 }
 
-/// Members use the common name as the user's name when authentication is enabled.
+/// Returns a client certificate. Members use its common name as the user's name when authentication
+/// is enabled.
 fn client_certificate(secret: String, common_name: &str, lifetime: Duration) -> Certificate {
     Certificate {
         secret,

@@ -1,5 +1,6 @@
-//! Annotations of claims. A volume can outlive its cluster and the cluster's status, so what the
-//! status records about a volume is recorded on its claim as well.
+//! The annotations that the operator maintains on the members' claims in every reconcile pass. A
+//! volume can outlive its cluster and the cluster's status, so what the status records about a
+//! volume is recorded on its claim as well.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +13,8 @@ use crate::{Claim, ObservedCluster, Ordinal, VolumeContent};
 
 /// Annotation of a claim with data from before a recovery.
 pub const RETAINED_ANNOTATION: &str = "metastore.io/kept";
-/// Annotation of a claim that is older than its cluster: the UID of the cluster whose member uses
-/// it now.
+/// Annotation of a claim that is older than its cluster. The value is the UID of the cluster whose
+/// member uses the claim now.
 pub const USED_BY_ANNOTATION: &str = "metastore.io/taken-up-by";
 /// Annotation of a claim with the size that a spec has requested for it. The operator replaces such
 /// a claim if the spec requests a smaller size later.
@@ -37,19 +38,26 @@ fn patch(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Option<
     if !claim.has_retained_annotation && observed.record.retained_claims.contains(&claim.uid) {
         annotations.insert(RETAINED_ANNOTATION, "true");
     }
+
     let is_older = claim.created < cluster.created;
     if is_older && !claim.has_used_by_annotation && is_in_use(observed, ordinal) {
         annotations.insert(USED_BY_ANNOTATION, cluster.uid.as_str());
     }
+
     let size = claim.requested.to_string();
-    // A size that is refused and taken back leaves no trace.
+    // A size that is too small for the data is not recorded, so it leaves no trace when the user
+    // takes it back.
     if needs_size_record(observed, claim) && too_small_message(observed).is_none() {
         annotations.insert(SIZE_ANNOTATION, &size);
     }
+
     let host = new_host(observed, ordinal, claim);
     annotations.extend(host.as_deref().map(|host| (HOST_ANNOTATION, host)));
-    let patch = json!({ "metadata": { "uid": claim.uid, "annotations": annotations } });
-    (!annotations.is_empty()).then_some(patch)
+
+    if annotations.is_empty() {
+        return None;
+    }
+    Some(json!({ "metadata": { "uid": claim.uid, "annotations": annotations } }))
 }
 
 /// Returns the patch that marks a copied claim as the cluster's own; `None` if the ordinal has no
@@ -60,12 +68,14 @@ pub fn own_host_patch(observed: &ObservedCluster, ordinal: Ordinal) -> Option<Va
     Some(json!({ "metadata": { "uid": uid, "annotations": annotations } }))
 }
 
-/// Returns the host with which a claim has to be annotated. What a pod has found on a copied volume
-/// must outlive the pod.
+/// Returns the value that [`HOST_ANNOTATION`] has to get; `None` if the annotation stays as it is.
+/// If a pod reports that its volume was made for another host, that host is written, because the
+/// finding must outlive the pod.
 fn new_host(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Option<String> {
     if let Some(host) = reported_host(observed, ordinal) {
         return (claim.host.as_deref() != Some(host)).then(|| host.to_owned());
     }
+
     let cluster = &observed.cluster;
     // An earlier operator may have hibernated the cluster. Then only the record shows which volumes
     // are the members'.
@@ -79,10 +89,12 @@ fn new_host(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Opti
 /// Returns whether the volume contains the data of the current member with this ordinal, not that
 /// of another cluster.
 fn is_in_use(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
-    let member = observed.member(ordinal).map(|member| member.id);
-    let pod = observed.pods.get(&ordinal).filter(|_| member.is_some());
+    let Some(member) = observed.member(ordinal) else {
+        return false;
+    };
+    let pod = observed.pods.get(&ordinal);
     pod.is_some_and(|pod| match pod.volume {
-        VolumeContent::Member(id) => Some(id) == member,
+        VolumeContent::Member(id) => id == member.id,
         VolumeContent::Blank(_) | VolumeContent::Unknown | VolumeContent::Copied(_) => {
             pod.has_data()
         }

@@ -1,5 +1,6 @@
-//! A Grafana dashboard for one cluster. Effects that clients notice come first, possible causes
-//! after them.
+//! The Grafana dashboard for one cluster. `monitoring.rs` puts it into a ConfigMap if the spec
+//! enables monitoring. The panels with effects that clients notice come first, and those with
+//! possible causes after them.
 
 use serde_json::{Value, json};
 
@@ -7,7 +8,8 @@ struct Panel {
     title: &'static str,
     /// Grafana's name of the unit.
     unit: &'static str,
-    /// PromQL and legend of each line; `$job` selects the members' series.
+    /// The PromQL query and the legend of each line. `$job` is replaced with the selector of the
+    /// members' series.
     lines: &'static [(&'static str, &'static str)],
 }
 

@@ -1,6 +1,6 @@
-//! The labels and annotations of `extraMetadata` on claims and Secrets. The operator does not apply
-//! these objects again, so an annotation records what it has added: only that is removed when the
-//! spec no longer has it.
+//! Maintains the labels and annotations that `extraMetadata` in the spec requests for claims and
+//! Secrets. The operator does not apply these objects again, but patches them. So an annotation
+//! records what the operator has added, and only that is removed when the spec no longer has it.
 
 use std::collections::BTreeMap;
 
@@ -31,8 +31,8 @@ pub fn recorded_metadata(actual: &ObjectMeta) -> Metadata {
     record.unwrap_or_default()
 }
 
-/// Returns the merge patch that gives an object the `desired` labels and annotations; `None` if it
-/// has them.
+/// Returns the merge patch that gives an object the `desired` labels and annotations; `None` if the
+/// object has them already.
 pub(crate) fn metadata_patch(desired: &Metadata, actual: &ObjectMeta) -> Option<Value> {
     let former = recorded_metadata(actual);
     let labels = changes(&former.labels, &desired.labels, actual.labels.as_ref());
@@ -46,18 +46,21 @@ pub(crate) fn metadata_patch(desired: &Metadata, actual: &ObjectMeta) -> Option<
     (!is_current).then(|| json!({ "metadata": metadata }))
 }
 
+/// Returns the annotations of `extra`, together with the annotation that records `extra` itself.
 fn annotations_with_record(extra: &Metadata) -> BTreeMap<String, String> {
     let mut annotations = extra.annotations.clone();
     if !extra.is_empty() {
         let mut record = json!(extra);
-        // The order in a map depends on features that other crates enable.
+        // The keys are sorted, because the order in a JSON map depends on the features that other
+        // crates enable.
         record.sort_all_objects();
         annotations.insert(EXTRA_METADATA_ANNOTATION.into(), record.to_string());
     }
     annotations
 }
 
-/// Returns the values that differ from the actual ones; null removes one.
+/// Returns the entries of a merge patch for the keys whose actual value is not the desired one. A
+/// key that is in `former` and no longer desired gets null, which removes it.
 fn changes(
     former: &BTreeMap<String, String>,
     desired: &BTreeMap<String, String>,

@@ -1,7 +1,10 @@
-//! The pod in which the surviving member becomes the only member. It is a member's pod that runs
-//! once with `--force-new-cluster`. No service sends it requests, so clients cannot write to it. A
-//! scheduling gate holds it back: nothing else could keep a pod that an outdated request created
-//! from running next to the member itself.
+//! Builds the isolation pod, in which the survivor of a lost quorum becomes the only member of its
+//! cluster. The operator creates it during a recovery (`stage/recover.rs`).
+//!
+//! It is a member's pod that runs once with `--force-new-cluster`. No service sends it requests, so
+//! clients cannot write to it. A scheduling gate holds it back until the operator removes the gate.
+//! Nothing else could keep a pod that an outdated request has created from running next to the
+//! member itself.
 
 use metastore_crd::{RESERVED_LABELS, RESERVED_PREFIX};
 use serde_json::{Map, Value, json};
@@ -15,8 +18,8 @@ pub fn isolation_pod_name(cluster: &ClusterObject) -> String {
     format!("{}-recovery", cluster.name)
 }
 
-/// Returns that pod for the member with this ordinal. `last` is the template that all members ran
-/// last; without it the template follows from the spec, which may never have run.
+/// Returns the isolation pod for the member with this ordinal. `last` is the template that all
+/// members ran last. Without it the template follows from the spec, which may never have run.
 pub fn isolation_pod(
     cluster: &ClusterObject,
     survivor: Ordinal,
@@ -26,13 +29,17 @@ pub fn isolation_pod(
     let member = cluster.name_of(survivor);
     let mut template = last.unwrap_or_else(|| pod::template(cluster));
     let mut spec = template["spec"].take();
+
     spec["schedulingGates"] = json!([{ "name": "metastore.io/alone" }]);
-    // The volume is known to contain a member's data.
+    // The init containers are not needed, because the volume is known to contain a member's data.
     remove_containers(&mut spec["initContainers"], &pod::INIT_CONTAINERS);
     remove_containers(&mut spec["containers"], &[PROXY_CONTAINER]);
-    // Controllers that set such conditions select the members' labels.
+    // The pod could never pass a readiness gate: the controllers that set such conditions select
+    // pods by the members' labels.
     spec["readinessGates"] = json!([]);
-    // A patch appends containers and variables, so these are always the first.
+
+    // The user's patch can only append containers and variables, so the member's container and its
+    // variable `POD_NAME` are always the first.
     let container = &mut spec["containers"][0];
     container["env"][0] = json!({ "name": "POD_NAME", "value": member });
     push(&mut container["args"], json!("--force-new-cluster"));
@@ -46,6 +53,7 @@ pub fn isolation_pod(
     }
     // The pod has no clients that need time to disconnect.
     container["lifecycle"] = json!({});
+
     let claim = json!({ "claimName": format!("data-{member}") });
     push(
         &mut spec["volumes"],
@@ -55,12 +63,14 @@ pub fn isolation_pod(
 }
 
 /// Returns the pod with the labels and annotations that the user gives the members, because
-/// policies may require them. They are those of the current spec, so that the user can correct
-/// them during the outage. The operator's own labels would make the pod count as a member.
+/// policies may require them. They come from the current spec, so that the user can correct them
+/// during the outage. The operator's own labels are left out, because they would make the pod count
+/// as a member.
 fn with_metadata(cluster: &ClusterObject, mut spec: Value) -> Value {
     let metadata = &pod::template(cluster)["metadata"];
     let mut labels = user_entries(&metadata["labels"]);
     let mut annotations = user_entries(&metadata["annotations"]);
+    // Kubernetes rejects an AppArmor annotation for a container that the pod does not have.
     annotations.retain(|name, _| {
         let container = name.strip_prefix(APPARMOR_PREFIX);
         container.is_none_or(|container| has_container(&spec, container))

@@ -1,5 +1,6 @@
-//! Objects for Prometheus and Grafana. The operator finds out when it applies them whether the CRDs
-//! of the Prometheus operator are installed.
+//! Builds the objects with which Prometheus and Grafana monitor a cluster. Every reconcile pass
+//! applies them if they are outdated. Only then does the operator find out whether the CRDs of the
+//! Prometheus operator are installed.
 
 use serde_json::{Value, json};
 
@@ -10,9 +11,9 @@ use crate::ClusterObject;
 
 const MONITORING_API_VERSION: &str = "monitoring.coreos.com/v1";
 
-/// Returns, if monitoring is enabled, a ConfigMap with a dashboard, and after it a PodMonitor and a
-/// PrometheusRule, which need the CRDs of the Prometheus operator. `runbooks` is the URL of the
-/// page that explains the alerts, or empty.
+/// Returns the monitoring objects; none unless the spec enables monitoring. The first is a
+/// ConfigMap with a dashboard. A PodMonitor and a PrometheusRule follow, which need the CRDs of the
+/// Prometheus operator. `runbooks` is the URL of the page that explains the alerts, or empty.
 ///
 /// The monitor's name determines the job label, `<namespace>/<cluster>-etcd`: the alert rules and
 /// dashboards of etcd select jobs that contain `etcd`.
@@ -21,22 +22,26 @@ pub fn monitoring_objects(cluster: &ClusterObject, runbooks: &str) -> Vec<Value>
     if !monitoring.enabled {
         return Vec::new();
     }
+
     let name = format!("{}-etcd", cluster.name);
     let job = format!("{}/{name}", cluster.namespace);
     let monitor = json!({ "spec": {
         "selector": { "matchLabels": selector(cluster) },
         "podMetricsEndpoints": [{
             "port": "metrics",
-            // A restarted member has another address. With its pod's name as the instance its
-            // series continue.
+            // A restarted member has another address. Its series continue anyway, because the name
+            // of its pod is used as the instance.
             "relabelings": [{ "sourceLabels": ["__meta_kubernetes_pod_name"], "targetLabel": "instance" }],
         }],
     }});
     let rules = json!({ "spec": { "groups": groups(&job, runbooks) } });
-    // The sidecar writes all dashboards into one directory.
+
+    // Grafana's sidecar writes all dashboards into one directory, so the name of the file includes
+    // the namespace.
     let file = format!("{}-{name}.json", cluster.namespace);
     let board = json!({ "data": { file: dashboard(&job, &cluster.uid).to_string() } });
     let board_name = format!("{name}-dashboard");
+
     let custom_object =
         |kind, body| cluster_object(cluster, MONITORING_API_VERSION, kind, &name, body);
     let mut objects = vec![
@@ -44,6 +49,7 @@ pub fn monitoring_objects(cluster: &ClusterObject, runbooks: &str) -> Vec<Value>
         custom_object("PodMonitor", monitor),
         custom_object("PrometheusRule", rules),
     ];
+
     // Grafana's sidecar selects dashboards by this label.
     objects[0]["metadata"]["labels"]["grafana_dashboard"] = json!("1");
     for object in &mut objects {

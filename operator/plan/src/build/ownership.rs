@@ -1,5 +1,6 @@
-//! Checks to which cluster an object belongs. Another object in the namespace may already have a
-//! name that the cluster needs.
+//! Checks whether an existing object belongs to a cluster. Another object in the namespace may
+//! already have a name that the cluster needs, and the operator must not use or overwrite that
+//! object.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
@@ -16,10 +17,12 @@ pub fn is_same_object(desired: &Value, actual: &ObjectMeta) -> bool {
     ownership_conflict(desired, actual).is_none()
 }
 
-/// Returns why an existing object is not the desired one. It is the desired one if it has the same
-/// owner, or the label of the same cluster. The label outlives the owner, so objects that were
-/// retained on purpose, or restored with the cluster, are adopted. An object that is still owned by
-/// a deleted cluster of the same name is not adopted, because Kubernetes will delete it.
+/// Returns why an existing object is not the desired one; `None` if it is.
+///
+/// It is the desired object if it has the same owner, or the label of the same cluster. The label
+/// outlives the owner, so objects that were retained on purpose, or restored with the cluster, are
+/// adopted. An object that is still owned by a deleted cluster of the same name is not adopted,
+/// because Kubernetes will delete it.
 pub fn ownership_conflict(desired: &Value, actual: &ObjectMeta) -> Option<ConflictCause> {
     let desired = &desired["metadata"];
     let owner = desired["ownerReferences"][0]["uid"].as_str();
@@ -27,12 +30,15 @@ pub fn ownership_conflict(desired: &Value, actual: &ObjectMeta) -> Option<Confli
     if owners().any(|reference| owner == Some(reference.uid.as_str())) {
         return None;
     }
+
     let labels = actual.labels.as_ref();
     let cluster = labels.and_then(|labels| labels.get(CLUSTER_LABEL));
     if cluster.is_none_or(|name| desired["labels"][CLUSTER_LABEL] != *name) {
         return Some(ConflictCause::NameTaken);
     }
-    // An object that is created without an owner may have got the cluster as its owner later.
+
+    // This check is skipped for an object that the operator creates without an owner, because such
+    // an object may have got the current cluster as its owner later.
     let is_former = owner.is_some() && owners().any(|reference| reference.kind == CLUSTER_KIND);
     is_former.then_some(ConflictCause::Terminating)
 }
@@ -42,8 +48,8 @@ pub fn is_owned_by(cluster: &ClusterObject, actual: &ObjectMeta) -> bool {
     is_same_object(&json!({ "metadata": object_meta(cluster, "") }), actual)
 }
 
-/// Returns the merge patch that makes the cluster the owner of one of its objects; `None` if that
-/// has an owner. Tools such as Velero restore objects without their owners.
+/// Returns the merge patch that makes the cluster the owner of one of its objects; `None` if the
+/// object has an owner already. Tools such as Velero restore objects without their owners.
 pub(crate) fn owner_patch(cluster: &ClusterObject, actual: &ObjectMeta) -> Option<Value> {
     let has_owner = actual.owner_references.iter().flatten().next().is_some();
     let owners = object_meta(cluster, "").owner_references;
@@ -69,6 +75,7 @@ pub fn expected_objects(cluster: &ClusterObject) -> Vec<Value> {
     if spec.bootstrap.is_some() {
         all.push(("batch/v1", "Job", restore_name(cluster)));
     }
+
     let mut secrets = Vec::new();
     // cert-manager manages its own Secrets, and users manage those that they provide.
     if spec.tls.enabled && spec.tls.secrets.is_none() && spec.tls.cert_manager.is_none() {
@@ -87,10 +94,12 @@ pub fn expected_objects(cluster: &ClusterObject) -> Vec<Value> {
         secrets.extend(token_secret(cluster));
     }
     all.extend(secrets.into_iter().map(|name| ("v1", "Secret", name)));
+
     // A StatefulSet adopts existing claims with these names.
     let claim = |ordinal| format!("data-{}", cluster.name_of(ordinal));
     let claims = (0..spec.replicas).map(claim);
     all.extend(claims.map(|name| ("v1", "PersistentVolumeClaim", name)));
+
     let all = all.into_iter();
     all.map(|(api, kind, name)| cluster_object(cluster, api, kind, &name, json!({})))
         .collect()

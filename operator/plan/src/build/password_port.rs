@@ -1,10 +1,10 @@
-//! The port for TLS clients without a certificate (`tls.client.passwordPort`). A member either
-//! requires certificates or ignores them, and it authenticates the operator and the Jobs by theirs.
-//! So the gRPC proxy serves this port, next to each member
-//! (docs/decisions/0062-a-port-for-passwords.md).
+//! The port for TLS clients without a certificate (`tls.client.passwordPort`). The member cannot
+//! serve this port itself: it either requires certificates or ignores them, and it authenticates
+//! the operator and the Jobs by their certificates. So the gRPC proxy serves the port, in a second
+//! container of each member's pod (docs/decisions/0062-a-port-for-passwords.md).
 //!
-//! Only passwords protect the port. Pods get it after authentication is enabled, which stays
-//! enabled while any pod has it.
+//! Only passwords protect the port. So pods get it only after authentication is enabled, and
+//! authentication stays enabled while any pod has the port.
 
 use serde_json::{Value, json};
 
@@ -14,7 +14,7 @@ use crate::{ClusterObject, TemplateRevision};
 
 /// Label of pods that have the port.
 pub const PASSWORD_PORT_LABEL: &str = "metastore.io/password-port";
-/// Name of the container that serves it.
+/// Name of the container that serves the port.
 pub(super) const PROXY_CONTAINER: &str = "password-proxy";
 pub(super) const PASSWORD_PORT: u16 = 2377;
 /// URL at which the member accepts the proxy. It cannot be reached from outside the pod.
@@ -44,6 +44,8 @@ pub(super) fn proxy_container(cluster: &ClusterObject) -> Value {
         "--cert-file=/etc/metastore/server/tls.crt".into(),
         "--key-file=/etc/metastore/server/tls.key".into(),
     ];
+
+    // The proxy follows these flags of the member, some of which have another name in the proxy.
     for (member_flag, flag) in [
         ("max-request-bytes", "max-send-bytes"),
         ("cipher-suites", "listen-cipher-suites"),
@@ -53,6 +55,7 @@ pub(super) fn proxy_container(cluster: &ClusterObject) -> Value {
         let value = cluster.spec.extra_args.get(member_flag);
         arguments.extend(value.map(|value| format!("--{flag}={value}")));
     }
+
     let mut container = json!({
         "name": PROXY_CONTAINER,
         "image": image(cluster),
@@ -66,6 +69,7 @@ pub(super) fn proxy_container(cluster: &ClusterObject) -> Value {
         "securityContext": restricted_security_context(),
         "volumeMounts": [{ "name": "server", "mountPath": "/etc/metastore/server", "readOnly": true }],
     });
+
     if cluster.template_revision > TemplateRevision::OpenPasswordPort {
         // An image that does not know a variable ignores it, but would not start with such a flag.
         container["env"] = json!([{ "name": "METASTORE_PROXY_REQUIRE_AUTH", "value": "true" }]);

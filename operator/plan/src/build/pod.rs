@@ -1,10 +1,14 @@
-//! The pod of a member. Its main container needs only the metastore binary: flags from the spec
-//! and, on an empty volume, the initial cluster from two annotations of the pod.
+//! Builds the template of a member's pod, for the StatefulSet. Any difference in the result
+//! restarts the members of a cluster, because the operator compares the hash of the template.
+//!
+//! The main container needs only the metastore binary. It gets its flags from the spec and, on an
+//! empty volume, the initial cluster from two annotations of the pod.
 //!
 //! Two init containers run before it. `volume` reports what the volume contains. `identity` exits
-//! immediately if the volume contains a member's data. Otherwise it waits until an annotation of
-//! the pod has the volume's ID (docs/decisions/0022-identity-and-volume.md). It also waits while an
-//! annotation names the pod as halted.
+//! immediately if the volume contains a member's data. Otherwise it waits until the operator has
+//! written the volume's ID into an annotation of the pod
+//! (docs/decisions/0022-identity-and-volume.md). It also waits while an annotation names the pod as
+//! halted.
 
 use metastore_crd::{CompactionMode, Jwt, Spread};
 use serde_json::{Value, json};
@@ -77,8 +81,8 @@ pub(super) fn template_with_hash(cluster: &ClusterObject) -> Value {
     template
 }
 
-/// Returns the template with the user's patch. An invalid patch is left out, and no step applies
-/// the result ([`super::patch_error`]).
+/// Returns the template with the user's patch from `pod.template`. An invalid patch is left out. In
+/// that case no step applies the template (see [`super::patch_error`]).
 pub fn template(cluster: &ClusterObject) -> Value {
     let base = base_template(cluster);
     let patch = cluster.spec.pod.template.as_ref();
@@ -90,16 +94,19 @@ pub fn template(cluster: &ClusterObject) -> Value {
 pub(super) fn base_template(cluster: &ClusterObject) -> Value {
     let spec = &cluster.spec;
     let overrides = &cluster.spec.pod;
+
     let mut labels = labels(cluster);
     labels[VERSION_LABEL] = json!(spec.version);
     for (name, value) in &overrides.labels {
         labels[name] = json!(value);
     }
+
     let mut containers = vec![member_container(cluster)];
     if cluster.has_password_port() {
         labels[PASSWORD_PORT_LABEL] = json!("true");
         containers.push(proxy_container(cluster));
     }
+
     let mut pod = json!({
         "serviceAccountName": cluster.name,
         "automountServiceAccountToken": false,
@@ -112,6 +119,7 @@ pub(super) fn base_template(cluster: &ClusterObject) -> Value {
         "containers": containers,
         "volumes": volumes(cluster),
     });
+
     let mut add = |name: &str, value: Value| pod[name] = value;
     if !overrides.image_pull_secrets.is_empty() {
         add("imagePullSecrets", json!(overrides.image_pull_secrets));
@@ -125,10 +133,12 @@ pub(super) fn base_template(cluster: &ClusterObject) -> Value {
     if let Some(class) = &spec.scheduling.priority_class_name {
         add("priorityClassName", json!(class));
     }
+
     json!({ "metadata": { "labels": labels, "annotations": overrides.annotations }, "spec": pod })
 }
 
-/// Spreads members over nodes: always, or if enough nodes are available.
+/// Returns the affinity that spreads the members over nodes: always, or if enough nodes are
+/// available.
 fn affinity(cluster: &ClusterObject) -> Value {
     let scheduling = &cluster.spec.scheduling;
     let affinity_term = json!({ "topologyKey": "kubernetes.io/hostname", "labelSelector": { "matchLabels": selector(cluster) } });
@@ -144,6 +154,7 @@ fn affinity(cluster: &ClusterObject) -> Value {
     affinity
 }
 
+/// Returns the constraint that spreads the members over zones.
 fn zones(cluster: &ClusterObject) -> Value {
     let mut constraint = json!({
         "maxSkew": 1,
@@ -153,7 +164,8 @@ fn zones(cluster: &ClusterObject) -> Value {
     });
     if cluster.spec.scheduling.zones == Spread::Required {
         constraint["whenUnsatisfiable"] = json!("DoNotSchedule");
-        // Without it all members may run in one zone as long as no other zone has a node.
+        // Without `minDomains`, all members may run in one zone as long as no other zone has a
+        // node.
         constraint["minDomains"] = json!(2);
     }
     constraint
@@ -202,8 +214,9 @@ pub(super) fn resources(cluster: &ClusterObject) -> Value {
     json!(cluster.spec.resources.clone().unwrap_or_default())
 }
 
-/// An init container has the member's resources, so that every quota and LimitRange that admits the
-/// member admits it, too. That costs nothing: Kubernetes counts the larger of both, not their sum.
+/// Returns the resources of an init container. It has the member's resources, so that every quota
+/// and LimitRange that admits the member also admits the init container. That costs nothing:
+/// Kubernetes counts the larger of the two, not their sum.
 fn init_resources(cluster: &ClusterObject) -> Value {
     if cluster.template_revision == TemplateRevision::FixedInitResources {
         json!({ "requests": { "cpu": "10m", "memory": "16Mi" }, "limits": { "memory": "32Mi" } })
@@ -228,6 +241,7 @@ fn member_container(cluster: &ClusterObject) -> Value {
     if spec.auth.jwt.is_some() {
         mounts.push(json!({ "name": "tokens", "mountPath": TOKEN_KEY_MOUNT, "readOnly": true }));
     }
+
     let mut ports = vec![
         port("client", CLIENT_PORT),
         port("peer", PEER_PORT),
@@ -236,6 +250,7 @@ fn member_container(cluster: &ClusterObject) -> Value {
     if cluster.accepts_tls() && spec.tls.client.plaintext {
         ports.push(port("plaintext", PLAINTEXT_PORT));
     }
+
     let mut env = vec![
         field("POD_NAME", "metadata.name"),
         annotation_variable("ETCD_INITIAL_CLUSTER", INITIAL_CLUSTER_ANNOTATION),
@@ -245,6 +260,7 @@ fn member_container(cluster: &ClusterObject) -> Value {
         ),
     ];
     env.extend(spec.pod.env.iter().map(|variable| json!(variable)));
+
     json!({
         "name": MEMBER_CONTAINER,
         "image": image(cluster),
@@ -266,6 +282,8 @@ fn member_container(cluster: &ClusterObject) -> Value {
     })
 }
 
+/// Returns the members' image. The version in the spec is its tag, unless the image has a tag or a
+/// digest already.
 pub(super) fn image(cluster: &ClusterObject) -> String {
     let image = cluster
         .spec
@@ -284,6 +302,7 @@ pub(super) fn port(name: &str, port: u16) -> Value {
     json!({ "name": name, "containerPort": port, "protocol": "TCP" })
 }
 
+/// Returns an environment variable whose value is the field of the pod at `path`.
 fn field(name: &str, path: &str) -> Value {
     json!({ "name": name, "valueFrom": { "fieldRef": { "fieldPath": path } } })
 }
@@ -310,6 +329,7 @@ fn listen(cluster: &ClusterObject, port: u16, accepts_plaintext: bool) -> String
     urls.collect::<Vec<_>>().join(",")
 }
 
+/// Returns the flags of the member.
 fn arguments(cluster: &ClusterObject) -> Vec<String> {
     let spec = &cluster.spec;
     let accepts_plaintext = !cluster.is_secure();
@@ -321,6 +341,7 @@ fn arguments(cluster: &ClusterObject) -> Vec<String> {
     if cluster.has_password_port() {
         clients += &format!(",{LOOPBACK_URL}");
     }
+
     let mut flags = vec![
         ("name", "$(POD_NAME)".to_owned()),
         ("data-dir", DATA_DIR.into()),
@@ -341,6 +362,7 @@ fn arguments(cluster: &ClusterObject) -> Vec<String> {
         ),
         ("advertise-client-urls", client_url(cluster, "$(POD_NAME)")),
     ];
+
     if cluster.accepts_tls() {
         flags.extend(tls_flags(cluster));
     }
@@ -359,6 +381,7 @@ fn arguments(cluster: &ClusterObject) -> Vec<String> {
         flags.push(("auto-compaction-mode", mode.into()));
         flags.push(("auto-compaction-retention", compaction.retention.clone()));
     }
+
     let extra = spec
         .extra_args
         .iter()
@@ -370,17 +393,19 @@ fn arguments(cluster: &ClusterObject) -> Vec<String> {
         .collect()
 }
 
-/// The members derive the public key from the private key.
+/// Returns the value of `--auth-token`. It names no public key, because the members derive that
+/// from the private key.
 fn jwt_flag(jwt: &Jwt) -> String {
     let method = &jwt.sign_method;
     let seconds = jwt.ttl_seconds;
     format!("jwt,sign-method={method},priv-key={TOKEN_KEY_MOUNT}/tls.key,ttl={seconds}s")
 }
 
-/// Members do not check that a peer's address matches its certificate: all members share one
-/// certificate, and the reverse lookup of a pod's address also returns the names of its other
-/// services. The operator's peer CA signs certificates of members only. An issuer of cert-manager
-/// may sign client certificates as well, so there members check the common name.
+/// Returns the flags for TLS. Members do not check that a peer's address matches its certificate:
+/// all members share one certificate, and the reverse lookup of a pod's address also returns the
+/// names of its other services. The operator's peer CA signs certificates of members only. An
+/// issuer of cert-manager may sign client certificates as well, so with cert-manager the members
+/// check the common name.
 fn tls_flags(cluster: &ClusterObject) -> Vec<(&'static str, String)> {
     let file = |side: &str, name: &str| format!("/etc/metastore/{side}/{name}");
     let trusted = |side: &str| {
@@ -390,6 +415,7 @@ fn tls_flags(cluster: &ClusterObject) -> Vec<(&'static str, String)> {
             file(side, "ca.crt")
         }
     };
+
     let mut flags = vec![
         ("cert-file", file("server", "tls.crt")),
         ("key-file", file("server", "tls.key")),
@@ -401,17 +427,22 @@ fn tls_flags(cluster: &ClusterObject) -> Vec<(&'static str, String)> {
         ("peer-client-cert-auth", "true".into()),
         ("peer-skip-client-san-verification", "true".into()),
     ];
+
     if verifies_peer_names(cluster) {
         flags.push(("peer-cert-allowed-cn", peer_service(cluster)));
     }
     flags
 }
 
-/// The common names in certificates that a user provides are unknown. Members therefore check none
-/// as long as some of them may present such a certificate.
+/// Returns whether members check the common name of their peers, which they do with cert-manager.
+/// The common names in certificates that a user provides are unknown. So members check no name as
+/// long as some of them may present such a certificate.
 fn verifies_peer_names(cluster: &ClusterObject) -> bool {
-    let trusts_both = cluster.issuer_change.trusts_both();
-    let other = cluster.with_other_issuer().filter(|_| trusts_both);
+    let other = if cluster.issuer_change.trusts_both() {
+        cluster.with_other_issuer()
+    } else {
+        None
+    };
     let other = other.as_ref().map(|other| &other.spec.tls);
     let mut issuers = [&cluster.spec.tls].into_iter().chain(other);
     let provides_names = issuers.clone().all(|tls| tls.secrets.is_none());
@@ -421,14 +452,17 @@ fn verifies_peer_names(cluster: &ClusterObject) -> bool {
 fn volumes(cluster: &ClusterObject) -> Vec<Value> {
     let assigned = json!({ "path": "volume", "fieldRef": { "fieldPath": format!("metadata.annotations['{ASSIGNED_VOLUME_ANNOTATION}']") } });
     let mut volumes = vec![json!({ "name": "identity", "downwardAPI": { "items": [assigned] } })];
+
     let mut mounted = Vec::new();
     if cluster.accepts_tls() {
         let secrets = secrets(cluster);
         mounted.extend([("server", secrets.server), ("peer", secrets.peer)]);
-        let trust = trust_secret(cluster).filter(|_| cluster.issuer_change.trusts_both());
-        mounted.extend(trust.map(|secret| ("trust", secret)));
+        if cluster.issuer_change.trusts_both() {
+            mounted.extend(trust_secret(cluster).map(|secret| ("trust", secret)));
+        }
     }
     mounted.extend(token_secret(cluster).map(|secret| ("tokens", secret)));
+
     for (name, secret) in mounted {
         volumes.push(
             json!({ "name": name, "secret": { "secretName": secret, "defaultMode": 0o440 } }),

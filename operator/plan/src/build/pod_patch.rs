@@ -1,5 +1,6 @@
-//! Applies `pod.template` to the members' pod template, like a strategic merge patch
-//! (docs/decisions/0061-one-patch-of-the-pod-template.md).
+//! Applies the user's patch in `pod.template` to the members' pod template, like a strategic merge
+//! patch, and checks the result (docs/decisions/0061-one-patch-of-the-pod-template.md). `pod.rs`
+//! calls this whenever it builds the template.
 //!
 //! `DeepMerge` of k8s-openapi cannot do that: it removes nothing, and it resets each required field
 //! that a patch leaves out, such as `whenUnsatisfiable` of a constraint whose `maxSkew` is changed.
@@ -14,7 +15,7 @@ use super::password_port::PROXY_CONTAINER;
 use super::pod::base_template;
 use crate::ClusterObject;
 
-/// Maximum length of an error, which quotes the patch.
+/// Maximum length of an error. An error quotes the patch, which can be long.
 const MAX_ERROR_CHARS: usize = 400;
 /// The lists that Kubernetes merges, with the field that identifies an item. A patch replaces all
 /// other lists.
@@ -51,22 +52,28 @@ pub(super) fn patched(
 ) -> Result<Value, String> {
     let mut template = base.clone();
     merge_object(&mut template, patch, "")?;
-    // The patch may adjust the proxy before the operator adds it.
-    let containers = template.pointer_mut("/spec/containers");
-    if let Some(Value::Array(containers)) = containers.filter(|_| !cluster.has_password_port()) {
+
+    // The patch may adjust the proxy's container before the operator adds that container.
+    if !cluster.has_password_port()
+        && let Some(Value::Array(containers)) = template.pointer_mut("/spec/containers")
+    {
         containers.retain(|container| container["name"] != PROXY_CONTAINER);
     }
+
     let typed = PodTemplateSpec::deserialize(&template).map_err(|error| error.to_string())?;
     check_fields(&template, &json!(typed), "")?;
     protected::check(base, &template)?;
     Ok(template)
 }
 
+/// Merges the fields of `patch` into `target`. A null removes a field. `path` is the position in
+/// the template, for errors.
 fn merge_object(target: &mut Value, patch: &Map<String, Value>, path: &str) -> Result<(), String> {
     let mut fields = match target.take() {
         Value::Object(fields) => fields,
         _ => Map::new(),
     };
+
     for (name, value) in patch {
         let path = field_path(path, name);
         let key = MERGE_KEYS.iter().find(|(list, _)| list == name);
@@ -79,24 +86,29 @@ fn merge_object(target: &mut Value, patch: &Map<String, Value>, path: &str) -> R
         }
         fields.insert(name.clone(), field);
     }
+
     *target = Value::Object(fields);
     Ok(())
 }
 
-/// Merges items with the same `key`, and appends the others.
+/// Merges each item of `patch` into the item of `target` that has the same value in the field
+/// `key`, or appends it if there is none. An item with `$patch: delete` removes its counterpart.
 fn merge_list(target: &mut Value, patch: &[Value], key: &str, path: &str) -> Result<(), String> {
     let mut items = match target.take() {
         Value::Array(items) => items,
         _ => Vec::new(),
     };
+
     for item in patch {
-        let Some(fields) = item.as_object().filter(|_| !item[key].is_null()) else {
-            return Err(format!("each item of {path} needs `{key}`"));
+        let fields = match item.as_object() {
+            Some(fields) if !item[key].is_null() => fields,
+            _ => return Err(format!("each item of {path} needs `{key}`")),
         };
         if item["$patch"] == "delete" {
             items.retain(|existing| existing[key] != item[key]);
             continue;
         }
+
         let position = items.iter().position(|existing| existing[key] == item[key]);
         let position = position.unwrap_or_else(|| {
             items.push(Value::Null);
@@ -104,11 +116,13 @@ fn merge_list(target: &mut Value, patch: &[Value], key: &str, path: &str) -> Res
         });
         merge_object(&mut items[position], fields, &item_path(path, item))?;
     }
+
     *target = Value::Array(items);
     Ok(())
 }
 
-/// Checks that the type of a template knows all its fields: Kubernetes would drop a misspelt one.
+/// Checks that each field of the `written` template is also in `typed`, which is the same template
+/// after it was parsed as Kubernetes' type. Kubernetes would silently drop a misspelt field.
 fn check_fields(written: &Value, typed: &Value, path: &str) -> Result<(), String> {
     match written {
         Value::Object(fields) => fields.iter().try_for_each(|(name, value)| {

@@ -1,5 +1,6 @@
-//! The members' flags for `spec.quotas`. A field that is absent has no flag, because members of
-//! earlier versions exit if they get one.
+//! Translates `spec.quotas` into flags for the members' pod template. A field that is absent from
+//! the spec gets no flag, because members of earlier versions do not know these flags, and would
+//! exit.
 
 use metastore_crd::{GroupQuotaMode, PrefixQuota, QuotaRecovery, Quotas};
 
@@ -16,6 +17,7 @@ pub(super) fn quota_flags(quotas: &Quotas) -> impl Iterator<Item = (&'static str
     });
     let bytes = prefix_limits(quotas, |quota| parse_quantity(quota.bytes.as_ref()?));
     let text = |number: i32| number.to_string();
+
     let flags = [
         ("group-depth", quotas.group_depth.map(text)),
         ("group-quota-percent", quotas.group_percent.map(text)),
@@ -30,12 +32,13 @@ pub(super) fn quota_flags(quotas: &Quotas) -> impl Iterator<Item = (&'static str
         ),
         ("quota-recovery", recovery.map(str::to_owned)),
     ];
+
     let flags = flags.into_iter();
     flags.filter_map(|(name, value)| Some((name, value?)))
 }
 
-/// Returns a list such as `/a/=100,/b/=200`; `None` if it is empty. It is sorted, so that another
-/// order in the spec restarts no member.
+/// Returns one limit of all prefixes as a list such as `/a/=100,/b/=200`; `None` if no prefix has
+/// that limit. The list is sorted, so that another order in the spec restarts no member.
 fn prefix_limits(quotas: &Quotas, limit: impl Fn(&PrefixQuota) -> Option<i64>) -> Option<String> {
     let item = |quota: &PrefixQuota| {
         // The kubelet replaces `$(NAME)` in arguments with a variable, and `$$` with `$`.

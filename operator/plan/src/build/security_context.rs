@@ -1,4 +1,5 @@
-//! What the pods of members and Jobs are not allowed to do, and their user.
+//! The security contexts in the pods of members and of Jobs. They set the user as which the
+//! containers run, and what the containers are not allowed to do.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,6 @@
-//! Objects for access to a cluster, and for its protection.
+//! Builds the objects that give access to a cluster and protect it: its services, its service
+//! account, its disruption budget and its network policy. Every reconcile pass applies them if they
+//! are outdated.
 //!
 //! Users may change these objects. Server-side apply resets only the fields that are set here, so
 //! all fields with which a change could do harm are set, even to their defaults.
@@ -67,6 +69,7 @@ pub(super) fn client_service(cluster: &ClusterObject) -> Value {
         let node_port = settings.password_node_port;
         ports.push(external_port("password", PASSWORD_PORT, node_port));
     }
+
     let service_type = match spec.client_service.type_ {
         ServiceType::ClusterIP => "ClusterIP",
         ServiceType::NodePort => "NodePort",
@@ -78,10 +81,12 @@ pub(super) fn client_service(cluster: &ClusterObject) -> Value {
         "selector": selector(cluster),
         "ports": ports,
     }});
+
     let mut service = service(cluster, &cluster.name, body);
     for (key, value) in &settings.annotations {
         service["metadata"]["annotations"][key] = json!(value);
     }
+
     if let Some(policy) = settings.external_traffic_policy {
         service["spec"]["externalTrafficPolicy"] = json!(policy);
     }
@@ -97,6 +102,7 @@ pub(super) fn client_service(cluster: &ClusterObject) -> Value {
     if let Some(policy) = settings.ip_family_policy {
         service["spec"]["ipFamilyPolicy"] = json!(policy);
     }
+
     service
 }
 
@@ -112,7 +118,8 @@ fn external_port(name: &str, number: u16, node_port: Option<i32>) -> Value {
     port
 }
 
-/// Returns the disruption budget that keeps the quorum, also after this member is `removed`.
+/// Returns the disruption budget that keeps the quorum. It also holds after the member `removed`,
+/// if there is one, has been removed.
 pub(super) fn disruption_budget(observed: &ObservedCluster, removed: Option<u64>) -> Value {
     let cluster = &observed.cluster;
     let budget = budget(observed, removed);
@@ -135,6 +142,7 @@ pub(super) fn network_policy(cluster: &ClusterObject) -> Value {
         "namespaceSelector": {},
         "podSelector": { "matchLabels": { NAME_LABEL: "metastore-operator" } },
     });
+
     let mut ports = vec![allowed(CLIENT_PORT), allowed(PLAINTEXT_PORT)];
     if cluster.spec.tls.client.password_port {
         ports.push(allowed(PASSWORD_PORT));
@@ -150,6 +158,7 @@ pub(super) fn network_policy(cluster: &ClusterObject) -> Value {
             .chain(external)
             .collect();
     }
+
     let body = json!({ "spec": {
         "podSelector": { "matchLabels": selector(cluster) },
         "policyTypes": ["Ingress"],

@@ -1,6 +1,6 @@
-//! The StatefulSet. It keeps pods and their volumes together and decides nothing else: pods are
-//! updated only when the operator deletes them (`OnDelete`), and all may start at the same time
-//! (`Parallel`).
+//! Builds the StatefulSet of a cluster. The StatefulSet keeps pods and their volumes together, and
+//! decides nothing else: a pod is updated only when the operator deletes it (`OnDelete`), and all
+//! pods may start at the same time (`Parallel`).
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ use crate::names::{CLUSTER_LABEL, peer_service};
 pub const STORAGE_CLASS_ANNOTATION: &str = "metastore.io/storage-class";
 
 /// Makes the pods of a StatefulSet use the data of this incarnation. The template's hash does not
-/// include it, so that no pod restarts for it.
+/// include the incarnation, so that no pod restarts because of it.
 pub fn set_incarnation(set: &mut Value, incarnation: i64) {
     if incarnation > 0 {
         set["spec"]["template"]["metadata"]["annotations"][INCARNATION_ANNOTATION] =
@@ -24,8 +24,8 @@ pub fn set_incarnation(set: &mut Value, incarnation: i64) {
     }
 }
 
-/// Makes the pod with this name, or none, wait before its member starts. The template's hash does
-/// not include it either.
+/// Makes the pod with this name wait before its member starts; with `None`, no pod waits. The
+/// template's hash does not include the name, so that no other pod restarts because of it.
 pub fn set_halted_pod(set: &mut Value, pod: Option<String>) {
     let annotations = &mut set["spec"]["template"]["metadata"]["annotations"];
     // A restored template may contain the name of an earlier halted pod.
@@ -59,6 +59,7 @@ pub fn stateful_set(cluster: &ClusterObject, replicas: i32) -> Value {
         claim["metadata"]["annotations"][STORAGE_CLASS_ANNOTATION] = json!(class);
         claim["spec"]["storageClassName"] = json!(class);
     }
+
     let body = json!({ "spec": {
         "replicas": replicas,
         "serviceName": peer_service(cluster),

@@ -1,4 +1,8 @@
-//! Derives the state of a Job from its object and its pods.
+//! Derives the state of one of the operator's Jobs, a [`BackupJob`], from the Job's object and its
+//! pods. The operator calls [`BackupJob::new`] whenever it has read a Job.
+//!
+//! An admission webhook may add a sidecar that keeps a pod running after the work has ended. So the
+//! state follows from the operator's own containers, and not only from the status of the Job.
 
 use std::collections::BTreeMap;
 
@@ -31,8 +35,8 @@ const OWN_CONTAINERS: [&str; 8] = [
 ];
 
 impl BackupJob {
-    /// Returns the state of a Job with these pods, the oldest first, except for its
-    /// `pending_reason`.
+    /// Returns the state of a Job. `pods` are its pods, the oldest first. The caller adds the
+    /// `pending_reason` afterwards.
     pub fn new(job: &Job, pods: &[Pod]) -> Self {
         let annotation = |name: &str| job.metadata.annotations.as_ref()?.get(name).cloned();
         let created = job.metadata.creation_timestamp.as_ref();
@@ -50,9 +54,12 @@ impl BackupJob {
         if state.is_terminating {
             return state;
         }
+
+        // A suspended Job has no pod any more, so its results are in an annotation.
         let recorded = annotation(RESULTS_ANNOTATION);
         if let Some(results) = recorded.and_then(|results| serde_json::from_str(&results).ok()) {
-            (state.result, state.container_results) = (Some(Ok(())), results);
+            state.result = Some(Ok(()));
+            state.container_results = results;
         } else {
             state.result = job_result(job);
             state.add_pods(pods);
@@ -60,35 +67,42 @@ impl BackupJob {
         state
     }
 
+    /// Adds to a new state what the pods of the Job show.
     fn add_pods(&mut self, pods: &[Pod]) {
         if let Some(pod) = pods.iter().find(|pod| exit_code(pod) == Some(0)) {
-            // If the sidecar fails, the Job would do its work again.
+            // The work is done. If the pod were left alone and its sidecar failed, the Job would do
+            // the work again.
             let lingers = self.result.is_none() && has_sidecar(pod) && phase(pod) != "Succeeded";
-            self.lingering_pod = pod.metadata.name.clone().filter(|_| lingers);
-            (self.result, self.container_results) = (Some(Ok(())), container_results(pod));
+            if lingers {
+                self.lingering_pod = pod.metadata.name.clone();
+            }
+            self.result = Some(Ok(()));
+            self.container_results = container_results(pod);
             return;
         }
+
         let mut results = pods.iter().rev().map(container_results);
         self.container_results = results
             .find(|results| !results.is_empty())
             .unwrap_or_default();
+
         let Some(pod) = Self::active_pod(pods) else {
             self.has_lost_pod = pods
                 .iter()
                 .any(|pod| pod.metadata.deletion_timestamp.is_some());
             return;
         };
+
         self.is_working = is_working(pod);
         self.has_lost_pod = is_node_down(pod);
-        // The pod itself may never be ready: it can have a readiness gate or a sidecar. Only its
-        // kubelet updates the containers.
+        // The readiness of the container counts, because the pod itself may never be ready: it can
+        // have a readiness gate or a sidecar. But only the kubelet updates the status of a
+        // container, so that status is outdated on a node that is down.
         self.is_ready =
             !self.has_lost_pod && main_container(pod).is_some_and(|container| container.ready);
-        self.lingering_pod = pod
-            .metadata
-            .name
-            .clone()
-            .filter(|_| lingers_after_failure(pod));
+        if lingers_after_failure(pod) {
+            self.lingering_pod = pod.metadata.name.clone();
+        }
     }
 
     /// Returns the pod of the current attempt.
@@ -100,6 +114,7 @@ impl BackupJob {
     }
 }
 
+/// Returns the result that Kubernetes reports for a Job; `None` until the Job has ended.
 fn job_result(job: &Job) -> Option<Result<(), String>> {
     let conditions = job.status.as_ref()?.conditions.as_ref()?;
     let mut active = conditions
@@ -122,7 +137,8 @@ fn is_own(name: &str) -> bool {
     OWN_CONTAINERS.contains(&name)
 }
 
-/// A sidecar among the init containers does not count: the kubelet stops it.
+/// Returns whether a pod has a container that is not the operator's. A sidecar among the init
+/// containers does not count, because the kubelet stops it.
 fn has_sidecar(pod: &Pod) -> bool {
     let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
     containers.any(|container| !is_own(&container.name))
@@ -136,6 +152,7 @@ fn own_containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     all.filter(|container| is_own(&container.name))
 }
 
+/// Returns the operator's container that is not an init container, and therefore runs last.
 fn main_container(pod: &Pod) -> Option<&ContainerStatus> {
     let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
     containers.iter().find(|container| is_own(&container.name))
@@ -150,8 +167,8 @@ fn exit_code(pod: &Pod) -> Option<i32> {
     Some(termination(main_container(pod)?)?.exit_code)
 }
 
-/// Returns whether the work of an active pod has failed, and nothing will restart it or end the
-/// pod.
+/// Returns whether the work of an active pod has failed, and nothing will restart the work or end
+/// the pod. A deadline of one second shows that the operator has already made the pod fail.
 fn lingers_after_failure(pod: &Pod) -> bool {
     let is_left_running = pod.spec.as_ref().is_some_and(|spec| {
         spec.restart_policy.as_deref() == Some("Never") && spec.active_deadline_seconds != Some(1)
@@ -159,6 +176,8 @@ fn lingers_after_failure(pod: &Pod) -> bool {
     is_left_running && has_sidecar(pod) && exit_code(pod).is_some()
 }
 
+/// Returns whether one of the operator's containers runs, or all that have ended have succeeded and
+/// the next one is about to start.
 fn is_working(pod: &Pod) -> bool {
     let states = || own_containers(pod).filter_map(|container| container.state.as_ref());
     let codes = || states().filter_map(|state| Some(state.terminated.as_ref()?.exit_code));
@@ -169,6 +188,7 @@ fn is_working(pod: &Pod) -> bool {
     continues || states().any(|state| state.running.is_some())
 }
 
+/// Returns the results of the operator's containers that have terminated, by name.
 fn container_results(pod: &Pod) -> BTreeMap<String, ContainerResult> {
     let result = |container: &ContainerStatus| {
         // A restarted container still has the result of its last run.
@@ -183,7 +203,8 @@ fn container_results(pod: &Pod) -> BTreeMap<String, ContainerResult> {
     own_containers(pod).filter_map(result).collect()
 }
 
-/// A killed container leaves no termination message; its reason and exit code are used instead.
+/// Returns the termination message of a container. A killed container leaves none, so its reason
+/// and its exit code are used instead.
 fn termination_message(terminated: &ContainerStateTerminated) -> String {
     let message = terminated.message.as_deref().map(str::trim);
     let reason = terminated.reason.as_deref().unwrap_or("ended");

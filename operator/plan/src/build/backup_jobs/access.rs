@@ -1,4 +1,6 @@
-//! How the pods of Jobs access a backup file: arguments, credentials, mounts and volumes.
+//! Collects what the pod of a Job needs to access a backup file in a bucket or on a claim:
+//! arguments, credentials, mounts and volumes. The builders of the Jobs start from
+//! [`backup_access`], add what else their containers need, and turn the result into a pod.
 
 use metastore_crd::Destination;
 use serde_json::{Value, json};
@@ -31,13 +33,15 @@ pub(super) struct BackupAccess {
 }
 
 impl BackupAccess {
-    /// Adds access to a file in a bucket. `keys` map environment variables to keys of the Secret,
-    /// which can instead contain the variables, as other tools write them. Without a Secret the pod
-    /// uses the identity of the service account.
+    /// Adds access to a file in a bucket. `secret` has the credentials, and `keys` maps environment
+    /// variables to the keys of that Secret. The Secret can instead have keys that are named like
+    /// the variables, which is how other tools write it. Without a Secret the pod uses the cloud
+    /// identity of the service account `account`.
     fn add_bucket(
         &mut self,
         file: &Destination,
-        (secret, account): (&Option<String>, &Option<String>),
+        secret: &Option<String>,
+        account: &Option<String>,
         keys: &[(&str, &str)],
     ) {
         self.add_option("place", Some(&location(file)));
@@ -46,6 +50,7 @@ impl BackupAccess {
             self.account.clone_from(account);
             return;
         };
+
         // The pod waits until the Secret exists.
         self.env_from
             .push(json!({ "secretRef": { "name": secret } }));
@@ -78,12 +83,14 @@ impl BackupAccess {
             .push(json!({ "name": volume, "persistentVolumeClaim": claim }));
     }
 
-    /// Informs the binary if the backup has no change archive, so that the credentials need no
-    /// permission to list the bucket. This is an environment variable because an older members'
-    /// image would reject an unknown argument.
+    /// Tells `metastore-archive` if the backup has no change archive, so that the credentials need
+    /// no permission to list the bucket. This is an environment variable, because an older image of
+    /// the members would reject an unknown argument.
     pub(super) fn add_changes(&mut self, may_have_changes: bool) {
-        let variable = json!({ "name": "METASTORE_WITHOUT_CHANGES", "value": "true" });
-        self.env.extend((!may_have_changes).then_some(variable));
+        if !may_have_changes {
+            self.env
+                .push(json!({ "name": "METASTORE_WITHOUT_CHANGES", "value": "true" }));
+        }
     }
 
     fn add_option(&mut self, name: &str, value: Option<&str>) {
@@ -99,13 +106,18 @@ pub(super) fn backup_access(file: &Destination) -> BackupAccess {
         volumes: vec![json!({ "name": "scratch", "emptyDir": {} })],
         ..BackupAccess::default()
     };
+
     if let Some(store) = &file.s3 {
         let keys = [
             ("AWS_ACCESS_KEY_ID", "accessKeyId"),
             ("AWS_SECRET_ACCESS_KEY", "secretAccessKey"),
         ];
-        let credentials = (&store.credentials_secret_name, &store.service_account_name);
-        access.add_bucket(file, credentials, &keys);
+        access.add_bucket(
+            file,
+            &store.credentials_secret_name,
+            &store.service_account_name,
+            &keys,
+        );
         access.add_option("region", store.region.as_deref());
         access.add_option("endpoint", store.endpoint.as_deref());
         if let Some(secret) = &store.ca_secret_name {
@@ -120,21 +132,33 @@ pub(super) fn backup_access(file: &Destination) -> BackupAccess {
         access.add_option("encryption", encryption);
         access.add_option("kms-key", store.kms_key_id.as_deref());
     }
+
     if let Some(store) = &file.gcs {
         let key = ("GOOGLE_SERVICE_ACCOUNT_KEY", "serviceAccountKey");
-        let credentials = (&store.credentials_secret_name, &store.service_account_name);
-        access.add_bucket(file, credentials, &[key]);
+        access.add_bucket(
+            file,
+            &store.credentials_secret_name,
+            &store.service_account_name,
+            &[key],
+        );
     }
+
     if let Some(store) = &file.azure {
         let key = ("AZURE_STORAGE_ACCOUNT_KEY", "accountKey");
-        let credentials = (&store.credentials_secret_name, &store.service_account_name);
-        access.add_bucket(file, credentials, &[key]);
+        access.add_bucket(
+            file,
+            &store.credentials_secret_name,
+            &store.service_account_name,
+            &[key],
+        );
         access.add_option("endpoint", store.endpoint.as_deref());
     }
+
     if let Some(claim) = &file.claim {
         access.claim = Some(short_hash(Sha256::new_with_prefix(&claim.name)));
         access.add_option("place", Some(&format!("{BACKUP_MOUNT}/{}", claim.path)));
         access.mount_claim("backups", BACKUP_MOUNT, &claim.name);
     }
+
     access
 }

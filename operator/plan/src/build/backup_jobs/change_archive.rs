@@ -1,5 +1,6 @@
-//! The Job that archives the changes since a backup. Unlike the other Jobs it runs until a later
-//! backup replaces it.
+//! Builds the Job that archives the changes since a backup. The operator's controller for backups
+//! creates it for a backup with `continuous`. Unlike the other Jobs, it runs until a later backup
+//! takes over.
 
 use k8s_openapi::api::batch::v1::Job;
 use metastore_crd::MetaStoreBackup;
@@ -17,6 +18,7 @@ const FAILURE_TAINTS: [&str; 2] = [
     "node.kubernetes.io/not-ready",
     "node.kubernetes.io/unreachable",
 ];
+/// Seconds after which Kubernetes evicts this Job's pod from a failed node.
 const EVICTION_SECONDS: u32 = 10;
 
 /// Returns the name of the Job that archives the changes since the backup with this UID.
@@ -24,8 +26,8 @@ pub fn change_archive_job_name(uid: &str) -> String {
     format!("changes-{uid}")
 }
 
-/// Returns the Job for a backup with the revision `after`. `members` are the pods to request the
-/// changes from.
+/// Returns the Job that archives the changes after the revision `after`, which is the revision of
+/// the backup. `members` are the pods to request the changes from.
 pub fn change_archive_job(
     cluster: &ClusterObject,
     backup: &MetaStoreBackup,
@@ -40,6 +42,7 @@ pub fn change_archive_job(
     );
     arguments.push(format!("--after={after}"));
     arguments.extend(interval_argument(backup));
+
     let mut main_container = container(cluster, ARCHIVE_CONTAINER, arguments, &access);
     // The container is idle most of the time.
     main_container["resources"]["requests"]["cpu"] = json!("10m");
@@ -48,9 +51,12 @@ pub fn change_archive_job(
         "periodSeconds": 10,
         "timeoutSeconds": 5,
     });
+
     let mut pod = pod(cluster, &[], &main_container, &access);
     pod["spec"]["restartPolicy"] = json!("OnFailure");
     pod["spec"]["tolerations"] = tolerations(&pod["spec"]["tolerations"]);
+
+    // The Job never gives up, and has no deadline.
     let mut job = job(cluster, &change_archive_job_name(&uid_of(backup)), &pod);
     job["spec"]["backoffLimit"] = json!(i32::MAX);
     if let Some(spec) = job["spec"].as_object_mut() {
@@ -59,8 +65,9 @@ pub fn change_archive_job(
     owned_job("MetaStoreBackup", &backup.metadata, job)
 }
 
-/// Returns the tolerations of the `members` after those with which the pod leaves a failed node:
-/// the first match counts. Only its eviction shows the failure in a pod that is never ready.
+/// Returns the tolerations of the Job's pod. Those with which the pod soon leaves a failed node
+/// come before the tolerations of the `members`, because the first match counts. The pod may never
+/// be ready, and then only its eviction shows that its node has failed.
 fn tolerations(members: &Value) -> Value {
     let own = FAILURE_TAINTS.map(|taint| {
         json!({ "key": taint, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": EVICTION_SECONDS })
@@ -69,8 +76,9 @@ fn tolerations(members: &Value) -> Value {
     own.into_iter().chain(members).collect()
 }
 
-/// Returns whether a Job connects to the members with the certificate of a former issuer, or needs
-/// the CAs of both although the cluster has moved to the new one.
+/// Returns whether the certificates of a running Job are outdated. That is so if the Job connects
+/// to the members with the certificate of a former issuer, or if it still mounts the CAs of both
+/// issuers although the cluster has moved to the new one.
 pub fn has_former_certificate(cluster: &ClusterObject, job: &Job) -> bool {
     let spec = job
         .spec
@@ -82,6 +90,8 @@ pub fn has_former_certificate(cluster: &ClusterObject, job: &Job) -> bool {
     let Some(volume) = volumes.find(|volume| volume.name == OPERATOR_VOLUME) else {
         return false;
     };
+
+    // The volume is a projection while both issuers are trusted, and a plain Secret otherwise.
     let sources = volume
         .projected
         .as_ref()
@@ -95,6 +105,7 @@ pub fn has_former_certificate(cluster: &ClusterObject, job: &Job) -> bool {
         .secret
         .as_ref()
         .and_then(|secret| secret.secret_name.as_ref());
+
     let is_current = projected.or(direct) == Some(&secrets(cluster).operator);
     !is_current || projected.is_some() && !cluster.issuer_change.trusts_both()
 }

@@ -1,5 +1,6 @@
-//! The Job that copies a backup and its change archive to another location. It does not need a
-//! running member.
+//! Builds the Job that copies a backup and its change archive to another location. The operator's
+//! controller for backups creates it for a MetaStoreBackup with `copyOf`. The Job needs no running
+//! member.
 //!
 //! One container downloads the original and the next one uploads the copy, each with the
 //! credentials of its location only. They share the scratch directory.
@@ -20,6 +21,7 @@ pub fn copy_job(cluster: &ClusterObject, backup: &MetaStoreBackup, original: &Ba
     let mut to = backup_access(&backup_destination(backup));
     merge_access(&mut from, &mut to);
     from.add_changes(original.until.is_some());
+
     let sum = original.sha256.iter().map(|sum| format!("--sha256={sum}"));
     let download = container(
         cluster,
@@ -28,17 +30,20 @@ pub fn copy_job(cluster: &ClusterObject, backup: &MetaStoreBackup, original: &Ba
         &from,
     );
     let upload = container(cluster, SAVE_CONTAINER, ["put".to_owned()], &to);
+
     save_job(cluster, backup, &pod(cluster, &[download], &upload, &to))
 }
 
-/// Gives the pod that has access to `to` access to `from` as well. A pod has only one service
-/// account: if both locations need one, that of `to` is used.
+/// Adds the volumes of `from` to `to`, so that one pod can access both locations. The added volumes
+/// are renamed, because both locations use the same names. A pod has only one service account: if
+/// both locations need one, that of `to` is used.
 fn merge_access(from: &mut BackupAccess, to: &mut BackupAccess) {
     for volume in &mut from.volumes {
         // A pod that mounts the same claim as two volumes never starts.
         if to.volumes.contains(volume) {
             continue;
         }
+
         let name = volume["name"].take();
         let unique_name = json!(format!("original-{}", name.as_str().unwrap_or_default()));
         let mounts = from.mounts.iter_mut();
@@ -48,6 +53,7 @@ fn merge_access(from: &mut BackupAccess, to: &mut BackupAccess) {
         volume["name"] = unique_name;
         to.volumes.push(volume.clone());
     }
+
     // If changes are still being archived at the original's location, its volume is in use, and
     // this pod must run on the same node.
     to.claim = from.claim.take().or(to.claim.take());

@@ -1,5 +1,8 @@
-//! Jobs that restore a backup into a running cluster, or detach a copy, for a MetaStoreTask, which
-//! owns them.
+//! Builds the Jobs of two kinds of MetaStoreTask: the in-place restore, which has one Job to test
+//! the backup and one to restore it, and the task that detaches a copied cluster from its original.
+//! The task owns its Jobs.
+//!
+//! `incarnation` is the number under which the new data is written next to the current data.
 
 use metastore_crd::{BackupSource, Destination, DetachCopy, MetaStoreTask};
 use serde_json::Value;
@@ -17,11 +20,13 @@ pub fn restore_trial_job_name(uid: &str) -> String {
     format!("trial-{uid}")
 }
 
-/// Returns the name of the Job that restores the backup.
+/// Returns the name of the Job that restores the backup, or detaches the copy, for the task with
+/// this UID.
 pub fn restore_job_name(uid: &str) -> String {
     format!("{RESTORE_JOB_PREFIX}{uid}")
 }
 
+/// Returns whether a name is one that [`restore_job_name`] returns.
 pub(crate) fn is_restore_job(name: &str) -> bool {
     name.starts_with(RESTORE_JOB_PREFIX)
 }
@@ -42,6 +47,7 @@ pub fn restore_trial_job(
         .into_iter()
         .collect();
     let restore = restore_container(cluster, arguments, archive, flags, &mut access);
+
     let pod = pod(cluster, &find, &restore, &access);
     let name = restore_trial_job_name(&uid_of(task));
     owned_job("MetaStoreTask", &task.metadata, job(cluster, &name, &pod))
@@ -64,7 +70,7 @@ pub fn restore_job(
 }
 
 /// Returns the Job that gives the data on the first member's copied volume a new identity, next to
-/// the current data. It has no certificate and knows no address of the original.
+/// the current data. The Job has no certificate, and knows no address of the original cluster.
 pub fn detach_job(
     observed: &ObservedCluster,
     (task, request): (&MetaStoreTask, &DetachCopy),
@@ -74,6 +80,7 @@ pub fn detach_job(
     let cluster = &observed.cluster;
     let mut access = backup_access(&Destination::default());
     let init_volume = first_volume(cluster, &mut access);
+
     let arguments = [
         "detach".to_owned(),
         format!("--incarnation={incarnation}"),
@@ -87,6 +94,7 @@ pub fn detach_job(
         arguments.into_iter().chain(flags),
         &access,
     );
+
     let pod = pod(cluster, &[init_volume], &detach, &access);
     let name = restore_job_name(&uid_of(task));
     owned_job("MetaStoreTask", &task.metadata, job(cluster, &name, &pod))
@@ -96,7 +104,8 @@ fn arguments(incarnation: i64) -> [String; 2] {
     ["prepare".to_owned(), format!("--incarnation={incarnation}")]
 }
 
-/// A different token gives the cluster and its members new IDs, so no former member can join.
+/// Returns the flags of `metastore snapshot restore`. Each incarnation has its own cluster token.
+/// That gives the cluster and its members new IDs, so that no former member can join.
 fn flags(
     observed: &ObservedCluster,
     revision_bump: i64,
@@ -106,6 +115,7 @@ fn flags(
     let cluster = &observed.cluster;
     let token = format!("{}-{incarnation}", cluster.uid);
     let mut flags = restore_flags(cluster, &token, revision_bump, operator);
+
     // An earlier restore may have raised the revisions. Raising them from the backup's revision
     // alone could repeat revisions that clients have already seen.
     let revision = observed.last_known_revision();

@@ -1,7 +1,9 @@
-//! The Job that copies the data of another cluster, which remains in use, into a new cluster.
+//! Builds the Job that copies the data of another cluster, which remains in use, into the first
+//! volume of a new cluster. The operator creates it for a cluster with `bootstrap.migrate`.
 //!
-//! It runs until its user switches the clients over. Its pod can be evicted: that does not count as
-//! a failure, and the next pod starts again.
+//! The Job runs until a user declares that the clients of the source are stopped. The operator then
+//! annotates the pod, which sees the annotation as a file. The pod can be evicted: that does not
+//! count as a failure, and the next pod starts again.
 
 use metastore_crd::Migrate;
 use serde_json::{Value, json};
@@ -19,7 +21,7 @@ const SOURCE_TLS_MOUNT: &str = "/etc/metastore/source";
 /// Mount path of the file that contains the pod's annotation.
 const CONTROL_MOUNT: &str = "/etc/metastore/wishes";
 const SWITCH_OVER_FILE: &str = "switch-over";
-/// Number of retries after a failure, which take more than half an hour.
+/// Number of retries after a failure. Together they take more than half an hour.
 const RETRIES: u32 = 10;
 
 /// Returns the claim of the first member and the Job that replicates the source cluster into it.
@@ -33,6 +35,7 @@ pub fn migration_objects(cluster: &ClusterObject, source: &Migrate, operator: &s
         volumes: vec![json!({ "name": "wishes", "downwardAPI": { "items": [annotation_file] } })],
         ..BackupAccess::default()
     };
+
     let init_volume = first_volume(cluster, &mut access);
     let arguments = arguments(cluster, source, operator);
     if let Some(name) = &source.tls_secret_name {
@@ -41,8 +44,10 @@ pub fn migration_objects(cluster: &ClusterObject, source: &Migrate, operator: &s
     if let Some(name) = &source.user_secret_name {
         access.env = user_env(name);
     }
+
     let main_container = container(cluster, RESTORE_CONTAINER, arguments, &access);
     let pod = pod(cluster, &[init_volume], &main_container, &access);
+
     let mut job = bootstrap_job(cluster, &pod);
     let spec = &mut job["spec"];
     if let Some(spec) = spec.as_object_mut() {
@@ -52,10 +57,11 @@ pub fn migration_objects(cluster: &ClusterObject, source: &Migrate, operator: &s
     let disruption = json!([{ "type": "DisruptionTarget", "status": "True" }]);
     spec["podFailurePolicy"] =
         json!({ "rules": [{ "action": "Ignore", "onPodConditions": disruption }] });
+
     [first_claim(cluster), job]
 }
 
-/// The arguments after `--` are flags of `metastore migrate`.
+/// Returns the arguments of the container. Those after `--` are flags of `metastore migrate`.
 fn arguments(cluster: &ClusterObject, source: &Migrate, operator: &str) -> Vec<String> {
     let mut arguments = vec!["take-over".to_owned(), marker_argument(cluster)];
     arguments.push(format!("--volume={VOLUME_MOUNT}"));
@@ -66,7 +72,7 @@ fn arguments(cluster: &ClusterObject, source: &Migrate, operator: &str) -> Vec<S
     arguments.push(format!("--from={}", source.endpoints.join(",")));
     arguments.push(format!("--until={CONTROL_MOUNT}/{SWITCH_OVER_FILE}"));
     arguments.push("--json".into());
-    // Clients keep their revisions, so they are not raised.
+    // The revisions are not raised, because the clients continue with the revisions that they know.
     arguments.extend(restore_flags(cluster, &cluster.uid, 0, operator));
     arguments
 }

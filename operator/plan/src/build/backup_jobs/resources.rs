@@ -1,8 +1,8 @@
-//! The resources of the containers of Jobs.
+//! The CPU and memory resources of the containers of the operator's Jobs.
 //!
-//! They have the members' limits, but request little: a node that has room for a member rarely has
-//! room for a second one. If the namespace does not admit such a pod, they have exactly the
-//! members' resources, which it does admit.
+//! The containers have the members' limits, but request little, because a node that has room for
+//! one member rarely has room for a second one. If the namespace does not admit such a pod, the
+//! operator creates the Job with exactly the members' resources, which the namespace does admit.
 
 use serde_json::{Value, json};
 
@@ -11,10 +11,10 @@ use crate::build::pod::template;
 use crate::names::MEMBER_CONTAINER;
 use crate::volumes::parse_quantity;
 
-/// Lowest memory limit of a container. Members with little data can have a lower one.
+/// Lowest memory limit of a Job's container. Members with little data can have a lower limit.
 const MIN_MEMORY_LIMIT: &str = "512Mi";
-/// Part of the API server's response if a ResourceQuota has no room. It checks that after
-/// everything else.
+/// Part of the API server's response if a ResourceQuota has no room for a pod. The API server
+/// checks the quota after everything else.
 const QUOTA_EXCEEDED: &str = "exceeded quota";
 
 /// Returns the resources of a container with small requests.
@@ -61,9 +61,10 @@ pub fn with_member_resources(cluster: &ClusterObject, job: &Value) -> Value {
     job
 }
 
-/// Returns whether a Job gets the members' resources. The arguments are the reasons for which the
-/// API server refuses its pod with small requests, and with the members' resources if it does.
+/// Returns whether a Job gets the members' resources. `small` is the reason for which the API
+/// server refuses the Job's pod with small requests. `members` is the reason for which it refuses
+/// the pod with the members' resources; `None` if it accepts that pod.
 pub fn needs_member_resources(small: &str, members: Option<&str>) -> bool {
-    // If both wait for room in a quota, the smaller pod gets it first.
+    // If both pods would wait for room in a quota, the smaller one gets the room first.
     members.is_none_or(|members| members != small && !small.contains(QUOTA_EXCEEDED))
 }

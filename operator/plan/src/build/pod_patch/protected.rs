@@ -1,6 +1,7 @@
-//! What a patch of the pod template cannot change, because the identity or the data of a member
-//! depend on it. The checks compare the result with the operator's template, so they do not depend
-//! on how a patch is written.
+//! Rejects a user's patch of the pod template if it changes something on which the identity or the
+//! data of a member depend. `pod_patch.rs` calls [`check`] after it has applied the patch. The
+//! checks compare the result (`patched`) with the operator's own template (`base`), so they do not
+//! depend on how a patch is written.
 
 use std::collections::BTreeSet;
 use std::path::{Component, Path};
@@ -28,7 +29,7 @@ const POD_FIELDS: [&str; 10] = [
 ];
 /// The operator's volumes, including those that only some specs need.
 const VOLUMES: [&str; 6] = ["data", "identity", "peer", "server", "tokens", "trust"];
-/// Directories in which the operator mounts them.
+/// Directories in which the operator mounts its volumes.
 const DIRECTORIES: [&str; 2] = [VOLUME_MOUNT, "/etc/metastore"];
 /// Fields of a probe that may be changed.
 const PROBE_TIMES: [&str; 6] = [
@@ -40,24 +41,30 @@ const PROBE_TIMES: [&str; 6] = [
     "timeoutSeconds",
 ];
 
-/// Returns the first forbidden difference between the operator's template and the patched one.
+/// Returns an error for the first forbidden difference between the operator's template and the
+/// patched one.
 pub(super) fn check(base: &Value, patched: &Value) -> Result<(), String> {
     check_metadata(&base["metadata"], &patched["metadata"])?;
+
     let base = &base["spec"];
     let patched = &patched["spec"];
     for field in POD_FIELDS {
         unchanged(&base[field], &patched[field], &format!("spec.{field}"))?;
     }
-    // The operator would conclude that Kubernetes assigns the IDs.
+
+    // Without this field, the operator would conclude that Kubernetes assigns the IDs of user and
+    // group.
     let has_user = |spec: &Value| !spec["securityContext"]["runAsUser"].is_null();
     if has_user(base) && !has_user(patched) {
         return Err("spec.securityContext.runAsUser cannot be removed".into());
     }
+
     for volume in added(&base["volumes"], &patched["volumes"], "spec.volumes")? {
         if VOLUMES.iter().any(|name| volume["name"] == *name) {
             return Err(forbidden(&item_path("spec.volumes", volume)));
         }
     }
+
     for list in ["initContainers", "containers"] {
         let path = |container| item_path(&format!("spec.{list}"), container);
         let own = items(&base[list]);
@@ -71,6 +78,7 @@ pub(super) fn check(base: &Value, patched: &Value) -> Result<(), String> {
             check_volumes_exist(container, &patched["volumes"], &path(container))?;
         }
     }
+
     Ok(())
 }
 
@@ -94,16 +102,19 @@ fn check_metadata(base: &Value, patched: &Value) -> Result<(), String> {
     Ok(())
 }
 
+/// Checks the changes to one of the operator's own containers.
 fn check_own_container(base: &Value, patched: &Value, path: &str) -> Result<(), String> {
     unchanged(&base["name"], &patched["name"], path)?;
     let is_member = base["name"] == MEMBER_CONTAINER;
+
     for field in fields(base, patched) {
         let base = &base[field];
         let patched = &patched[field];
         let path = format!("{path}.{field}");
         match field {
             "imagePullPolicy" | "resizePolicy" | "resources" => {}
-            // Jobs restore data with the IDs of the pod.
+            // Jobs restore data with the user and the group of the pod, so a container must not run
+            // with others.
             "securityContext" => {
                 if fields(base, patched).any(|id| ["runAsUser", "runAsGroup"].contains(&id)) {
                     return Err(format!(
@@ -126,7 +137,8 @@ fn check_own_container(base: &Value, patched: &Value, path: &str) -> Result<(), 
     Ok(())
 }
 
-/// Members read flags from variables, too.
+/// Checks that no added variable sets a flag: members read their flags from `ETCD_…` variables,
+/// too.
 fn check_variables(added: &[Value], path: &str) -> Result<(), String> {
     let mut names = added
         .iter()
@@ -167,8 +179,8 @@ fn check_added_container(container: &Value, path: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// The API server may accept a StatefulSet without these volumes, and refuse its pods after a
-/// member was stopped.
+/// Checks that each volume that a container mounts exists. The API server may accept a StatefulSet
+/// without such a volume, and refuse its pods only after a member was stopped.
 fn check_volumes_exist(container: &Value, volumes: &Value, path: &str) -> Result<(), String> {
     let exists = |name: &str| items(volumes).iter().any(|volume| volume["name"] == name);
     let mounts = items(&container["volumeMounts"]).iter();
@@ -181,8 +193,8 @@ fn check_volumes_exist(container: &Value, volumes: &Value, path: &str) -> Result
     }
 }
 
-/// Returns the items that the patch has appended to a list, or an error if it has changed another
-/// one.
+/// Returns the items that the patch has appended to a list, or an error if the patch has changed
+/// one of the operator's items.
 fn added<'a>(base: &Value, patched: &'a Value, path: &str) -> Result<&'a [Value], String> {
     let own = items(base);
     for (position, item) in own.iter().enumerate() {
