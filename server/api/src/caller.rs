@@ -1,8 +1,11 @@
 //! Identifies the user of a request, and checks its permissions.
 //!
-//! Guarantees: a handler only passes on the [`Credentials`], and does not depend on the
-//! authentication method. Tokens never appear in logs, metrics or errors. Follows `AuthInfoFromCtx`
-//! and `doSerialize` in etcd's `server/etcdserver/v3_server.go`, and `AuthAdmin` in
+//! The interceptor collects the [`Credentials`] of each call, and the handlers of the services pass
+//! them to the [`Authorizer`].
+//!
+//! Guarantees: a handler does not depend on whether the client uses a token or a certificate.
+//! Tokens never appear in logs, metrics or errors. The module follows `AuthInfoFromCtx` and
+//! `doSerialize` in etcd's `server/etcdserver/v3_server.go`, and `AuthAdmin` in
 //! `api/v3rpc/auth.go`.
 
 use std::fmt;
@@ -20,15 +23,15 @@ use crate::error::{self, RpcError};
 use crate::rpc::Permission;
 use crate::token::{self, TokenProvider};
 
-/// The credentials in a request and its connection.
+/// The credentials that a client has presented in a request and on its connection.
 #[derive(Clone)]
 pub(crate) struct Credentials {
-    /// The token from `Authenticate` in the metadata.
+    /// The token in the metadata of the request. The client has got it from `Authenticate`.
     pub(crate) token: Option<HeaderValue>,
     /// The common name of the connection's verified client certificate.
     pub(crate) common_name: Option<Arc<str>>,
-    /// Whether only authentication protects the port of the client, so that the call is refused
-    /// without it.
+    /// Whether the call must be refused while authentication is disabled. A proxy asks for this if
+    /// only authentication protects the port on which it has received the call.
     pub(crate) requires_auth: bool,
     pub(crate) connection: Arc<ConnectionState>,
 }
@@ -51,7 +54,7 @@ pub(crate) struct Authorizer {
     pub(crate) tokens: TokenProvider,
     /// Whether the common name of a client certificate is a user name.
     pub(crate) users_by_certificate: bool,
-    /// Maximum time to wait for the log entry of a token.
+    /// Maximum time to wait until this member has applied the log entry that published a token.
     pub(crate) request_timeout: Duration,
 }
 
@@ -59,8 +62,8 @@ impl Authorizer {
     /// Rejects a call that requires authentication while that is disabled.
     pub(crate) fn check_auth_enabled(&self, credentials: &Credentials) -> Result<(), RpcError> {
         if credentials.requires_auth && !self.node.view().is_auth_enabled() {
-            // Not etcd's `authentication is not enabled`, after which clients continue without a
-            // token.
+            // The text differs from etcd's `authentication is not enabled` on purpose: after that
+            // error, clients continue without a token.
             let text = "metastore: this port refuses clients while authentication is disabled";
             return Err(RpcError::new(Code::FailedPrecondition, text));
         }
@@ -72,6 +75,7 @@ impl Authorizer {
         if !credentials.requires_auth {
             return std::future::pending().await;
         }
+
         let mut changes = self.node.simple_tokens().subscribe_auth_changes();
         loop {
             if let Err(rpc_error) = self.check_auth_enabled(credentials) {
@@ -83,8 +87,8 @@ impl Authorizer {
         }
     }
 
-    /// Returns the user for a command, or None if authentication is disabled or there are no
-    /// credentials.
+    /// Returns the user in whose name a request is executed. Returns `None` if authentication is
+    /// disabled, or if the client has no credentials.
     pub(crate) async fn caller(
         &self,
         credentials: &Credentials,
@@ -92,14 +96,16 @@ impl Authorizer {
         if !self.node.view().is_auth_enabled() {
             return Ok(None);
         }
+
         if let Some(token) = &credentials.token {
-            // Boxed, because the future of every request would contain it.
+            // The future is boxed, because the future of every request would otherwise contain it.
             let caller = Box::pin(self.verify_token(token)).await;
             return caller.map(Some).ok_or_else(|| {
                 token::warn_invalid(token);
                 error::INVALID_AUTH_TOKEN
             });
         }
+
         let name = credentials.common_name.as_ref();
         let name = name.filter(|_| self.users_by_certificate);
         Ok(name.map(|name| self.caller_for_user(name)))
@@ -123,6 +129,7 @@ impl Authorizer {
         Ok(())
     }
 
+    /// Rejects a caller that lacks the `permission` which the table of RPCs requires for a method.
     pub(crate) async fn authorize(
         &self,
         permission: Permission,
@@ -135,8 +142,8 @@ impl Authorizer {
         }
     }
 
-    /// Executes a read that `check` allows. Repeats the check if permissions have changed
-    /// meanwhile.
+    /// Executes `read` if `check` allows it for the caller. If users or roles have changed during
+    /// the read, the result is discarded, and the client gets `AUTH_OLD_REVISION`.
     pub(crate) async fn read_authorized<T>(
         &self,
         credentials: &Credentials,
@@ -146,6 +153,7 @@ impl Authorizer {
         let view = self.node.view();
         let caller = self.caller(credentials).await?;
         check(view, caller.as_ref())?;
+
         let result = read.await;
         match caller {
             Some(caller) if caller.auth_revision != view.auth().revision() => {
@@ -155,7 +163,7 @@ impl Authorizer {
         }
     }
 
-    /// Returns a user with the current auth revision.
+    /// Returns the caller for the user `name`, at the current auth revision.
     pub(crate) fn caller_for_user(&self, name: &str) -> Caller {
         Caller {
             user: name.to_owned(),
@@ -176,8 +184,8 @@ impl Authorizer {
         }
     }
 
-    /// Returns the user of a token for the log. Does not wait for a token that another member has
-    /// just issued.
+    /// Returns the user of a token, for the log and for the counters of clients. This function does
+    /// not wait for a token that another member has just issued.
     pub(crate) fn known_user(&self, token: &HeaderValue) -> Option<Arc<str>> {
         let token = token::text(token)?;
         match &self.tokens {
@@ -192,19 +200,24 @@ impl Authorizer {
 
     async fn verify_simple_token(&self, token: &str) -> Option<Caller> {
         let (hash, index) = token::parse(token)?;
-        // Read the revision before the user, so that a deletion in between is detected.
+
+        // The auth revision is read before the user, so that a deletion of the user in between is
+        // detected. The name is filled in below.
         let mut caller = self.caller_for_user("");
         let tokens = self.node.simple_tokens();
         let mut user = tokens.user_for_token(&hash, index);
+
         if user.is_none() {
-            // Another member may have issued the token, and this one may not have applied its log
-            // entry yet. This is rare, and each request has memory for this future.
+            // Another member may have issued the token, and this member may not have applied its
+            // log entry yet. That is rare, so the future is boxed: otherwise each request would
+            // need memory for it.
             let applied = self.node.wait_applied(index);
             let applied = Box::pin(tokio::time::timeout(self.request_timeout, applied));
             applied.await.ok()?;
             caller = self.caller_for_user("");
             user = tokens.user_for_token(&hash, index);
         }
+
         caller.user = user?.to_string();
         Some(caller)
     }

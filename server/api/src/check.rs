@@ -1,6 +1,7 @@
-//! Validates requests before they are executed, with etcd's errors.
+//! Validates requests, and returns etcd's errors for invalid ones. The handlers of the services
+//! call these functions before they execute a request.
 //!
-//! Follows `server/etcdserver/api/v3rpc/key.go` and the first checks in
+//! The checks follow `server/etcdserver/api/v3rpc/key.go` and the first checks in
 //! `server/etcdserver/v3_server.go`.
 
 mod duplicate_keys;

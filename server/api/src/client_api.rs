@@ -1,4 +1,7 @@
-//! The options of the client API, and the construction of its parts.
+//! Builds the client API of a member from its options.
+//!
+//! The server creates one [`ClientApi`] after it has started the node, and shares it between all
+//! listeners for clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +26,7 @@ use crate::slow_log::SlowLog;
 use crate::token::TokenProvider;
 use crate::trace::{RequestTracer, Tracing};
 
+/// The settings of the client API. Most of them come from flags.
 pub struct Options {
     /// The registry of all metrics on `/metrics`.
     pub registry: Registry,
@@ -37,19 +41,20 @@ pub struct Options {
     pub slow_request: Duration,
     /// Reads that take longer are logged (`--warning-apply-duration`).
     pub slow_read: Duration,
-    /// The feature gates for the metrics.
+    /// The feature gates, which are reported as metrics.
     pub features: Vec<Feature>,
     /// Interval of progress notifications for idle watches that request them
     /// (`--watch-progress-notify-interval`).
     pub watch_progress_interval: Duration,
-    /// Memory for requests that are received, wait or are executed.
+    /// The size of the budget for requests: memory for those that are being received, wait, or are
+    /// being executed.
     pub request_memory_bytes: usize,
     /// Memory for large responses that are not sent yet (`--response-memory-bytes`).
     pub response_memory_bytes: u64,
     /// Maximum memory for one response that is built as a whole.
     pub max_response_memory_bytes: u64,
-    /// Time in which a client must read one MiB of a large response or a snapshot, if others wait
-    /// for it.
+    /// The time in which a client must read one MiB of a large response or a snapshot while other
+    /// requests wait for the memory of that response.
     pub response_stall_timeout: Duration,
     /// Parses the peer URLs of a new member.
     pub read_peer_urls: ReadPeerUrls,
@@ -72,6 +77,7 @@ pub struct Options {
     pub users_by_certificate: bool,
 }
 
+/// The parts of the API that all connections of clients share.
 pub struct ClientApi {
     pub(crate) interceptor: Arc<Interceptor>,
     pub(crate) endpoints: Endpoints,
@@ -80,7 +86,8 @@ pub struct ClientApi {
 }
 
 impl ClientApi {
-    /// Must be called in a tokio runtime; the background task exits when the API is dropped.
+    /// Creates the API and registers its metrics. The caller must be in a tokio runtime, because a
+    /// background task is spawned. That task exits when the API is dropped.
     pub fn new(node: Node, options: Options) -> Result<Arc<Self>, prometheus::Error> {
         let clients = Arc::<Clients>::default();
         let exporter = Exporter {
@@ -93,7 +100,8 @@ impl ClientApi {
             dropped_log_lines: options.dropped_log_lines,
         };
         options.registry.register(Box::new(exporter.clone()))?;
-        // As in etcd: five seconds for the disks, and two election timeouts.
+
+        // The timeout is that of etcd: five seconds for the disks, and two election timeouts.
         let request_timeout = Duration::from_secs(5) + 2 * options.election_timeout;
         let status = node.watch_status();
         let stopping = CancellationToken::new();
@@ -110,6 +118,7 @@ impl ClientApi {
             slow_request: options.slow_request,
             slow_read: options.slow_read,
         };
+
         let service_options = services::Options {
             watch_progress_interval: options.watch_progress_interval,
             read_peer_urls: options.read_peer_urls,
@@ -135,6 +144,7 @@ impl ClientApi {
             stopping,
             message_limit: check::message_limit(node.limits().max_request_bytes),
         });
+
         let endpoints = Endpoints {
             node,
             status,
@@ -147,6 +157,7 @@ impl ClientApi {
             command_line: options.command_line,
             request_timeout,
         };
+
         Ok(Arc::new(Self {
             interceptor,
             endpoints,
@@ -168,9 +179,10 @@ impl ClientApi {
 }
 
 fn response_budget(node: Node, options: &Options) -> ResponseBudget {
-    // Half of the threads remain for other work. With two readers, one long sort does not stop all
-    // lists.
+    // Large reads may use half of the threads, and the rest remains for other work. There are at
+    // least two readers, so that one long sort does not stop all lists.
     let readers = (tokio::runtime::Handle::current().metrics().num_workers() / 2).max(2);
+
     let needs_space = move || node.needs_retained_space();
     let budget = ResponseBudget::new(readers, options.response_stall_timeout, needs_space);
     budget.resize(

@@ -1,6 +1,9 @@
-//! Counts the requests, bytes and time of each client.
+//! Counts the requests, bytes and time of each client, for the Usage service.
 //!
-//! Guarantees: the number of clients is limited. Counting takes no lock of the table.
+//! A connection fetches its counters from the table [`Clients`] when it opens and when its token
+//! changes. Connections with the same certificate, user and IP address share their counters.
+//!
+//! Guarantees: the number of clients in the table is limited. Counting does not lock the table.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,13 +13,16 @@ use metastore_metrics::Counter;
 use metastore_proto::metastorepb::ClientUsage;
 use parking_lot::Mutex;
 
-/// Maximum number of clients. A new one replaces the least busy one without a connection, or is
-/// counted with the others.
+/// Maximum number of clients in the table. A further client replaces the least busy one that has no
+/// connection. If all have a connection, it is counted in `Clients::other`.
 const MAX_CLIENTS: usize = 4096;
 
+/// What distinguishes one client from another.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ClientName {
+    /// The common name of the verified client certificate.
     pub(crate) common_name: Option<Arc<str>>,
+    /// The user of the token.
     pub(crate) user: Option<Arc<str>>,
     pub(crate) address: Option<IpAddr>,
 }
@@ -26,19 +32,23 @@ pub(crate) struct ClientCounters {
     pub(crate) requests: Counter,
     pub(crate) received_bytes: Counter,
     pub(crate) sent_bytes: Counter,
+    /// The total duration of the client's unary calls.
     pub(crate) microseconds: Counter,
 }
 
 #[derive(Default)]
 pub(crate) struct Clients {
     named: Mutex<BTreeMap<ClientName, Arc<ClientCounters>>>,
+    /// The common counters of all clients for which `named` has no room.
     other: Arc<ClientCounters>,
 }
 
 impl Clients {
+    /// Returns the counters of a client, and adds the client to the table if it is new.
     pub(crate) fn counters(&self, name: ClientName) -> Arc<ClientCounters> {
         let mut named = self.named.lock();
         if named.len() >= MAX_CLIENTS && !named.contains_key(&name) {
+            // Each connection holds a reference to its counters, and the table holds one more.
             let disconnected = named
                 .iter()
                 .filter(|(_, counters)| Arc::strong_count(counters) == 1);
@@ -48,10 +58,12 @@ impl Clients {
                 None => return self.other.clone(),
             };
         }
+
         named.entry(name).or_default().clone()
     }
 
-    /// Returns the clients that have made a request, those with the most time first.
+    /// Returns the clients that have made a request, beginning with the one whose calls have taken
+    /// the most time.
     pub(crate) fn describe(&self) -> Vec<ClientUsage> {
         let text = |text: &Option<Arc<str>>| text.as_deref().unwrap_or_default().to_owned();
         let describe = |name: &ClientName, counters: &ClientCounters| ClientUsage {
@@ -67,6 +79,7 @@ impl Clients {
             sent_bytes: counters.sent_bytes.get(),
             microseconds: counters.microseconds.get(),
         };
+
         let other = ClientUsage {
             is_other: true,
             ..describe(&ClientName::default(), &self.other)
@@ -78,6 +91,7 @@ impl Clients {
                 .iter()
                 .map(|(name, counters)| describe(name, counters)),
         );
+
         clients.retain(|client| client.requests > 0);
         clients.sort_by_key(|client| std::cmp::Reverse(client.microseconds));
         clients

@@ -1,5 +1,7 @@
-//! What a connection needs around hyper, whatever its requests mean: the socket, its buffers and
-//! timeouts, and the executor of its requests.
+//! The building blocks that a client's connection needs around hyper, whatever its requests mean:
+//! the socket, its buffers and timeouts, and the executor of its requests.
+//!
+//! The module `serve` assembles them for each connection that it accepts.
 
 mod header_timeout;
 mod keepalive_timer;
@@ -29,13 +31,16 @@ pub(crate) use socket::Socket;
 pub(crate) use state::ConnectionState;
 pub(crate) use write_buffer::buffer_writes;
 
+/// The flow-control windows of HTTP/2 on the client port. The budget for requests needs them to
+/// estimate how much a client can send before it is read.
 pub(crate) const REQUEST_WINDOWS: Windows = Windows {
     stream_bytes: FlowControl::CLIENT_REQUESTS.stream_window as usize,
     connection_bytes: FlowControl::CLIENT_REQUESTS.connection_window as usize,
 };
 
+/// What the HTTP endpoints and the JSON gateway know about the connection of a request.
 pub(crate) struct ConnectionInfo<'a> {
-    /// Whether it uses TLS.
+    /// Whether the connection uses TLS.
     pub(crate) secure: bool,
     /// The common name of the verified client certificate.
     pub(crate) client: Option<&'a Arc<str>>,
@@ -44,11 +49,12 @@ pub(crate) struct ConnectionInfo<'a> {
     pub(crate) upgrades: &'a UpgradedConnections,
 }
 
-/// Runs connections that were upgraded to another protocol. They outlive the task of the HTTP
-/// connection, but not the port.
+/// Runs connections that were upgraded to another protocol, that is, to WebSocket. Such a
+/// connection outlives the task of its HTTP connection, but ends when the port is closed.
 #[derive(Clone)]
 pub(crate) struct UpgradedConnections {
     pub(crate) tasks: TaskTracker,
+    /// The token that is cancelled when the port closes its remaining connections.
     pub(crate) kill: CancellationToken,
 }
 

@@ -1,5 +1,7 @@
-//! Rejects the calls that a member cannot serve because of its files. Such a member reports no
-//! leader. The caller may not be authenticated yet, so the errors name no path.
+//! Rejects the calls that a member cannot serve because its files are damaged or gone.
+//!
+//! Such a member reports that it has no leader, so the interceptor calls [`check_damage`] only
+//! while there is none. The client may not be authenticated yet, so the errors name no path.
 
 use metastore_grpc::Code;
 use metastore_node::{Node, Severity};
@@ -11,10 +13,11 @@ use crate::rpc::Method;
 #[cold]
 pub(crate) fn check_damage(node: &Node, method: Method) -> Result<(), RpcError> {
     match (severity(node), method) {
+        // If the files are gone, a snapshot can still save the data.
         (_, Method::Status | Method::MemberList) | (Severity::Gone, Method::Snapshot) => Ok(()),
         (_, Method::Authenticate) if node.is_last_copy() => Ok(()),
-        // After `Unavailable`, etcdctl asks the same member again without end. A bad block gives
-        // this code, too.
+        // After `Unavailable`, etcdctl would ask the same member for a snapshot again without end.
+        // A snapshot that meets a bad block fails with `Unknown`, too.
         (severity, Method::Snapshot) => reject(severity, Code::Unknown),
         (severity, _) => reject(severity, Code::Unavailable),
     }
@@ -30,6 +33,7 @@ fn severity(node: &Node) -> Severity {
     damage.map_or(Severity::Intact, |damage| damage.severity)
 }
 
+/// Returns an error with `code` if damage of this severity keeps the member from serving.
 fn reject(severity: Severity, code: Code) -> Result<(), RpcError> {
     let text = match severity {
         Severity::Intact | Severity::Repairing | Severity::Corrupt => return Ok(()),

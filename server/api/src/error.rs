@@ -1,5 +1,6 @@
-//! The table of all errors that a request can return: etcd's messages and gRPC codes, and the
-//! mapping from the errors of the lower crates.
+//! The errors that the client API returns: the table of etcd's messages and gRPC codes, and the
+//! conversions from the errors of the node, the state machine and the store. Every handler returns
+//! an [`RpcError`].
 //!
 //! The messages and codes are those of `api/v3rpc/rpctypes/error.go`, which clients compare
 //! literally. The mapping follows `server/etcdserver/api/v3rpc/util.go`. No other module of this
@@ -10,8 +11,8 @@ use metastore_mvcc as mvcc;
 use metastore_node as node;
 use metastore_state_machine as state_machine;
 
-/// An error of a request. It is not a plain [`Status`], so that `?` can convert the errors of the
-/// lower crates.
+/// An error of a request. It wraps a [`Status`] in a type of this crate, so that `?` can convert
+/// the errors of the lower crates to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RpcError(Status);
 
@@ -25,7 +26,8 @@ impl RpcError {
         Self(Status::with_text(code, text))
     }
 
-    /// Creates an error without a specific code in etcd: gRPC's `Unknown`, as in `togRPCError`.
+    /// Creates an error for which etcd has no specific code. It gets gRPC's `Unknown`, as in etcd's
+    /// `togRPCError`.
     pub(crate) fn unknown(error: impl std::fmt::Display) -> Self {
         Self::with_text(Code::Unknown, error.to_string())
     }
@@ -67,6 +69,7 @@ impl std::fmt::Display for RpcError {
 
 impl std::error::Error for RpcError {}
 
+/// Defines a constant for each row, and the list `ALL` of these constants.
 macro_rules! table {
     ($($name:ident = $code:ident, $text:literal;)*) => {
         $(
@@ -144,14 +147,14 @@ table! {
     CLUSTER_VERSION_UNAVAILABLE = FailedPrecondition, "etcdserver: cluster version not found during downgrade";
     DOWNGRADE_IN_PROCESS = FailedPrecondition, "etcdserver: cluster has a downgrade job in progress";
 
-    // gRPC's error for requests that are cancelled or exceed their deadline.
+    // These are gRPC's errors for requests that are cancelled or exceed their deadline.
     CONTEXT_CANCELED = Canceled, "context canceled";
     CONTEXT_DEADLINE_EXCEEDED = DeadlineExceeded, "context deadline exceeded";
 
     UNKNOWN_METHOD = Unknown, "etcdserver: unknown method";
 
-    // This error has no specific code: etcd returns its client-side error here, which gRPC does not
-    // recognise.
+    // The next error has no specific code: etcd returns its client-side error here, which gRPC does
+    // not recognise.
     TOO_MANY_REQUESTS = Unknown, "etcdserver: too many requests";
     NOT_ENOUGH_STARTED_MEMBERS = Unknown, "etcdserver: re-configuration failed due to not enough started members";
     LEADER_TRANSFER_TIMEOUT = Unknown, "etcdserver: request timed out, leader transfer took too long";
@@ -258,7 +261,7 @@ impl From<mvcc::Error> for RpcError {
     }
 }
 
-/// Creates an error that does not occur on a healthy member.
+/// Creates the error for a failure that does not occur on a healthy member.
 #[cold]
 pub(crate) fn internal_error(error: impl std::fmt::Display) -> RpcError {
     RpcError::unknown(format_args!("etcdserver: {error}"))

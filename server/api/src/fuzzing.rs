@@ -1,4 +1,5 @@
-//! The decoders of gRPC requests, of JSON requests and of tokens, for mutated input.
+//! The entry points through which the fuzzer and the tests feed mutated input to this crate: to the
+//! decoders of gRPC requests, of JSON requests and of tokens. A member does not use this module.
 
 use std::io::Write;
 
@@ -23,10 +24,12 @@ pub const GRPC: Decoder = Decoder {
     generate: || vec![body()],
     decode: |input| {
         let (first, second) = input.split_at(input.len() / 2);
-        let options = (MAX_MESSAGE_BYTES, Encoding::Gzip);
-        for_each_message(&[first, second], options, &mut |message| {
-            Ok(check_txn(message)?)
-        })
+        for_each_message(
+            &[first, second],
+            MAX_MESSAGE_BYTES,
+            Encoding::Gzip,
+            &mut |message| Ok(check_txn(message)?),
+        )
         .is_ok()
     },
     memory_factor: 50,
@@ -57,6 +60,7 @@ pub const TOKEN: Decoder = Decoder {
 const MAX_MESSAGE_BYTES: usize = 256 << 10;
 const MAX_TXN_OPS: usize = 128;
 
+/// The valid JSON requests from which the mutations start.
 const TEXTS: [&str; 3] = [
     r#"{"key":"Zm9v","range_end":"Zm9w","limit":"5","sort_order":"DESCEND","serializable":true,"other":[{"a":1},"]"]}"#,
     r#"{"compare":[{"key":"Zm9v","target":"VERSION","version":"0"}],
@@ -64,19 +68,23 @@ const TEXTS: [&str; 3] = [
     "{\"ID\":7}\n{\"ID\":\"50e-1\"} {\"create_request\":{\"key\":\"YQ==\",\"filters\":[\"NOPUT\",1]}}",
 ];
 
+/// Checks and decodes a transaction in the same steps as the KV service.
 fn check_txn(message: Bytes) -> Result<(), RpcError> {
     check::encoded_txn(&message, MAX_TXN_OPS)?;
     let txn: TxnRequest = decode(message)?;
     check::txn(&txn, MAX_TXN_OPS)
 }
 
-/// Creates a plain message and a compressed one.
+/// Creates the body of a gRPC request with the same transaction twice: once plain, and once
+/// compressed.
 fn body() -> Vec<u8> {
     let nested = txn([], [put("key", vec![7; 30]).op()], []);
     let message = txn([], [], [nested.op()]).encode_to_vec();
+
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     encoder.write_all(&message).expect("written");
     let compressed = encoder.finish().expect("compressed");
+
     let framed = [(0, message), (1, compressed)].map(|(flag, message)| {
         let length = (message.len() as u32).to_be_bytes();
         [&[flag][..], &length, &message].concat()

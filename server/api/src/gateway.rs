@@ -1,10 +1,11 @@
-//! JSON over HTTP for all methods of etcd's services, like etcd's gRPC gateway.
+//! Serves the methods of etcd's services as JSON over HTTP, like etcd's gRPC gateway. The HTTP
+//! endpoints pass each request below `/v3/` or `/v3beta/` to [`handle_request`].
 //!
 //! ```text
 //! HTTP request ─► route ─► messages (JSON to protobuf) ─► Interceptor ─► reply (protobuf to JSON)
 //! ```
 //!
-//! Guarantees: the same paths, bodies, status codes and headers as in etcd
+//! Guarantees: paths, bodies, status codes and headers are the same as in etcd
 //! (`server/embed/serve.go`, grpc-gateway 2.29). Requests are executed by the same handlers as over
 //! gRPC, in the same process.
 
@@ -39,6 +40,7 @@ pub(crate) async fn handle_request(
     if websocket::is_websocket_request(request.headers()) {
         return websocket::accept(interceptor, request, connection_info);
     }
+
     let (head, body) = request.into_parts();
     let text = BodyText::of(body, connection_info.state.requests.clone());
     let path = head.uri.path();
@@ -54,7 +56,8 @@ pub(crate) async fn handle_request(
     .await
 }
 
-/// Handles a request with the body `text`. Each message of a stream ends with a line break.
+/// Handles a request with the body `text`, which comes over HTTP or over a WebSocket. In the
+/// response of a streaming method, each message ends with a line break.
 async fn respond(
     interceptor: &Arc<Interceptor>,
     verb: &Method,
@@ -82,13 +85,14 @@ pub(crate) fn convert_all(
     while let Some(value) = values.next()? {
         bytes += json::to_wire(&value, descriptor)?.len();
     }
+
     let last = values.last()?;
     let last = last.map(|value| json::to_wire(&value, descriptor));
     Ok(bytes + last.transpose()?.map_or(0, |wire| wire.len()))
 }
 
-/// Reads the headers of a request, which can open a WebSocket, for tests. Returns whether they are
-/// valid.
+/// Parses the headers of a request, including those of a WebSocket handshake, for tests. Returns
+/// whether they are valid.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn read_headers<B>(request: &Request<B>) -> bool {
     let headers = request.headers();
@@ -99,7 +103,7 @@ pub(crate) fn read_headers<B>(request: &Request<B>) -> bool {
         && metadata::of(headers).is_ok()
 }
 
-/// Calls the method with the messages in `text`.
+/// Calls the method of `route` with the messages in `text`.
 async fn call_route(
     interceptor: &Arc<Interceptor>,
     route: Route,
@@ -111,6 +115,8 @@ async fn call_route(
     let messages = RequestMessages::new(text, route.request, interceptor.message_limit);
     let counters = interceptor.metrics.method(route.method).clone();
     let request_error = Arc::new(Mutex::new(None));
+
+    // A unary method is answered here. The other kinds get a stream of requests.
     let request_stream = match route.method.kind() {
         Kind::Unary => {
             let message = messages.into_first().await?;
@@ -135,13 +141,15 @@ async fn call_route(
             )
         }
     };
+
     let admitted = interceptor.intercept(route.method, &metadata, None, connection);
     let interceptor = interceptor.clone();
     let responses = StreamBody::new(counters, Encoding::Identity, move |sink| async move {
         let result = interceptor
             .run_stream(admitted?, request_stream, sink)
             .await;
-        // The method only knows that the client's message was invalid.
+        // The handler only knows that a message of the client was invalid. The client gets the
+        // error of the conversion instead.
         let request_error = request_error.lock().take();
         Ok(request_error.map_or(result, Err)?)
     });

@@ -1,5 +1,8 @@
-//! The HTTP endpoints on the client port (`server/etcdserver/api/etcdhttp`): health, version,
-//! metrics and variables, with the same content as in etcd.
+//! The HTTP endpoints on the client port: health, version, metrics and variables, with the same
+//! content as in etcd (`server/etcdserver/api/etcdhttp`).
+//!
+//! A connection passes each request that is not gRPC to [`Endpoints::handle_request`], which also
+//! leads to the JSON gateway and to the profiles.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -33,9 +36,10 @@ const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8; escaping=unders
 const JSON: &str = "application/json";
 const JSON_UTF8: &str = "application/json; charset=utf-8";
 
-/// The warning for a client whose certificate is ignored.
+/// etcd's error for a request to the gateway whose client certificate would be ignored.
 const CERTIFICATE_IGNORED: &str = "CommonName of client sending a request against gateway will be ignored and not used as expected";
 
+/// The endpoints that a listener serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EndpointSet {
     /// All endpoints, on the client port.
@@ -61,6 +65,7 @@ pub(crate) struct Endpoints {
 }
 
 impl Endpoints {
+    /// Responds to a request on a listener that serves the endpoints `served`.
     pub(crate) async fn handle_request(
         &self,
         request: Request<RequestBody>,
@@ -74,12 +79,14 @@ impl Endpoints {
         {
             return rejection;
         }
+
         let is_for_gateway =
             served == EndpointSet::All && gateway::is_gateway_path(request.uri().path());
         let gateway = self.gateway.as_ref().filter(|_| is_for_gateway);
         if gateway.is_some() && self.sends_ignored_certificate(connection_info.client) {
             return http_error(StatusCode::BAD_REQUEST, CERTIFICATE_IGNORED);
         }
+
         let origin = access.allowed_origin(&request);
         let is_head = request.method() == Method::HEAD;
         let mut response = if request.method() == Method::OPTIONS && served == EndpointSet::All {
@@ -91,6 +98,7 @@ impl Endpoints {
         } else {
             self.respond(&request, served).await
         };
+
         if served == EndpointSet::All {
             set_allowed_origin(response.headers_mut(), origin);
         }
@@ -102,7 +110,8 @@ impl Endpoints {
         response
     }
 
-    /// Returns the paths below which there are endpoints.
+    /// Returns the paths that have endpoints below them. They are needed for the redirects to clean
+    /// paths.
     fn directories(&self, served: EndpointSet) -> Vec<&'static str> {
         let gateway = self.gateway.as_ref().map(|_| gateway::PATH);
         let profiles = self.profiles.as_ref().map(|_| pprof::PATH);
@@ -110,10 +119,12 @@ impl Endpoints {
         directories.filter(|_| served == EndpointSet::All).collect()
     }
 
+    /// Responds to a request for any endpoint other than the gateway.
     async fn respond(&self, request: &Request<RequestBody>, served: EndpointSet) -> Response<Body> {
         let path = request.uri().path();
         let query = request.uri().query().unwrap_or_default();
         let get = request.method() == Method::GET;
+
         match (path, served) {
             ("/metrics", _) => metrics(self, request.headers()).await,
             ("/health", _) if get => health::health(self, query).await,
@@ -132,8 +143,8 @@ impl Endpoints {
         }
     }
 
-    /// Returns whether a client may expect to be authenticated by its certificate: the gateway
-    /// accepts only tokens.
+    /// Returns whether a client may expect to be authenticated by its certificate. The gateway
+    /// cannot do that, because it accepts only tokens.
     fn sends_ignored_certificate(&self, client: Option<&Arc<str>>) -> bool {
         self.users_by_certificate
             && client.is_some_and(|name| !name.is_empty())
@@ -141,7 +152,8 @@ impl Endpoints {
     }
 }
 
-/// Runs on a thread for blocking work, because the metrics read from the kernel and the engine.
+/// Responds to `/metrics`. The metrics are collected on a thread for blocking work, because some of
+/// them are read from the kernel and the engine.
 async fn metrics(endpoints: &Endpoints, headers: &HeaderMap) -> Response<Body> {
     let registry = endpoints.registry.clone();
     let compressed = gzip::is_accepted(headers);
@@ -153,6 +165,7 @@ async fn metrics(endpoints: &Endpoints, headers: &HeaderMap) -> Response<Body> {
             text.into_bytes()
         })
     });
+
     match text.await {
         Ok(Ok(text)) => {
             let mut response = document(METRICS, text);

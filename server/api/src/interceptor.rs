@@ -1,6 +1,9 @@
-//! The steps around the handler of every call, over gRPC or JSON: decides whether to accept it
-//! (learners, `hasleader`), and applies timeouts, metrics, spans and the log of slow requests.
-//! Follows etcd's `v3rpc/interceptor.go`.
+//! The steps around the handler of every call, like etcd's `v3rpc/interceptor.go`.
+//!
+//! A connection passes its gRPC requests to the [`Interceptor`], and so does the JSON gateway. The
+//! interceptor first decides whether to accept a call: a learner, a read-only member and a member
+//! without a leader reject some calls. It then runs the handler with the client's timeout, and
+//! records metrics, spans and slow requests.
 
 mod leader_monitor;
 mod metadata;
@@ -42,8 +45,10 @@ pub(crate) struct Interceptor {
     pub(crate) status: watch::Receiver<Status>,
     /// The number of consecutive checks that have found no leader.
     pub(crate) leaderless_checks: watch::Receiver<u64>,
-    /// Cancels endless streams when the server stops.
+    /// The token that is cancelled when the server stops. It ends the streams that have no end of
+    /// their own.
     pub(crate) stopping: CancellationToken,
+    /// Maximum size of a message from a client.
     pub(crate) message_limit: usize,
 }
 
@@ -69,8 +74,8 @@ struct CallMetadata {
 }
 
 impl Interceptor {
-    /// Cancels endless streams with etcd's error `server stopped`. Other requests in progress are
-    /// finished.
+    /// Ends the streams that have no end of their own, such as watches, with etcd's error
+    /// `server stopped`. Other requests in progress are finished.
     pub(crate) fn stop_streams(&self) {
         self.stopping.cancel();
     }
@@ -85,11 +90,13 @@ impl Interceptor {
     ) -> Result<(AcceptedCall, RequestStream), RpcError> {
         let method = Method::find(request.uri().path())?;
         let call = self.intercept(method, request.headers(), client, connection)?;
+
         if let Some(span) = call.request_metrics.span()
             && let Some(address) = request.extensions().get()
         {
             trace::set_local_address(span, address);
         }
+
         let request_stream = RequestStream::new(
             request.into_body(),
             self.message_limit,
@@ -100,9 +107,9 @@ impl Interceptor {
 
     /// Executes an accepted gRPC request of a unary method.
     ///
-    /// The future contains all those that it awaits, and each request moves it to the heap. So the
-    /// large futures of rare requests are boxed, and the others borrow their arguments and are
-    /// pinned where they are created.
+    /// The future of a request contains all futures that it awaits, and is moved to the heap once
+    /// for each request. To keep it small, the large futures of rare requests are boxed. The others
+    /// borrow their arguments, and are pinned where they are created.
     pub(crate) async fn respond_unary(
         &self,
         call: &mut AcceptedCall,
@@ -136,7 +143,8 @@ impl Interceptor {
         })
     }
 
-    /// Starts a call, or rejects it. `metadata` are the headers of the gRPC request.
+    /// Starts the metrics and the span of a call, and accepts or rejects it. `metadata` are the
+    /// headers of the gRPC request.
     pub(crate) fn intercept(
         &self,
         method: Method,
@@ -148,6 +156,7 @@ impl Interceptor {
         if let Some(tracer) = self.tracing.tracer() {
             request_metrics.trace(tracer.call_span(method, metadata));
         }
+
         match self.read_call_metadata(method, metadata, client, connection) {
             Ok(call_metadata) => Ok(AcceptedCall {
                 method,
@@ -161,6 +170,7 @@ impl Interceptor {
         }
     }
 
+    /// Parses the metadata of a call, and rejects the call if this member cannot serve it now.
     fn read_call_metadata(
         &self,
         method: Method,
@@ -173,23 +183,27 @@ impl Interceptor {
             return Err(error::NOT_SUPPORTED_FOR_LEARNER);
         }
         read_only::check_method(&self.authorizer.node, method)?;
+
         let metadata = Metadata::read(metadata)?;
         self.metrics
             .count_version(method.kind(), metadata.client_version);
         connection.count_request(metadata.token, |token| self.authorizer.known_user(token));
+
         if !status.has_leader() {
             if !metadata.requires_leader {
                 check_damage(&self.authorizer.node, method)?;
             } else if method.kind() == Kind::Unary {
-                // `run_stream` decides for streams.
+                // A stream is not rejected here, because `run_stream` first waits for an election.
                 return Err(error::NO_LEADER);
             }
         }
+
         Ok(CallMetadata {
             timeout: metadata.timeout,
             requires_leader: metadata.requires_leader,
             credentials: Credentials {
                 token: metadata.token.cloned(),
+                // The certificate of a gateway does not identify the user behind it.
                 common_name: client.filter(|_| !metadata.from_gateway).cloned(),
                 requires_auth: metadata.requires_auth,
                 connection: connection.clone(),
@@ -198,7 +212,8 @@ impl Interceptor {
         })
     }
 
-    /// Handles a unary request. Its message may not be fully received yet.
+    /// Runs a unary call within its timeout, and records its result. `message` resolves when the
+    /// request is fully received.
     pub(crate) async fn run_unary(
         &self,
         call: &mut AcceptedCall,
@@ -210,12 +225,13 @@ impl Interceptor {
         let credentials = &call_metadata.credentials;
         let mut slow_log =
             SlowRequestGuard::new(&self.slow_log, credentials, method, request_metrics.since());
+
         let result = {
             let handle = pin!(self.handle(method, credentials, message, &mut slow_log));
             let handle = trace::with_span(request_metrics.span(), handle);
             match call_metadata.timeout {
                 None => handle.await,
-                // A future that is immediately ready would not check the timeout.
+                // tokio's `timeout` would not fail a future that is immediately ready.
                 Some(timeout) if request_metrics.since().elapsed() >= timeout => {
                     Err(error::CONTEXT_DEADLINE_EXCEEDED)
                 }
@@ -225,6 +241,7 @@ impl Interceptor {
                 },
             }
         };
+
         let code = result.as_ref().map_or_else(RpcError::code, |_| Code::Ok);
         let took = request_metrics.finish(code);
         credentials
@@ -234,6 +251,7 @@ impl Interceptor {
         result
     }
 
+    /// Waits for the request of a unary call, and passes it to its handler.
     async fn handle(
         &self,
         method: Method,
@@ -246,10 +264,13 @@ impl Interceptor {
         slow_log.set_request(&message);
         let counters = self.metrics.method(method);
         counters.received(message.len());
+
         let span = self.tracing.unary_span(method, &message);
         let response = pin!(self.services.call(method, credentials, message));
         let response = trace::with_span(span.as_ref(), response).await?;
         counters.sent(response.len());
+
+        // A client that may read or write keys gets priority in the budget for requests.
         if matches!(
             method,
             Method::Put | Method::Range | Method::Txn | Method::DeleteRange
@@ -271,6 +292,7 @@ impl Interceptor {
             call_metadata,
             mut request_metrics,
         } = call;
+
         if call_metadata.requires_leader {
             let status = self.status.clone();
             let checks = self.leaderless_checks.clone();
@@ -279,6 +301,7 @@ impl Interceptor {
                 return Err(error::NO_LEADER);
             }
         }
+
         let stream = self
             .services
             .stream(method, &call_metadata.credentials, request_stream, sink);
@@ -292,11 +315,14 @@ impl Interceptor {
             () = wait_timeout(call_metadata.timeout, request_metrics.since()) => Err(error::CONTEXT_DEADLINE_EXCEEDED),
             result = stream => result,
         };
+
         request_metrics.finish(result.as_ref().map_or_else(RpcError::code, |()| Code::Ok));
         result
     }
 
-    /// Resolves when a stream must end, so that its client moves to another member.
+    /// Resolves when a stream must end, so that its client moves to another member. That is the
+    /// case if the member has had no leader for some time, and either the stream requires one or
+    /// the member's files are damaged.
     async fn wait_unavailable(&self, method: Method, requires_leader: bool) -> RpcError {
         loop {
             leader_monitor::wait_leader_lost(self.leaderless_checks.clone()).await;

@@ -1,15 +1,18 @@
 //! The client API: etcd's gRPC services and HTTP endpoints on the client port.
 //!
-//! Guarantees: the same messages, codes, headers, endpoints and metric names as in etcd 3.7. This
-//! crate validates requests, calls the member (`metastore-node`) and encodes the responses; it
+//! Guarantees: messages, codes, headers, endpoints and metric names are the same as in etcd 3.7.
+//! This crate validates requests, calls the member (`metastore-node`) and encodes the responses; it
 //! makes no decisions about data.
+//!
+//! The server creates one [`ClientApi`], and serves it on each [`ClientListener`]. A request passes
+//! through these modules:
 //!
 //! ```text
 //! serve ─► gRPC ────────────► interceptor ─► services ─► the member
 //!      └─► http ─► gateway ─► interceptor
 //! ```
 //!
-//! `rpc` has one row for each method.
+//! The table in `rpc` has one row for each method, which names its handler and its permission.
 
 mod caller;
 mod check;

@@ -1,4 +1,7 @@
-//! The metrics of the API, and the export of all metrics of the member to Prometheus.
+//! The metrics of the client API, and the export of all metrics of the member to Prometheus.
+//!
+//! The services and the health endpoints record into [`Metrics`]. The [`Exporter`] collects these
+//! and all other metrics when a client requests `/metrics`.
 
 mod calls;
 mod exporter;
@@ -53,8 +56,8 @@ impl Metrics {
         ranges.observe_duration(since.elapsed());
     }
 
-    /// Counts an invalid message on a stream of `api`. A disconnected client is not a failure
-    /// (etcd: `isClientCtxErr`).
+    /// Counts a failure to receive a message on a stream of `api`. A client that has disconnected
+    /// is not a failure (etcd: `isClientCtxErr`).
     pub(crate) fn stream_failed(&self, api: &str, status: &Status) {
         if !matches!(status.code(), Code::Canceled | Code::DeadlineExceeded) {
             self.stream_failures.with([api, "receive"]).inc();

@@ -1,12 +1,16 @@
 //! Shares the memory for unsent responses, and the threads that read them, fairly between
 //! connections.
 //!
-//! Half of the budget is for responses that need little memory at a time: pages, and lists that are
-//! sent as they are read. The other half is for those that are built as a whole, so that a huge one
-//! never blocks the first kind.
+//! The member has one [`ResponseBudget`], and each connection has a [`ResponseShare`] of it. A
+//! handler takes a [`Reservation`] from that share before it builds a large response, and the
+//! reservation lasts until the response is sent.
+//!
+//! Half of the budget, the pool `pages`, is for responses that need little memory at a time: pages
+//! of a list, and lists that are sent while they are read. The other half, the pool `whole`, is for
+//! responses that are built as a whole. So a huge response never blocks the first kind.
 //!
 //! Guarantees: a response is cut off only if its client is slow, and another request or the member
-//! needs what it has reserved.
+//! needs what the response has reserved.
 
 mod pool;
 mod progress;
@@ -28,17 +32,19 @@ pub(crate) use progress::Progress;
 
 /// Responses up to this size are not counted.
 pub(crate) const MAX_UNCOUNTED_BYTES: usize = 64 << 10;
-/// Maximum memory of a reservation in the first half.
+/// A reservation up to this size comes from the pool `pages`, and a larger one from `whole`.
 const MAX_PAGE_MEMORY: u64 = 4 << 20;
-/// A connection with several responses leaves this multiple of their memory free in each half.
+/// A connection that already has a reservation in a pool gets another one only if this multiple of
+/// its memory remains free there.
 const PAGES_FREE_FACTOR: u64 = 2;
 const WHOLE_FREE_FACTOR: u64 = 1;
 /// Maximum number of snapshots that are sent at a time. Each has a thread.
 const MAX_SNAPSHOTS: u64 = 8;
-/// Size of the unread values of single keys from which their connection must wait.
+/// A connection may have this many bytes of unsent responses for single keys. Further reads of
+/// large values wait until its client has read some of them.
 const VALUES_BYTES: u32 = 16 << 20;
-/// Maximum size of the writes of one connection that wait for memory for their responses. More are
-/// rejected.
+/// Maximum size of the writes of one connection that wait for memory for their responses. Further
+/// writes are rejected.
 const WAITING_WRITES_KIB: u32 = 64 << 10;
 
 metrics! {
@@ -52,19 +58,23 @@ metrics! {
 pub(crate) struct ResponseBudget {
     pages: Pool,
     whole: Pool,
+    /// A pool that counts snapshots instead of bytes.
     snapshots: Pool,
     /// The size of the large responses that do not wait for the budget.
     exempt_bytes: AtomicU64,
     max_response_memory: AtomicU64,
+    /// One permit for each thread that large reads may use.
     readers: Arc<Semaphore>,
     stall_timeout: Duration,
+    /// Returns whether the member needs the space of old data, which unfinished lists and snapshots
+    /// retain.
     needs_retained_space: Box<dyn Fn() -> bool + Send + Sync>,
     metrics: BudgetMetrics,
 }
 
 impl ResponseBudget {
-    /// Creates an empty budget. Large reads use at most `readers` threads. Slow clients are cut off
-    /// while `needs_retained_space` returns true.
+    /// Creates a budget without memory, which [`Self::resize`] must give it. Large reads use at
+    /// most `readers` threads. Slow clients are cut off while `needs_retained_space` returns true.
     pub(crate) fn new(
         readers: usize,
         stall_timeout: Duration,
@@ -72,6 +82,7 @@ impl ResponseBudget {
     ) -> Self {
         let snapshots = Pool::new(0);
         snapshots.resize(MAX_SNAPSHOTS, MAX_SNAPSHOTS);
+
         Self {
             pages: Pool::new(PAGES_FREE_FACTOR),
             whole: Pool::new(WHOLE_FREE_FACTOR),
@@ -85,7 +96,8 @@ impl ResponseBudget {
         }
     }
 
-    /// A response that needs more than `max_response_memory` is rejected.
+    /// Sets the size of the budget. A response that needs more than `max_response_memory` is
+    /// rejected.
     pub(crate) fn resize(&self, bytes: u64, max_response_memory: u64) {
         self.max_response_memory.store(max_response_memory, Relaxed);
         self.pages.resize(bytes / 2, bytes / 2);
@@ -109,20 +121,23 @@ impl Collect for ResponseBudget {
     }
 }
 
-/// Memory or a thread for one response. It is released when this is dropped.
+/// The memory for one response, or the thread for one snapshot. It is released when the reservation
+/// is dropped.
 pub(crate) struct Reservation {
     budget: Arc<ResponseBudget>,
     resource: Resource,
 }
 
 enum Resource {
+    /// An amount from one of the pools.
     Pooled(Permit),
-    /// Bytes outside the budget, with their part of [`VALUES_BYTES`] if they are a value.
+    /// Bytes that are only counted, and have not waited for a pool. The value of a single key also
+    /// holds its part of the connection's [`VALUES_BYTES`].
     Exempt(u64, Option<OwnedSemaphorePermit>),
 }
 
 impl Reservation {
-    /// Replaces the estimate by the size of the finished response.
+    /// Replaces the estimated size with the size of the finished response.
     pub(crate) fn set_size(&self, bytes: usize) {
         if let Resource::Pooled(permit) = &self.resource {
             permit.resize(bytes as u64);
@@ -143,6 +158,7 @@ impl Reservation {
         }
     }
 
+    /// Returns a function that tells who currently needs what this response has reserved.
     fn demand(&self) -> Box<dyn Fn() -> Demand + Send> {
         let budget = self.budget.clone();
         match &self.resource {
@@ -179,14 +195,17 @@ impl Drop for Reservation {
     }
 }
 
-/// The share of one connection.
+/// The access of one connection to the budget.
 pub(crate) struct ResponseShare {
     budget: Arc<ResponseBudget>,
     pages: PoolShare,
     whole: PoolShare,
     snapshots: PoolShare,
+    /// One permit for each byte of [`VALUES_BYTES`].
     values: Arc<Semaphore>,
+    /// One permit for each KiB of [`WAITING_WRITES_KIB`].
     waiting_writes: Arc<Semaphore>,
+    /// A single permit, so that the connection uses one thread for large reads at a time.
     reader: Arc<Semaphore>,
 }
 
@@ -203,8 +222,8 @@ impl ResponseShare {
         }
     }
 
-    /// Waits until a response may use this memory. The caller must not have another reservation,
-    /// and must be polled while it waits.
+    /// Waits until a response may use `bytes` of memory. The caller must not have another
+    /// reservation, and must be polled while it waits.
     pub(crate) async fn reserve(&self, bytes: u64) -> Reservation {
         let share = if bytes <= MAX_PAGE_MEMORY {
             &self.pages
@@ -227,8 +246,8 @@ impl ResponseShare {
         }
     }
 
-    /// Like [`Self::reserve`], for a response of any size. Rejects one that would exhaust the
-    /// member's memory even alone.
+    /// Does the same as [`Self::reserve`] for a response of any size. Rejects a response that would
+    /// exhaust the member's memory even alone.
     pub(crate) async fn reserve_whole(&self, bytes: u64) -> Result<Reservation, RpcError> {
         let limit = self.budget.max_response_memory.load(Relaxed);
         if bytes > limit {
@@ -240,8 +259,8 @@ impl ResponseShare {
         Ok(self.reserve(bytes).await)
     }
 
-    /// Counts a write of `size` bytes until the result is dropped. Rejects it if too many of this
-    /// connection wait.
+    /// Counts a write of `size` bytes as waiting, until the returned permit is dropped. Rejects the
+    /// write if too many writes of this connection wait.
     pub(crate) fn count_waiting_write(
         &self,
         size: usize,
@@ -251,8 +270,9 @@ impl ResponseShare {
         permit.map_err(|_| TOO_MANY_REQUESTS)
     }
 
-    /// Awaits the `admission` of a write of `size` bytes. If that must wait, others can use the
-    /// reserved memory meanwhile.
+    /// Awaits the `admission` of a write of `size` bytes by the quotas. If the admission must wait,
+    /// the memory of `reservation` is released for other requests, and is reserved again
+    /// afterwards.
     pub(crate) async fn release_during<T>(
         &self,
         reservation: &mut Reservation,
@@ -263,19 +283,21 @@ impl ResponseShare {
         if let Some(outcome) = admission.as_mut().now_or_never() {
             return outcome;
         }
+
         let Resource::Pooled(permit) = &reservation.resource else {
             return admission.await;
         };
         let bytes = permit.amount();
         permit.resize(0);
         let admitted = admission.await?;
+
         let _waiting = self.count_waiting_write(size)?;
         *reservation = self.reserve(bytes).await;
         Ok(admitted)
     }
 
-    /// Returns a reservation for the value of a single key, unless the client has not read many
-    /// earlier ones.
+    /// Returns a reservation for the value of a single key. Returns `None` if the client has left
+    /// too many earlier values unread.
     pub(crate) fn try_reserve_value(&self, bytes: u64) -> Option<Reservation> {
         let permit = self
             .values
@@ -284,7 +306,8 @@ impl ResponseShare {
         Some(self.exempt(bytes, Some(permit.ok()?)))
     }
 
-    /// Waits until the client has read earlier values. Other connections have no effect on that.
+    /// Waits until the client has read enough earlier values, and returns a reservation for the
+    /// value of a single key. Other connections have no effect on this wait.
     pub(crate) async fn reserve_value(&self, bytes: u64) -> Reservation {
         self.budget.metrics.waits.inc();
         let permit = self.values.clone().acquire_many_owned(value_permits(bytes));
@@ -292,7 +315,8 @@ impl ResponseShare {
         self.exempt(bytes, permit.await.ok())
     }
 
-    /// Counts a response that already exists.
+    /// Counts a response that was built without a reservation. This never waits, because the memory
+    /// is already in use.
     pub(crate) fn count_existing(&self, bytes: usize) -> Reservation {
         self.exempt(bytes as u64, None)
     }
@@ -305,9 +329,10 @@ impl ResponseShare {
         }
     }
 
-    /// Starts `read` on a thread for blocking work, in the turn of this connection. It needs a
-    /// separate task: a stream is not polled while its client does not read, and would block a
-    /// turn.
+    /// Runs `read` on a thread for blocking work, when it is this connection's turn.
+    ///
+    /// A separate task waits for the turn. The caller cannot do that itself: a stream is not polled
+    /// while its client does not read, so it could hold a turn without using it.
     pub(crate) fn read<T, F>(
         &self,
         read: F,

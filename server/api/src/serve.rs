@@ -1,5 +1,5 @@
-//! Serves connections on the client port: gRPC and HTTP/1.1 and HTTP/2, with or without TLS, on one
-//! listener.
+//! Accepts the connections of clients. The server calls [`ClientListener::serve`] once for each of
+//! its client URLs. One listener can serve gRPC, HTTP/1.1 and HTTP/2, with or without TLS.
 //!
 //! Guarantees: a connection that sends invalid data, stalls or breaks does not affect others. Idle
 //! connections cost only memory. On shutdown no new connections are accepted, requests in progress
@@ -23,8 +23,8 @@ use crate::client_api::ClientApi;
 use crate::connection::{Socket, UpgradedConnections};
 use connection::ConnectionContext;
 
-/// Provides the current TLS configuration. It is called for each connection, so certificates can be
-/// replaced at any time.
+/// Provides the current TLS configuration. The listener asks for it for each connection, so
+/// certificates can be replaced at any time.
 ///
 /// The configuration must offer `h2` and `http/1.1` in ALPN.
 pub trait TlsSource: Send + Sync + 'static {
@@ -33,7 +33,7 @@ pub trait TlsSource: Send + Sync + 'static {
     /// Returns the common name of a verified client certificate.
     fn common_name(&self, certificate: &CertificateDer<'_>) -> Option<String>;
 
-    /// Returns whether connections without TLS are accepted too.
+    /// Returns whether the port also accepts connections without TLS.
     fn accepts_plaintext(&self) -> bool {
         false
     }
@@ -44,6 +44,7 @@ pub trait TlsSource: Send + Sync + 'static {
     }
 }
 
+/// A bound socket.
 pub enum Listener {
     Tcp(TcpListener),
     Unix(UnixListener),
@@ -56,15 +57,18 @@ pub enum ListenerRole {
     Both,
     /// Only gRPC, if `--listen-client-http-urls` defines a separate port for the endpoints.
     Grpc,
+    /// Only the HTTP endpoints (`--listen-client-http-urls`).
     Http,
     /// Only `/metrics` and the health endpoints (`--listen-metrics-urls`).
     Metrics,
 }
 
+/// A port for clients, and how it is served.
 pub struct ClientListener {
     pub listener: Listener,
     pub tls: Option<Arc<dyn TlsSource>>,
     pub traffic: ListenerRole,
+    /// Limits the number of open connections.
     pub limit: Arc<ConnectionLimit>,
 }
 
@@ -80,12 +84,12 @@ pub struct ConnectionOptions {
     pub keepalive_timeout: Duration,
     /// Maximum time for finishing requests on shutdown.
     pub drain: Duration,
-    /// The same, if large responses or snapshots are being sent.
+    /// The time that replaces `drain` if large responses or snapshots are being sent.
     pub transfer_drain: Duration,
 }
 
 impl Default for ConnectionOptions {
-    /// The defaults of etcd.
+    /// Returns the defaults of etcd.
     fn default() -> Self {
         Self {
             max_concurrent_streams: u32::MAX,
@@ -98,8 +102,9 @@ impl Default for ConnectionOptions {
 }
 
 impl ClientListener {
-    /// Serves the API until `stop` is cancelled. Then it cancels endless streams, finishes the
-    /// requests in progress and returns. The listener is closed before.
+    /// Serves the API until `stop` is cancelled. Then this function closes the listener, cancels
+    /// the streams that have no end of their own, waits a limited time for the requests in
+    /// progress, and returns.
     pub async fn serve(
         self,
         api: Arc<ClientApi>,
@@ -126,6 +131,7 @@ impl ClientListener {
                 kill: kill.clone(),
             },
         });
+
         loop {
             let socket = tokio::select! {
                 biased;
@@ -134,9 +140,11 @@ impl ClientListener {
             };
             drop(tasks.spawn(shared.clone().serve(socket)));
         }
+
         drop(listener);
         api.interceptor.stop_streams();
         tasks.close();
+
         let drain = if api.exporter.responses.is_used() {
             options.transfer_drain
         } else {
@@ -149,8 +157,8 @@ impl ClientListener {
     }
 }
 
-/// Serves one connection that the caller has accepted, without TLS, until it is closed. All
-/// protocols are supported.
+/// Serves one connection that the caller has accepted, until it is closed. The connection has no
+/// TLS, and may use gRPC and all HTTP endpoints. Tests and the simulation use this.
 pub async fn serve_stream<S>(api: Arc<ClientApi>, options: ConnectionOptions, stream: S)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -168,6 +176,7 @@ where
             kill,
         },
     });
+
     context.serve_stream(stream).await;
 }
 
@@ -175,7 +184,7 @@ impl Listener {
     fn poll_accept(&self, context: &mut Context<'_>) -> Poll<std::io::Result<Socket>> {
         match self {
             Self::Tcp(listener) => listener.poll_accept(context).map_ok(|(stream, _)| {
-                // The connection may already be closed, which its first use will detect.
+                // This fails if the connection is already closed, which its first use will detect.
                 let _ = stream.set_nodelay(true);
                 Socket::Tcp(stream)
             }),

@@ -1,5 +1,7 @@
-//! etcd's services, one module each, and the dispatch of a call to the handler in its row of
-//! [`crate::rpc`].
+//! The handlers of all gRPC methods, with one module for each service.
+//!
+//! The interceptor passes each accepted call to [`Services::call`] or [`Services::stream`]. Macros
+//! generate these two functions from the table in [`crate::rpc`], whose rows name the handlers.
 //!
 //! All handlers of a kind have the same parameters after `&self` and `&Credentials`:
 //!
@@ -46,16 +48,18 @@ pub use cluster::ReadPeerUrls;
 
 /// The result of a unary method.
 pub(crate) type Reply = Result<EncodedMessage, RpcError>;
-/// The result of a unary method whose response may need a reservation.
+/// The result of a unary method whose response can be so large that it needs a reservation in the
+/// budget for responses.
 pub(crate) type LargeReply = Result<UnaryResponse, RpcError>;
 
-/// What single services need. [`crate::Options`] describes the settings.
+/// The settings and handles that only single services need. [`crate::Options`] describes the
+/// settings.
 pub(crate) struct Options {
     pub(crate) watch_progress_interval: Duration,
     pub(crate) read_peer_urls: ReadPeerUrls,
     pub(crate) bcrypt_cost: u32,
     pub(crate) clients: Arc<Clients>,
-    /// Is cancelled when the server stops.
+    /// The token that is cancelled when the server stops.
     pub(crate) stopping: CancellationToken,
 }
 
@@ -100,6 +104,8 @@ impl Services {
             tracing: tracing.clone(),
             renewals: Arc::new(Semaphore::new(lease::MAX_CONCURRENT_RENEWALS)),
         };
+
+        // Locks and elections are built on the services KV and Lease.
         let queues = Arc::new(lock_queue::Queues {
             node: node.clone(),
             authorizer: authorizer.clone(),
@@ -107,6 +113,7 @@ impl Services {
             lease: lease.clone(),
             stopping: options.stopping,
         });
+
         Self {
             authorizer: authorizer.clone(),
             kv,
@@ -152,8 +159,9 @@ impl Services {
         }
     }
 
-    /// Checks the permission of a unary method, then runs its handler. Is not inlined, so that
-    /// frequent calls need no stack for the futures of rare ones.
+    /// Returns a boxed future that checks the permission of a unary method, and then runs its
+    /// handler. This function is not inlined, so that frequent calls need no stack for the futures
+    /// of rare ones.
     #[inline(never)]
     fn boxed<'a, R: Into<UnaryResponse>, F: Future<Output = Result<R, RpcError>> + Send>(
         &'a self,
@@ -166,8 +174,11 @@ impl Services {
             self.authorizer
                 .authorize(method.permission(), credentials)
                 .await?;
-            // A decoded request can be a copy, which only its message keeps in the budget for
-            // requests. The exceptions can wait for long, and drop both before that.
+
+            // A large request counts in the budget for requests as long as its message exists. The
+            // decoded request can be a copy, so the message is kept until the handler returns. The
+            // three exceptions can wait for long, and their handlers drop the request and its
+            // message before they wait.
             let _counted = match method {
                 Method::Authenticate | Method::Lock | Method::Campaign => None,
                 _ => Some(message.clone()),
@@ -177,8 +188,9 @@ impl Services {
     }
 }
 
-/// The arm of a row in [`Services::call`]. An `inline` method with another permission matches no
-/// rule.
+/// Generates the match arm of one row in [`Services::call`]. An `inline` method is awaited
+/// directly, without a check of its permission. So a row with `inline` compiles only if its
+/// permission is `ByHandler`.
 macro_rules! unary_arm {
     (Unary inline ByHandler, $boxed:expr, $handler:expr) => {
         return $handler.await.map(Into::into)
@@ -191,8 +203,8 @@ macro_rules! unary_arm {
     };
 }
 
-/// The arm of a row in [`Services::stream`]. A stream can stay open for long, and must not need the
-/// memory of the largest method.
+/// Generates the match arm of one row in [`Services::stream`]. The futures are boxed, because a
+/// stream can stay open for long, and must not need the memory of the largest method.
 macro_rules! stream_arm {
     (Unary, $($unused:tt)*) => {
         Err(WRONG_KIND)
@@ -207,7 +219,8 @@ macro_rules! stream_arm {
     };
 }
 
-/// Only a bug can cause this: callers select the function by [`Method::kind`].
+/// The error for a stream that is called as a unary method, or the reverse. Only a bug can cause
+/// it, because callers select the function by [`Method::kind`].
 const WRONG_KIND: RpcError = RpcError::new(Code::Internal, "the method is of another kind");
 
 macro_rules! dispatch {
@@ -227,6 +240,7 @@ macro_rules! dispatch {
                 boxed.await
             }
 
+            /// Runs a streaming method until its handler returns.
             pub(crate) async fn stream(
                 &self,
                 method: Method,
@@ -234,7 +248,8 @@ macro_rules! dispatch {
                 mut requests: RequestStream,
                 mut sink: ResponseSink,
             ) -> Result<(), RpcError> {
-                // Boxed, because an open stream must not need the memory of this check.
+                // The future is boxed, so that an open stream does not keep the memory of this
+                // check.
                 Box::pin(self.authorizer.authorize(method.permission(), credentials)).await?;
                 match method {
                     $($(Method::$variant => stream_arm!($kind, self.$service, $handler(credentials, requests, sink)),)*)*

@@ -1,8 +1,11 @@
 //! Logs slow requests with the messages and fields of etcd (`server/etcdserver/txn/util.go`,
-//! `server/etcdserver/api/v3rpc/interceptor.go`), and with their client and user.
+//! `server/etcdserver/api/v3rpc/interceptor.go`), and also with their client and user.
 //!
-//! Guarantees: values, passwords and tokens are never logged. A request that is not slow costs a
-//! reference to its encoded message; it is decoded again only for the log.
+//! There are two kinds of lines. The interceptor gives each unary call a [`SlowRequestGuard`], and
+//! the KV service calls [`SlowLog::warn_slow_read`] for a slow read.
+//!
+//! Guarantees: values, passwords and tokens are never logged. A request that is not slow costs only
+//! a reference to its encoded message, which is decoded again if it must be logged.
 
 use std::fmt::{self, Display, from_fn};
 use std::net::SocketAddr;
@@ -21,7 +24,7 @@ use crate::error::RpcError;
 use crate::rpc::Method;
 use crate::unary_response::UnaryResponse;
 
-/// Tags of fields in responses.
+/// The numbers of the fields that the log reads from encoded responses.
 const RANGE_KVS: u32 = 2;
 const RANGE_COUNT: u32 = 4;
 const DELETED: u32 = 2;
@@ -33,8 +36,9 @@ const RESPONSE_RANGE: u32 = 1;
 pub(crate) struct SlowLog {
     pub(crate) node: Node,
     pub(crate) authorizer: Authorizer,
-    /// Zero disables the log of unary requests.
+    /// A unary request that takes longer is logged. Zero disables this.
     pub(crate) slow_request: Duration,
+    /// A read that takes longer is logged.
     pub(crate) slow_read: Duration,
 }
 
@@ -67,6 +71,7 @@ impl<'a> SlowRequestGuard<'a> {
         }
     }
 
+    /// Keeps the encoded request, if the log shows the content of this method's requests.
     pub(crate) fn set_request(&mut self, message: &Bytes) {
         use Method::{DeleteRange, Put, Range, Txn};
         if matches!(self.method, Range | Put | DeleteRange | Txn) {
@@ -74,6 +79,7 @@ impl<'a> SlowRequestGuard<'a> {
         }
     }
 
+    /// Logs the request if it was slow.
     pub(crate) fn finish(&mut self, took: Duration, code: Code, response: Option<&UnaryResponse>) {
         self.is_finished = true;
         let limit = self.log.slow_request;
@@ -92,6 +98,7 @@ impl<'a> SlowRequestGuard<'a> {
             (Some(request), Some(message)) => request.stats(message.len(), response),
             _ => Stats::UNKNOWN,
         };
+
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let start = now.unwrap_or_default().saturating_sub(took);
         tracing::warn!(
@@ -120,8 +127,8 @@ impl Drop for SlowRequestGuard<'_> {
 }
 
 impl SlowLog {
-    /// Logs a range or a read-only transaction that took longer than `--warning-apply-duration`,
-    /// including the time for waiting for the leader.
+    /// Logs a range or a read-only transaction that took longer than `--warning-apply-duration`.
+    /// `took` includes the wait for the leader.
     #[cold]
     pub(crate) fn warn_slow_read(
         &self,
@@ -137,6 +144,7 @@ impl SlowLog {
             Ok(response) => write_txn_response(f, response),
             Err(_) => Ok(()),
         });
+
         tracing::warn!(
             ?took,
             expected_duration = ?self.slow_read,
@@ -150,7 +158,8 @@ impl SlowLog {
         );
     }
 
-    /// Returns None if the message is invalid.
+    /// Decodes a request of the KV service. Returns `None` for other methods, and if the message is
+    /// invalid.
     fn decode_for_log(&self, method: Method, message: &Bytes) -> Option<KvRequest> {
         let message = message.clone();
         match method {
@@ -174,7 +183,7 @@ enum KvRequest {
     Txn(TxnRequest),
 }
 
-/// The numbers of a request and its response, as etcd counts them.
+/// The counts and sizes of a request and its response, as etcd logs them.
 struct Stats {
     request_count: i64,
     request_size: i64,
@@ -192,14 +201,15 @@ impl Stats {
 }
 
 impl KvRequest {
-    /// Returns the numbers for a request of `size` encoded bytes. Of a transaction with a response,
-    /// only the executed branch counts.
+    /// Returns the statistics for a request of `size` encoded bytes. If a transaction has a
+    /// response, only its executed branch counts.
     fn stats(&self, size: usize, response: Option<&UnaryResponse>) -> Stats {
         let number = |tag| {
             let mut fields = response.into_iter().flat_map(response_fields);
             let field = fields.find(|field| field.tag == tag);
             field.map_or(0, |field| field.number)
         };
+
         let (request_count, request_size, response_count) = match self {
             Self::Range(_) => (0, size, number(RANGE_COUNT)),
             Self::Put(_) => (1, size, 0),
@@ -212,13 +222,11 @@ impl KvRequest {
                 } else {
                     &txn.failure
                 };
-                (
-                    branch.len(),
-                    branch.iter().map(Message::encoded_len).sum(),
-                    0,
-                )
+                let branch_size = branch.iter().map(Message::encoded_len).sum();
+                (branch.len(), branch_size, 0)
             }
         };
+
         let signed = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
         Stats {
             request_count: signed(request_count),
@@ -257,6 +265,7 @@ fn user(authorizer: &Authorizer, credentials: &Credentials) -> impl Display {
     })
 }
 
+/// Writes the number of key-values and the size of a range's response, in etcd's format.
 fn write_range_response(f: &mut fmt::Formatter<'_>, response: &UnaryResponse) -> fmt::Result {
     let kvs = response_fields(response).filter(|field| field.tag == RANGE_KVS);
     let unread = response.unread().map_or(0, |unread| unread.count);
@@ -265,11 +274,14 @@ fn write_range_response(f: &mut fmt::Formatter<'_>, response: &UnaryResponse) ->
     write!(f, "range_response_count:{count} size:{size}")
 }
 
+/// Writes the number of key-values of each range in a transaction's response, and the size of the
+/// response, in etcd's format.
 fn write_txn_response(f: &mut fmt::Formatter<'_>, response: &UnaryResponse) -> fmt::Result {
     let ranges = response_fields(response)
         .filter(|field| field.tag == TXN_RESPONSES)
         .flat_map(|operation| fields(operation.content))
         .filter(|field| field.tag == RESPONSE_RANGE);
+
     f.write_str("responses:<")?;
     for (index, range) in ranges.enumerate() {
         let kvs = fields(range.content).filter(|field| field.tag == RANGE_KVS);
@@ -286,12 +298,14 @@ struct Field {
     content: Bytes,
 }
 
-/// Returns the fields of a response without copying it: it can be very large. Its chunks consist of
-/// whole fields.
+/// Returns the fields of a response without copying it, because it can be very large. Each chunk of
+/// a response consists of whole fields, so the chunks are parsed one by one.
 fn response_fields(response: &UnaryResponse) -> impl Iterator<Item = Field> {
     response.message.clone().into_content().flat_map(fields)
 }
 
+/// Returns the fields of an encoded message, up to the first one that is invalid or of another
+/// type.
 fn fields(mut message: Bytes) -> impl Iterator<Item = Field> {
     std::iter::from_fn(move || {
         let (tag, wire_type) = decode_key(&mut message).ok()?;

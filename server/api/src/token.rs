@@ -1,5 +1,6 @@
 //! The kinds of authentication tokens, and the format of simple ones (etcd:
-//! `server/auth/simple_token.go`, `jwt.go`).
+//! `server/auth/simple_token.go`, `jwt.go`). The Auth service issues a token for a password, and
+//! the authorizer verifies it with each later request.
 //!
 //! A simple token consists of 32 random bytes in Base64, a dot, and the index of the log entry that
 //! published it. Members store only its hash. The index tells another member how much of the log it
@@ -27,16 +28,18 @@ pub enum TokenProvider {
     None,
 }
 
+/// The content of a signed token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenClaims {
     pub user: String,
-    /// The auth revision at which it was issued. The token is invalid after the revision has
-    /// changed.
+    /// The auth revision at which the token was issued. The token is invalid after that revision
+    /// has changed.
     pub auth_revision: u64,
 }
 
+/// Signs and verifies tokens. The server provides the implementation.
 pub trait TokenSigner: Send + Sync + 'static {
-    /// Fails with the message of etcd.
+    /// Returns a token with these claims. An error has the message of etcd.
     fn sign(&self, claims: &TokenClaims) -> Result<String, String>;
 
     /// Returns the claims of a token if its signature is valid and it has not expired.
@@ -64,7 +67,7 @@ impl SimpleTokenSecret {
     }
 }
 
-/// Logs an invalid token by the start of its hash (etcd: `redactToken`).
+/// Logs an invalid token. The line shows only the start of the token's hash (etcd: `redactToken`).
 #[cold]
 pub(crate) fn warn_invalid(token: &HeaderValue) {
     let digest = hash(text(token).unwrap_or_default());
@@ -72,6 +75,7 @@ pub(crate) fn warn_invalid(token: &HeaderValue) {
     tracing::warn!(token_fingerprint = %start, "invalid auth token");
 }
 
+/// Returns the token in a header, without the optional prefix `Bearer`.
 pub(crate) fn text(token: &HeaderValue) -> Option<&str> {
     let token = token.to_str().ok()?;
     Some(token.strip_prefix("Bearer ").unwrap_or(token))

@@ -1,10 +1,12 @@
-//! OpenTelemetry spans of requests with etcd's names (`--enable-distributed-tracing`): one for the
-//! gRPC call (like `otelgrpc`), in it one for the operation, and in that one for each step that it
+//! Creates the OpenTelemetry spans of requests, with etcd's names (`--enable-distributed-tracing`).
+//!
+//! The interceptor starts one span for each gRPC call, like `otelgrpc`. That span contains one for
+//! the operation, such as `put`, which in turn contains a span for each step that the operation has
 //! waited for.
 //!
-//! Guarantees: if tracing is disabled, it costs one check of an `Option`. Spans are children of the
-//! client's span in `traceparent`. They contain keys, truncated to [`operation::KEY_BYTES`], but
-//! never values, passwords or tokens.
+//! Guarantees: disabled tracing costs one check of an `Option`. The span of a call is a child of
+//! the client's span in the header `traceparent`. Spans contain keys, truncated to
+//! [`operation::KEY_BYTES`], but never values, passwords or tokens.
 
 mod operation;
 
@@ -50,6 +52,7 @@ impl RequestTracer {
         let parent = self
             .propagator
             .extract_with_context(&empty, &Metadata(headers));
+
         let name = format!("{}/{}", method.service(), method.name());
         let attributes = [
             KeyValue::new("rpc.method", name.clone()),
@@ -59,7 +62,7 @@ impl RequestTracer {
         self.start(builder.with_attributes(attributes), &parent)
     }
 
-    /// Creates a child of the current span, if there is one.
+    /// Creates a child of the current span, if a span is being recorded.
     fn child_span(&self, operation: impl FnOnce() -> Option<Operation>) -> Option<Span> {
         let call = Context::current();
         if !call.span().is_recording() {
@@ -70,12 +73,14 @@ impl RequestTracer {
         self.start(builder, &call)
     }
 
+    /// Starts a span. Returns `None` if the sampler does not record it.
     fn start(&self, builder: opentelemetry::trace::SpanBuilder, parent: &Context) -> Option<Span> {
         let span = parent.with_span(builder.start_with_context(&self.tracer, parent));
         span.span().is_recording().then_some(span)
     }
 }
 
+/// Adds the address at which the server has received a call to the span of that call.
 pub(crate) fn set_local_address(span: &Span, address: &SocketAddr) {
     span.span().set_attributes([
         KeyValue::new("server.address", address.ip().to_string()),
@@ -119,6 +124,7 @@ impl Tracing {
     }
 }
 
+/// Makes `span` the current span whenever `future` is polled.
 pub(crate) fn with_span<F: Future>(span: Option<&Span>, future: F) -> Either<F, WithContext<F>> {
     match span {
         None => Either::Left(future),
@@ -133,7 +139,9 @@ pub(crate) fn end_with_status(span: &Span, code: Code) {
         "rpc.response.status_code",
         STATUS[code as usize],
     ));
-    // Other codes are caused by the client (`serverStatus` of otelgrpc).
+
+    // Only these codes mark the span as failed. The others are caused by the client (`serverStatus`
+    // of `otelgrpc`).
     if matches!(
         code,
         Code::Unknown
@@ -145,6 +153,7 @@ pub(crate) fn end_with_status(span: &Span, code: Code) {
     ) {
         span.set_status(Status::error(code.name()));
     }
+
     span.end();
 }
 

@@ -1,5 +1,9 @@
 //! The response of a unary method, and how a large one is sent.
 //!
+//! A handler returns a [`UnaryResponse`], and the interceptor or the JSON gateway turns it into an
+//! HTTP body. A small response is just an encoded message. A large one also has a reservation in
+//! the budget for responses, and can be a list whose keys are still being read.
+//!
 //! Guarantees: a large response keeps its reservation until the connection has written its last
 //! byte, or until it is cut off because others wait for its slow client.
 
@@ -14,16 +18,18 @@ use crate::connection::{ConnectionState, cancel_when};
 use crate::error::RpcError;
 use crate::response_budget::{MAX_UNCOUNTED_BYTES, Progress, Reservation};
 
-/// A client makes progress whenever it has read this number of bytes.
+/// A large response is sent in slices of this size. Each slice that the client reads counts as
+/// progress.
 const SLICE_BYTES: usize = 64 << 10;
-/// The slices of a larger buffer are copied, because the connection can keep a slice after the
-/// response was cut off.
+/// The slices of a buffer above this size are copied. The connection can keep a slice after the
+/// response was cut off, and a shared slice would keep the whole buffer.
 const MAX_SHARED_BYTES: usize = 2 << 20;
-/// A list that is compressed needs this multiple of its size: its parts, and a buffer that grows.
+/// Compressing a list needs this multiple of its size: for its parts, and for a buffer that grows.
 const COMPRESSION_FACTOR: u64 = 3;
 
 pub(crate) struct UnaryResponse {
-    /// The message, or its start. Its prefix has the length of the whole.
+    /// The message, or its start if keys are still unread. Its gRPC prefix always has the length of
+    /// the whole message.
     pub(crate) message: EncodedMessage,
     large: Option<Box<LargeResponse>>,
 }
@@ -35,9 +41,11 @@ struct LargeResponse {
 
 /// The rest of a list, which is read while it is sent.
 pub(crate) struct UnreadKeys {
+    /// The encoded size of the unread key-values.
     pub(crate) bytes: usize,
+    /// The number of the unread key-values.
     pub(crate) count: usize,
-    /// Have exactly `bytes` together.
+    /// The encoded key-values in parts, whose sizes add up to exactly `bytes`.
     pub(crate) parts: BoxStream<'static, Result<Bytes, RpcError>>,
 }
 
@@ -51,6 +59,7 @@ impl From<EncodedMessage> for UnaryResponse {
 }
 
 impl UnaryResponse {
+    /// Creates a complete response. If it has turned out to be small, the reservation is released.
     pub(crate) fn reserved(message: EncodedMessage, reservation: Option<Reservation>) -> Self {
         let reservation = reservation.filter(|_| message.len() > MAX_UNCOUNTED_BYTES);
         let large = reservation.map(|reservation| {
@@ -62,6 +71,7 @@ impl UnaryResponse {
         Self { message, large }
     }
 
+    /// Creates a response that begins with `start`, and whose other keys are read while it is sent.
     pub(crate) fn incomplete(
         start: EncodedMessage,
         unread: UnreadKeys,
@@ -77,6 +87,7 @@ impl UnaryResponse {
         }
     }
 
+    /// Returns the length of the whole message, including the unread keys.
     pub(crate) fn len(&self) -> usize {
         self.message.len() + self.unread().map_or(0, |unread| unread.bytes)
     }
@@ -85,11 +96,13 @@ impl UnaryResponse {
         self.large.as_ref()?.unread.as_ref()
     }
 
+    /// Returns whether the response can be sent without the budget for responses.
     pub(crate) fn is_small(&self) -> bool {
         self.large.is_none() && self.message.len() <= MAX_UNCOUNTED_BYTES
     }
 
-    /// Returns the message or its start, the rest, and their memory.
+    /// Returns the message or its start, the unread keys, and the reservation for both. A response
+    /// that has no reservation is counted from now on.
     pub(crate) fn into_parts(
         self,
         connection: &ConnectionState,
@@ -113,23 +126,24 @@ impl UnaryResponse {
         let Some(unread) = unread else {
             return Ok((message, reservation));
         };
-        // A request that waits must not block the pages of others.
+
+        // The whole message needs a larger reservation. The old one is released first, so that this
+        // request does not block the pages of other requests while it waits.
         drop(reservation);
         let reservation = connection
             .responses
             .reserve_whole(COMPRESSION_FACTOR * length)
             .await?;
+
         let mut chunks = message.into_chunks();
         let head = chunks.next().unwrap_or_default();
         let rest = stream::iter(chunks.map(Ok)).chain(unread.parts);
-        Ok((
-            EncodedMessage::from_chunks(head, rest.try_collect().await?),
-            reservation,
-        ))
+        let whole = EncodedMessage::from_chunks(head, rest.try_collect().await?);
+        Ok((whole, reservation))
     }
 
-    /// Creates the gRPC response. Must be called by the request, which is cancelled if others wait
-    /// for its slow client.
+    /// Creates the gRPC response. The future of the request itself must call this, because that
+    /// future is cancelled if other requests wait for its slow client.
     pub(crate) async fn into_large_grpc(
         self,
         encoding: Encoding,
@@ -142,9 +156,11 @@ impl UnaryResponse {
             let (message, reservation) = self.into_whole(connection).await?;
             (encoding.encode(message).await, None, reservation)
         };
+
         if unread.is_none() {
             reservation.set_size(message.len());
         }
+
         let unread = stream::iter(unread).flat_map(|unread| unread.parts);
         let parts = stream::iter(message.into_chunks().map(Ok)).chain(unread);
         let parts = send_reserved(parts, reservation).err_into();
@@ -152,7 +168,7 @@ impl UnaryResponse {
     }
 }
 
-/// Bytes that count as written when the connection drops them.
+/// Bytes with a guard that counts them as written when the connection drops them.
 struct Slice<G>(Bytes, G);
 
 impl<G> AsRef<[u8]> for Slice<G> {
@@ -161,14 +177,17 @@ impl<G> AsRef<[u8]> for Slice<G> {
     }
 }
 
-/// Returns the slices of a body. It ends only after the connection has written them, so that the
-/// request can be cancelled until then. Must be called by that request.
+/// Cuts `parts` into the slices of a body, and keeps `reservation` while they are sent.
+///
+/// The stream ends only after the connection has written all slices, so that the request can be
+/// cancelled until then. The future of that request must call this function.
 pub(crate) fn send_reserved(
     parts: impl Stream<Item = Result<Bytes, RpcError>> + Send + 'static,
     reservation: Reservation,
 ) -> impl Stream<Item = Result<Bytes, RpcError>> + Send + 'static {
     let progress = Arc::<Progress>::default();
     cancel_when(reservation.wait_stalled(&progress));
+
     let sliced = parts.map_ok(|part| {
         let starts = (0..part.len()).step_by(SLICE_BYTES);
         stream::iter(starts.map(move |start| {
@@ -180,11 +199,13 @@ pub(crate) fn send_reserved(
             })
         }))
     });
+
     let counted = progress.clone();
     let slices = sliced.try_flatten().map_ok(move |slice| {
         let unwritten = counted.start_part(slice.len());
         Bytes::from_owner(Slice(slice, unwritten))
     });
+
     let end = stream::once(async move {
         progress.wait_all_written().await;
         drop(reservation);

@@ -1,4 +1,6 @@
-//! The body of a response: an HTTP document, a gRPC message, or a stream of messages.
+//! The body of each response on the client port: an HTTP document, one gRPC message, or a stream of
+//! messages. The functions in `reply` and the HTTP endpoints create a [`Body`], and hyper polls it
+//! for the frames to send.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -15,13 +17,20 @@ use crate::status::{Status, trailers};
 /// A response body. A gRPC response ends with its status as trailers.
 pub struct Body(BodyState);
 
+/// What remains to be sent.
 enum BodyState {
+    /// A whole HTTP document.
     Document(Bytes),
+    /// The chunks of one gRPC message.
     Message(MessageChunks),
-    /// The parts of one message, and its length.
+    /// The parts of one gRPC message that are produced while it is sent, and the length of the
+    /// message.
     Parts(BoxStream<'static, Result<Bytes, Status>>, usize),
+    /// Only the status OK, after a message.
     Trailers,
+    /// The messages and the status of a streaming method.
     Stream(Box<StreamBody>),
+    /// An HTTP document that is produced in pieces.
     Pieces(BoxStream<'static, Bytes>),
     Done,
 }
@@ -31,6 +40,7 @@ impl Body {
         Self(BodyState::Done)
     }
 
+    /// Creates the body of an HTTP document that is complete.
     pub fn document(content: impl Into<Bytes>) -> Self {
         let content = content.into();
         Self(if content.is_empty() {
@@ -40,12 +50,12 @@ impl Body {
         })
     }
 
-    /// An HTTP document that is sent in parts.
+    /// Creates the body of an HTTP document that is sent in pieces.
     pub fn pieces(pieces: impl Stream<Item = Bytes> + Send + 'static) -> Self {
         Self(BodyState::Pieces(pieces.boxed()))
     }
 
-    /// One message, followed by the status OK.
+    /// Creates a body with one message, followed by the status OK.
     #[inline]
     pub(crate) fn message(message: EncodedMessage) -> Self {
         Self(BodyState::Message(message.into_chunks()))
@@ -59,6 +69,7 @@ impl Body {
         Self(BodyState::Stream(Box::new(stream)))
     }
 
+    /// Ends the body, and returns its last frame.
     #[inline]
     fn end(&mut self, trailers: HeaderMap) -> Frame<Bytes> {
         self.0 = BodyState::Done;
@@ -138,7 +149,8 @@ impl hyper::body::Body for Body {
     }
 }
 
-/// The hint is not exact, because hyper would send a content length, which etcd does not.
+/// Returns a hint with only a lower bound. For an exact size, hyper would send a content length,
+/// which etcd does not send.
 #[inline]
 fn at_least(length: usize) -> SizeHint {
     let mut hint = SizeHint::default();

@@ -1,5 +1,7 @@
-//! The status codes of gRPC, with their numbers and the names in etcd's metrics.
+//! The status codes of gRPC, with their numbers and their names in Go. Each call ends with a
+//! [`Code`], which is sent to the client and counted in the metrics.
 
+/// Generates [`Code`] from rows with a variant, its number and its name.
 macro_rules! codes {
     ($($variant:ident = $number:literal, $name:literal;)*) => {
         /// A gRPC status code (grpc/codes/codes.go). Numbers and names are part of the protocol.

@@ -1,5 +1,6 @@
-//! Compressed messages. A client that compresses its requests with gzip gets compressed responses,
-//! as from grpc-go.
+//! Decompresses the messages of requests, and compresses those of responses. Each call has one
+//! [`Encoding`], which its client chooses in a header. As with grpc-go, a client that compresses
+//! its requests with gzip gets compressed responses.
 
 use std::io::{self, Write};
 
@@ -33,7 +34,7 @@ pub enum Encoding {
 }
 
 impl Encoding {
-    /// Parses the header of a request.
+    /// Parses the value of a request's header `grpc-encoding`.
     #[inline]
     pub fn parse(value: &HeaderValue) -> Result<Self, Status> {
         match value.as_bytes() {
@@ -48,7 +49,8 @@ impl Encoding {
         }
     }
 
-    /// Returns the content of a received message. `flag` is the first byte of its prefix.
+    /// Returns the content of a received message. `flag` is the first byte of its prefix, and
+    /// `limit` is the maximum size of a decompressed message.
     pub(crate) fn decode(self, flag: u8, message: Bytes, limit: usize) -> Result<Bytes, Status> {
         match (flag, self) {
             (0, _) => Ok(message),
@@ -61,11 +63,12 @@ impl Encoding {
         }
     }
 
-    /// Returns a message as it is sent.
+    /// Returns a message in the form in which it is sent, which for gzip is compressed.
     pub async fn encode(self, message: EncodedMessage) -> EncodedMessage {
         if self == Self::Identity || message.is_empty() {
             return message;
         }
+
         let compressed = if message.len() <= MAX_INLINE_BYTES {
             compress(&message).ok()
         } else {
@@ -73,16 +76,20 @@ impl Encoding {
             let compressing = metastore_blocking::spawn_blocking(move || compress(&original));
             compressing.await.ok().and_then(io::Result::ok)
         };
-        // Each message has its own flag, so that one that could not be compressed is sent as it is.
+
+        // Each message has its own flag, so a message that could not be compressed can be sent as
+        // it is.
         compressed.unwrap_or(message)
     }
 }
 
 fn compress(message: &EncodedMessage) -> io::Result<EncodedMessage> {
+    // The output starts with room for the prefix, which is filled in when the length is known.
     let mut encoder = GzEncoder::new(vec![0; PREFIX_BYTES], Compression::fast());
     for chunk in message.clone().into_content() {
         encoder.write_all(&chunk)?;
     }
+
     let mut framed = encoder.finish()?;
     let length = u32::try_from(framed.len() - PREFIX_BYTES).map_err(io::Error::other)?;
     framed[0] = 1;

@@ -1,11 +1,12 @@
-//! Parses the header `grpc-timeout`.
+//! Parses the header `grpc-timeout`, in which a client says how long it waits for a call. The
+//! client API reads it at the start of each call.
 
 use std::time::Duration;
 
 use crate::code::Code;
 use crate::status::Status;
 
-/// At most eight digits and a unit.
+/// A value has at most eight digits and a unit.
 const MAX_VALUE_LEN: usize = 9;
 
 /// Parses a value such as `5S` or `200m`.
@@ -25,6 +26,7 @@ fn read(value: &[u8]) -> Option<Duration> {
     if digits.is_empty() || value.len() > MAX_VALUE_LEN || !digits.iter().all(u8::is_ascii_digit) {
         return None;
     }
+
     let amount = digits
         .iter()
         .fold(0, |sum: u64, digit| sum * 10 + u64::from(digit - b'0'));

@@ -1,7 +1,9 @@
-//! Splits the chunks of a body into the messages of gRPC.
+//! Splits the chunks of a request's body into gRPC messages. Each message follows a prefix of five
+//! bytes, with a flag and its length. The `MessageReader` adds each chunk to [`ReceivedBytes`], and
+//! takes the complete messages from there.
 //!
-//! Guarantees: a message in a single chunk is not copied, and nothing of a message remains after it
-//! was taken.
+//! Guarantees: a message that arrives in a single chunk is not copied, and no memory of a message
+//! remains here after the message was taken.
 
 use bytes::{Buf, Bytes};
 use metastore_proto::PREFIX_BYTES;
@@ -10,17 +12,19 @@ use crate::code::Code;
 use crate::compression::Encoding;
 use crate::status::Status;
 
-/// What precedes each message.
+/// The prefix of a message.
 #[derive(Clone, Copy)]
 pub(crate) struct Prefix {
-    /// Is 1 for a compressed message.
+    /// The flag is 1 for a compressed message, and 0 for a plain one.
     pub(crate) flag: u8,
     pub(crate) length: usize,
 }
 
 /// Received bytes that were not taken yet.
 pub(crate) enum ReceivedBytes {
+    /// The rest of a single chunk, which was not copied.
     Chunk(Bytes),
+    /// A copy of several chunks.
     Joined(Vec<u8>),
 }
 
@@ -42,8 +46,8 @@ impl ReceivedBytes {
         }
     }
 
-    /// Adds a chunk. If the prefix of a message was complete before, this allocates all of that
-    /// message.
+    /// Adds a chunk. If the prefix of the next message was already complete, this allocates the
+    /// memory for the whole message.
     #[inline]
     pub(crate) fn add(&mut self, data: Bytes) {
         if self.bytes().is_empty() {
@@ -73,7 +77,7 @@ impl ReceivedBytes {
     /// Returns the prefix of the next message, or `None` if it is incomplete.
     ///
     /// # Errors
-    /// The message has more than `limit` bytes. No further chunk may be added.
+    /// The message has more than `limit` bytes. The caller must not add another chunk then.
     #[inline]
     pub(crate) fn prefix(&self, limit: usize) -> Result<Option<Prefix>, Status> {
         match self.unchecked_prefix() {
@@ -102,7 +106,8 @@ impl ReceivedBytes {
         let mut message = match self {
             Self::Chunk(chunk) => chunk.split_to(end),
             Self::Joined(joined) => {
-                // Even an empty rest in the same buffer would keep all of it.
+                // The rest is copied, because even an empty slice would keep the whole buffer in
+                // memory.
                 let rest = Bytes::copy_from_slice(&joined[end..]);
                 let message = Bytes::from(std::mem::take(joined)).slice(..end);
                 *self = Self::Chunk(rest);
@@ -117,7 +122,8 @@ impl ReceivedBytes {
 /// Visits the messages in a body that arrives in chunks, for tests and fuzzing.
 pub fn for_each_message(
     chunks: &[&[u8]],
-    (limit, encoding): (usize, Encoding),
+    limit: usize,
+    encoding: Encoding,
     visit: &mut dyn FnMut(Bytes) -> Result<(), Status>,
 ) -> Result<(), Status> {
     let mut received = ReceivedBytes::EMPTY;
@@ -132,7 +138,7 @@ pub fn for_each_message(
     Ok(())
 }
 
-/// Creates the error for a message of `length` bytes.
+/// Creates grpc-go's error for a message of `length` bytes that exceeds `limit`.
 pub fn too_large(length: usize, limit: usize) -> Status {
     let text = format!("grpc: received message larger than max ({length} vs. {limit})");
     Status::with_text(Code::ResourceExhausted, text)
@@ -151,7 +157,7 @@ mod tests {
 
     fn all(chunks: &[&[u8]], limit: usize) -> Result<Vec<Bytes>, Status> {
         let mut messages = Vec::new();
-        for_each_message(chunks, (limit, Encoding::Identity), &mut |message| {
+        for_each_message(chunks, limit, Encoding::Identity, &mut |message| {
             messages.push(message);
             Ok(())
         })?;

@@ -1,12 +1,14 @@
 //! The server side of gRPC over HTTP/2: messages, streams and status, and the budget for the memory
-//! of requests.
+//! of requests. The client API of a member is built on this crate, and the gRPC proxy reads its
+//! requests with it.
 //!
-//! It is built directly on hyper, because a unary request takes only a few microseconds. A request
-//! is decoded from the buffer in which it was received, and a response is sent as the bytes that
-//! the lower crates have encoded, without boxed bodies, copies or a second encoding. Protocol
-//! errors have the messages of grpc-go, which etcd's clients know. The crate knows no method and no
-//! member. Small functions that run for each request are `#[inline]`, because their callers are in
-//! another crate.
+//! The crate is built directly on hyper, because a unary request takes only a few microseconds. A
+//! request is decoded from the buffer in which it was received. A response is sent as the bytes
+//! that the lower crates have encoded, without boxed bodies, copies or a second encoding. Protocol
+//! errors have the messages of grpc-go, which etcd's clients know.
+//!
+//! The crate knows no particular method and no member. Small functions that run for each request
+//! are `#[inline]`, because their callers are in another crate.
 
 mod body;
 mod code;

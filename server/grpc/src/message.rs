@@ -1,4 +1,8 @@
-//! Encoded messages, which are sent without a copy.
+//! The encoded messages that handlers return as their responses.
+//!
+//! On the wire, each gRPC message follows a prefix of five bytes: a flag for compression, and the
+//! length. An [`EncodedMessage`] already has this prefix. It can consist of several chunks, so that
+//! large data is sent without a copy.
 
 use bytes::{Buf as _, Bytes};
 use metastore_proto::PREFIX_BYTES;
@@ -8,6 +12,7 @@ use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, k
 /// A gRPC message with its prefix, in one or more chunks.
 #[derive(Debug, Clone, Default)]
 pub struct EncodedMessage {
+    /// The first chunk, which starts with the prefix.
     head: Bytes,
     tail: Vec<Bytes>,
 }
@@ -27,7 +32,7 @@ impl EncodedMessage {
         Self::from_framed(bytes.into())
     }
 
-    /// Creates it from bytes that already have a prefix.
+    /// Creates a message from bytes that already start with a prefix.
     #[inline]
     pub fn from_framed(head: Bytes) -> Self {
         Self {
@@ -36,18 +41,19 @@ impl EncodedMessage {
         }
     }
 
-    /// Creates it from bytes that start with a prefix, and the chunks that follow them.
+    /// Creates a message from bytes that start with a prefix, and from the chunks that follow them.
     #[inline]
     pub fn from_chunks(head: Bytes, tail: Vec<Bytes>) -> Self {
         Self { head, tail }
     }
 
-    /// Creates a message whose field 1 is another message.
+    /// Creates a message whose field 1 is the message `inner`. Only the first chunk is copied.
     pub fn wrap_in_field_1(mut inner: Self) -> Self {
         let length = inner.len();
-        let prefix_length = key_len(1) + encoded_len_varint(length as u64);
+        let field_head_length = key_len(1) + encoded_len_varint(length as u64);
         let rest = inner.head.split_off(PREFIX_BYTES);
-        let mut bytes = message_buffer(prefix_length + length, prefix_length + rest.len());
+
+        let mut bytes = message_buffer(field_head_length + length, field_head_length + rest.len());
         encode_key(1, WireType::LengthDelimited, &mut bytes);
         encode_varint(length as u64, &mut bytes);
         bytes.extend_from_slice(&rest);
@@ -78,6 +84,7 @@ impl EncodedMessage {
         if self.tail.is_empty() {
             return self.head.slice(PREFIX_BYTES..);
         }
+
         let mut bytes = Vec::with_capacity(self.len());
         bytes.extend_from_slice(&self.head[PREFIX_BYTES..]);
         for chunk in &self.tail {
@@ -125,8 +132,8 @@ impl Iterator for MessageChunks {
     }
 }
 
-/// Creates a buffer for `capacity` message bytes, which starts with the prefix of a message of
-/// `length` bytes.
+/// Creates a buffer that starts with the prefix of an uncompressed message of `length` bytes, and
+/// has room for `capacity` more bytes.
 #[inline]
 pub fn message_buffer(length: usize, capacity: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(PREFIX_BYTES + capacity);

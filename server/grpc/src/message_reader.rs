@@ -1,8 +1,12 @@
-//! Reads the messages in the body of a gRPC request, within the budget for requests.
+//! Reads the messages in the body of a gRPC request, within the budget for requests. A member and
+//! the proxy create a [`MessageReader`] for each call.
 //!
-//! Guarantees: a large message counts until it is freed, and so does the content of a compressed
-//! one. While it waits for its admission, its request counts with all that the client can send
-//! meanwhile.
+//! A large message needs a [`Reservation`], and waits until the budget admits it. A small message
+//! never waits, but is counted with a [`Charge`] while it is incomplete.
+//!
+//! Guarantees: a large message counts until it is freed, and so does the large content of a
+//! compressed message. While a message waits for its admission, its request counts with all the
+//! data that the client can send meanwhile.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -28,19 +32,19 @@ const MANY_MESSAGES: Status = Status::new(
 );
 const UNEXPECTED_EOF: Status = Status::new(Code::Internal, "unexpected EOF");
 
-/// The only message of a request is read while it waits if it has at most this size. Then it counts
-/// with its length. An unread one counts with the whole window of its stream, because the client
-/// can send more data after it.
+/// If the only message of a request has at most this size, it is read while it waits for its
+/// admission, and counts only with its length. A message that is not read counts with the whole
+/// window of its stream, because the client can send more data after it.
 const MAX_READ_AHEAD_BYTES: usize = 256 << 10;
 
 /// Reads messages with at most `limit` bytes.
 pub struct MessageReader<B> {
-    /// `None` after its end.
+    /// The body, or `None` after it has ended.
     body: Option<B>,
     received: ReceivedBytes,
-    /// The memory of the next message, if it is large.
+    /// The memory that is reserved for the next message, if that message is large.
     reservation: Option<Box<Reservation>>,
-    /// The memory of a small message while it is incomplete.
+    /// Counts the memory of a small message while the message is incomplete.
     charge: Charge,
     limit: usize,
     encoding: Encoding,
@@ -62,28 +66,32 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
         }
     }
 
-    /// Returns the single message of a request. It is incomplete until the body has ended.
+    /// Returns the only message of a request. The message counts as incomplete until the body has
+    /// ended.
     pub async fn single_message(&mut self) -> Result<Bytes, Status> {
         self.is_single = true;
         let message = poll_fn(|context| self.poll_content(context)).await;
         let message = message.inspect_err(|_| self.abort())?.ok_or(NO_MESSAGE)?;
+
         let has_ended = poll_fn(|context| self.poll_end(context, message.len())).await;
         if has_ended.inspect_err(|_| self.abort())? {
             return Ok(self.finish(message));
         }
 
+        // More data follows. If it is not a valid message, its error takes precedence.
         drop(self.finish(message));
         poll_fn(|context| self.poll_next(context)).await?;
         Err(MANY_MESSAGES)
     }
 
-    /// Returns the next message, or `None` at the end. An error ends the messages.
+    /// Returns the next message, or `None` at the end. No message follows an error.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Status>> {
         let message = ready!(self.poll_content(context)).inspect_err(|_| self.abort())?;
         Poll::Ready(Ok(message.map(|message| self.finish(message))))
     }
 
-    /// Returns the content of the next message, which [`Self::finish`] must get.
+    /// Returns the decompressed content of the next message. The caller must pass it to
+    /// [`Self::finish`].
     fn poll_content(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Status>> {
         loop {
             if let Some(prefix) = self.received.prefix(self.limit)? {
@@ -94,6 +102,7 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
                     return self.poll_decode(context, prefix).map_ok(Some);
                 }
             }
+
             if !ready!(self.poll_chunk(context, 0))? {
                 return Poll::Ready(match self.received.bytes() {
                     [] => Ok(None),
@@ -103,7 +112,7 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
         }
     }
 
-    /// Returns whether the body ends after a message of `bytes`.
+    /// Returns whether the body ends after the message of `bytes` that was just taken.
     fn poll_end(&mut self, context: &mut Context<'_>, bytes: usize) -> Poll<Result<bool, Status>> {
         while self.received.bytes().is_empty() {
             if self.body.as_ref().is_some_and(Body::is_end_stream) {
@@ -116,8 +125,10 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
         Poll::Ready(Ok(false))
     }
 
-    /// Adds the next chunk to the received bytes, or returns false at the end. The caller holds
-    /// `taken_bytes` of the message.
+    /// Adds the next chunk to the received bytes. Returns false at the end of the body.
+    ///
+    /// While no chunk has arrived, the bytes of the incomplete request are counted, and the budget
+    /// can end the request. These bytes include `taken_bytes`, which the caller has already taken.
     fn poll_chunk(
         &mut self,
         context: &mut Context<'_>,
@@ -126,6 +137,7 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
         let Some(body) = &mut self.body else {
             return Poll::Ready(Ok(false));
         };
+
         match Pin::new(body).poll_frame(context) {
             Poll::Ready(Some(Ok(frame))) => {
                 // Trailers from a client have no meaning in gRPC.
@@ -150,7 +162,8 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
         }
     }
 
-    /// Waits for the memory of a large message. The content of a compressed one can have any size.
+    /// Waits for the memory of a large message. The content of a compressed message can have any
+    /// size up to the limit, so the limit is reserved in addition.
     fn poll_reserve(
         &mut self,
         context: &mut Context<'_>,
@@ -160,10 +173,11 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
         if self.is_compressed(prefix) {
             bytes += self.limit;
         }
+
         let reads_ahead = self.is_single && prefix.length <= MAX_READ_AHEAD_BYTES;
         let while_waiting = if reads_ahead {
-            // The minimum stands for the other memory of a request whose compressed message is
-            // tiny.
+            // A compressed message can be tiny. The minimum then stands for the other memory of its
+            // request.
             let max_bytes = prefix.length.max(MAX_SMALL_BYTES);
             WhileWaiting::Read { max_bytes }
         } else {
@@ -179,6 +193,7 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
                 while_waiting,
             ))
         };
+
         let admission = self
             .reservation
             .get_or_insert_with(reserve)
@@ -189,7 +204,8 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
         admission
     }
 
-    /// Reads the only message of a request while it waits. Is ready only if the request fails.
+    /// Reads the only message of a request while that message waits for its admission. The result
+    /// is ready only if the request fails.
     fn poll_read_ahead(&mut self, context: &mut Context<'_>, prefix: Prefix) -> Poll<Status> {
         while self.received.bytes().len() <= PREFIX_BYTES + prefix.length {
             match ready!(self.poll_chunk(context, 0)) {
@@ -209,6 +225,7 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
     ) -> Poll<Result<Bytes, Status>> {
         if self.is_compressed(prefix) {
             let message = self.received.message(prefix).unwrap_or_default();
+            // Small content needs no reservation. That is tried first, with a low limit.
             if self.reservation.is_none() {
                 match decompress(message, MAX_SMALL_BYTES.min(self.limit)) {
                     Err(status) if status.code() == Code::ResourceExhausted => {}
@@ -220,6 +237,7 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
             }
             ready!(self.poll_reserve(context, prefix))?;
         }
+
         let message = self.received.take(prefix);
         Poll::Ready(self.encoding.decode(prefix.flag, message, self.limit))
     }
@@ -229,7 +247,8 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
         prefix.flag == 1 && self.encoding == Encoding::Gzip
     }
 
-    /// Passes the memory of a complete message on to it.
+    /// Ends the counting of an incomplete message. If the message has a reservation, the returned
+    /// bytes keep it.
     #[inline]
     fn finish(&mut self, message: Bytes) -> Bytes {
         self.charge.clear();
@@ -239,8 +258,8 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
         }
     }
 
-    /// Frees all memory at once, because the error may have to wait for a client that does not
-    /// read.
+    /// Frees all memory after an error. This cannot wait until the reader is dropped, because the
+    /// error may have to wait for a client that does not read.
     #[cold]
     fn abort(&mut self) {
         self.body = None;

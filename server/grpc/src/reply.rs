@@ -1,4 +1,5 @@
-//! Creates gRPC responses.
+//! Creates the HTTP responses of gRPC calls, from the message, the stream or the error that a
+//! handler has produced. The client API passes them to hyper.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -25,8 +26,9 @@ pub async fn unary(message: EncodedMessage, encoding: Encoding) -> Response<Body
     encoded_response(Body::message(message), encoding)
 }
 
-/// Creates a response with one message of `length` bytes, whose parts start with its prefix and are
-/// already in `encoding`. After an error the message stays incomplete.
+/// Creates a response with one message of `length` bytes that is produced in `parts`. The parts
+/// must start with the prefix of the message, and must already be in `encoding`. If a part fails,
+/// the message stays incomplete, and the error becomes the status.
 pub fn unary_in_parts(
     parts: BoxStream<'static, Result<Bytes, Status>>,
     length: usize,
@@ -36,8 +38,9 @@ pub fn unary_in_parts(
 }
 
 /// Creates a response with the messages that `write` sends, followed by the status that it returns.
-/// Like grpc-go, it waits for the first message: an error before that is sent in the headers, where
-/// clients check for expired tokens.
+///
+/// Like grpc-go, this function waits for the first message. An error before that message is sent in
+/// the headers, where clients check for expired tokens.
 pub fn streamed<F, W>(
     counters: Arc<MethodCounters>,
     encoding: Encoding,
@@ -63,8 +66,9 @@ pub fn status_response(status: &Status) -> Response<Body> {
     response
 }
 
-/// Creates the response to a request of any protocol that the budget has refused. gRPC clients take
-/// HTTP status 429 for `Unavailable`, unless they read the status beside it.
+/// Creates the response to a request of any protocol that the budget for requests has refused. It
+/// has HTTP status 429, which a gRPC client takes for `Unavailable` unless it reads the gRPC status
+/// in the headers.
 pub fn refusal_response(status: &Status) -> Response<Body> {
     let mut response = status_response(status);
     *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;

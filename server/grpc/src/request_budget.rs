@@ -1,15 +1,23 @@
 //! Limits the memory of the requests on all client connections of a process.
 //!
-//! Guarantees: the bytes of a request count from their arrival until they are freed, unless it is
-//! small and complete. A message of any size is admitted in its turn. Connections on which no
-//! request was served can use only half of the memory for messages and buffers.
-//! `docs/decisions/0091-request-budget.md` gives the reasons.
+//! A member or proxy has one [`RequestBudget`], and each connection has a [`ConnectionBudget`] as
+//! its handle. The `Meter` of a connection estimates the bytes that hyper holds for it. The
+//! `Ledger` of the budget adds up all connections, and decides who waits and who loses its memory.
 //!
-//! | part | what counts | when it is used up |
-//! |---|---|---|
-//! | admitted | large messages, with their whole length | further ones wait, and stalled ones are reset |
-//! | waiting | the windows that HTTP/2 has granted to messages that wait | some of these messages are refused |
-//! | buffered | unread data, long headers, small incomplete messages | connections are not read, and stalled ones are closed |
+//! Guarantees: the bytes of a request count from their arrival until they are freed, unless the
+//! request is small and complete. A message of any size is admitted in its turn. A connection is
+//! called served once a request for keys has succeeded on it; the other connections can use only
+//! half of the memory for messages and buffers. `docs/decisions/0091-request-budget.md` gives the
+//! reasons.
+//!
+//! The budget has three equal parts:
+//!
+//! - **Admitted:** large messages count with their whole length. When this part is used up,
+//!   further messages wait, and stalled ones are reset.
+//! - **Waiting:** messages that wait count with the windows that HTTP/2 has granted to them. When
+//!   this part is used up, some of these messages are refused.
+//! - **Buffered:** unread data, long headers and small incomplete messages count. When this part
+//!   is used up, connections are not read, and stalled ones are closed.
 
 mod charge;
 mod ledger;
@@ -39,7 +47,7 @@ pub use reservation::{Reservation, WhileWaiting};
 /// Maximum size of a message that needs no [`Reservation`]: the payload of one frame of HTTP/2.
 pub const MAX_SMALL_BYTES: usize = 16 << 10;
 
-/// The data that a client may send over HTTP/2 before it is read.
+/// The flow-control windows of HTTP/2: how much a client may send before the server reads it.
 #[derive(Clone, Copy, Debug)]
 pub struct Windows {
     pub stream_bytes: usize,
@@ -55,8 +63,8 @@ pub struct RequestBudget {
 
 impl RequestBudget {
     pub fn new(bytes: usize, windows: Windows) -> Arc<Self> {
-        // The rest of a connection's window is for its admitted messages, which could otherwise
-        // never be completed.
+        // Waiting messages may use three quarters of a connection's window. The rest is for its
+        // admitted messages, which could otherwise never be completed.
         let max_connection_waiting = windows.connection_bytes / 4 * 3;
         Arc::new(Self {
             ledger: Mutex::new(Ledger::new(bytes, max_connection_waiting, Instant::now())),
@@ -84,6 +92,7 @@ impl Collect for RequestBudget {
     fn collect_metrics(&self, scrape: &mut Scrape) {
         let ledger = self.ledger.lock();
         let counters = ledger.counters();
+
         let actions = [
             (["delayed"], counters.delayed),
             (["reset"], counters.reset),
@@ -98,10 +107,12 @@ impl Collect for RequestBudget {
     }
 }
 
-/// What the ledger and a connection tell each other.
+/// The flags that a connection shares with the ledger.
 struct Client {
     id: u64,
+    /// Whether a request for keys has succeeded. The connection sets this.
     is_served: AtomicBool,
+    /// Whether the connection must be closed. The ledger sets this, and notifies `closing`.
     must_close: AtomicBool,
     closing: Notify,
 }
@@ -133,38 +144,40 @@ pub struct ConnectionBudget(Arc<Connection>);
 struct Connection {
     budget: Arc<RequestBudget>,
     client: Arc<Client>,
-    /// Is locked before the ledger, if both are.
+    /// If both the meter and the ledger are locked, the meter is locked first.
     meter: Mutex<Meter>,
 }
 
 impl ConnectionBudget {
-    /// Records that the client has read or written keys, which a client without permissions cannot
-    /// do.
+    /// Records that the client has read or written keys. A client without permissions cannot do
+    /// that, so the budget prefers this connection from now on.
     #[inline]
     pub fn mark_served(&self) {
         self.0.client.is_served.store(true, Relaxed);
     }
 
     /// Resolves when the connection must be closed, because it makes no progress and others need
-    /// its memory. Logs that with the address of the client.
+    /// its memory. Logs a warning then, with `remote` as the address of the client.
     pub async fn wait_evicted(&self, remote: Option<SocketAddr>) {
         let client = &self.0.client;
         let closing = pin!(client.closing.notified());
         if !client.must_close() {
             closing.await;
         }
+
         tracing::warn!(
             remote_addr = remote.map(tracing::field::display),
             "the requests of a client hold memory without progress; closed its connection"
         );
     }
 
-    /// Records that the connection has delivered a whole message of another protocol than HTTP.
+    /// Records that a connection which was upgraded to WebSocket has delivered a whole message, so
+    /// that its bytes no longer count as unread.
     pub fn mark_consumed(&self) {
         self.update(Meter::consume_all);
     }
 
-    /// Changes the meter, and tells the ledger if the difference matters.
+    /// Changes the meter, and tells the ledger if the buffered bytes have changed enough.
     #[inline]
     fn update<T>(&self, change: impl FnOnce(&mut Meter) -> T) -> T {
         let mut meter = self.0.meter.lock();

@@ -1,4 +1,7 @@
-//! The messages of a request, whether it uses gRPC or was converted, and their decoding.
+//! The messages that a handler receives from its client, and the functions that decode them.
+//!
+//! A [`RequestStream`] reads either the body of a gRPC request, or messages that the JSON gateway
+//! has converted. So the handlers do not depend on the protocol.
 
 use std::fmt::Display;
 use std::future::poll_fn;
@@ -44,6 +47,7 @@ impl RequestStream {
         }
     }
 
+    /// Counts each received message in `counters`.
     #[inline]
     pub fn with_metrics(self, counters: Arc<MethodCounters>) -> Self {
         Self {
@@ -52,7 +56,8 @@ impl RequestStream {
         }
     }
 
-    /// Returns messages that were converted from another format, and counts them.
+    /// Creates a stream of messages that were converted from another format. Each is counted in
+    /// `counters`.
     pub fn from_messages(
         messages: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
         counters: Arc<MethodCounters>,
@@ -63,7 +68,7 @@ impl RequestStream {
         }
     }
 
-    /// Returns the single message of a unary request. Also waits for the end of the client's
+    /// Returns the only message of a request. For gRPC, this also waits for the end of the client's
     /// stream.
     pub async fn single_message(&mut self) -> Result<Bytes, Status> {
         let message = match &mut self.source {
@@ -101,7 +106,8 @@ impl RequestStream {
     }
 }
 
-/// Decodes a request. Its `bytes` fields share the buffer of the message.
+/// Decodes a request, unless it is nested too deeply. Its `bytes` fields share the buffer of the
+/// message.
 pub fn decode<T: Message + Default + Described>(message: Bytes) -> Result<T, Status> {
     let decode_error = |error: &dyn Display| {
         let text = format!("grpc: error unmarshalling request: {error}");

@@ -1,4 +1,8 @@
-//! A stream of responses that a single future writes.
+//! Carries the responses of a streaming method to its connection.
+//!
+//! The handler of the method writes to a [`ResponseSink`]. The [`StreamBody`] owns the handler's
+//! future, and polls it whenever the connection asks for more data. So a stream needs no task of
+//! its own.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -16,8 +20,8 @@ use crate::message::{EncodedMessage, MessageChunks};
 use crate::status::Status;
 use crate::wake_flag::WakeFlag;
 
-/// Small messages that are available together are sent in one frame of HTTP/2 with this maximum
-/// payload. A frame costs more than a small message, for the client too.
+/// Small messages that are available together are sent in one frame of HTTP/2, whose payload has at
+/// most this size. A frame costs more than a small message, for the client too.
 const MAX_JOINED_BYTES: usize = 16 << 10;
 
 /// Capacity of the queue of an idle stream.
@@ -56,7 +60,7 @@ impl MessageQueue {
         Some(message)
     }
 
-    /// Most streams are idle most of the time.
+    /// Shrinks an empty queue, because most streams are idle most of the time.
     fn release_memory(&mut self) {
         if self.messages.is_empty() {
             self.messages.shrink_to(MAX_REUSED_CAPACITY);
@@ -68,22 +72,26 @@ impl MessageQueue {
         self.bytes >= MAX_JOINED_BYTES
     }
 
-    /// Returns `first` together with the next messages, as far as all of them are small.
+    /// Joins `first` and the small messages at the front of the queue into one buffer. A large
+    /// `first` is returned alone.
     fn join_small(&mut self, first: EncodedMessage) -> EncodedMessage {
         let is_small = |message: &&EncodedMessage| message.is_small(MAX_JOINED_BYTES);
         let count = self.messages.iter().take_while(is_small).count();
         if count == 0 || !first.is_small(MAX_JOINED_BYTES) {
             return first;
         }
+
         let joining = self.messages.iter().take(count);
         let bytes: usize = joining.map(EncodedMessage::len).sum();
         self.bytes -= bytes;
+
         let mut joined = Vec::with_capacity(first.len() + bytes + (count + 1) * PREFIX_BYTES);
         for message in std::iter::once(first).chain(self.messages.drain(..count)) {
             for chunk in message.into_chunks() {
                 joined.extend_from_slice(&chunk);
             }
         }
+
         self.release_memory();
         EncodedMessage::from_framed(joined.into())
     }
@@ -101,9 +109,10 @@ impl ResponseSink {
         self.wait_until(|queue| queue.messages.is_empty()).await;
     }
 
-    /// Sends a message together with others that follow it immediately. Waits only if they do not
-    /// fit into one frame, and creates the message afterwards: a slow client must not need the
-    /// memory of two large ones.
+    /// Queues a message, so that it can be sent together with others that follow it immediately.
+    ///
+    /// This waits only if the queued messages already fill a frame. `create` is called after that
+    /// wait, so that a slow client does not need the memory of two large messages.
     pub async fn feed(&mut self, create: impl FnOnce() -> EncodedMessage) {
         self.wait_until(|queue| !queue.is_full()).await;
         self.push(create()).await;
@@ -137,16 +146,20 @@ impl ResponseSink {
     }
 }
 
-/// The future that writes a stream, and its current messages.
+/// The reading end of a stream of responses. It owns the future that writes them.
 pub struct StreamBody {
     future: Pin<Box<dyn Future<Output = Result<(), Status>> + Send>>,
+    /// Whether `future` must be polled.
     woken: WakeFlag,
     queue: Arc<Mutex<MessageQueue>>,
+    /// The rest of the message that is being sent.
     chunks: MessageChunks,
+    /// The result of `future`, while messages before it are still unsent.
     ended: Option<Result<(), Status>>,
 }
 
 impl StreamBody {
+    /// Calls `write` with a new sink, and keeps the future that it returns.
     pub fn new<F, W>(counters: Arc<MethodCounters>, encoding: Encoding, write: W) -> Self
     where
         W: FnOnce(ResponseSink) -> F,
@@ -181,7 +194,7 @@ impl StreamBody {
         Ok(())
     }
 
-    /// Returns the next chunk of the messages, or the result of the stream.
+    /// Returns the next chunk of the messages. At the end, `Err` has the result of the method.
     pub(crate) fn poll_chunk(
         &mut self,
         context: &mut Context<'_>,
@@ -197,7 +210,8 @@ impl StreamBody {
         }
     }
 
-    /// Returns the next message, or the result of the stream.
+    /// Returns the next message. At the end, `Err` has the result of the method, which can be a
+    /// success.
     pub fn poll_message(
         &mut self,
         context: &mut Context<'_>,
@@ -206,16 +220,20 @@ impl StreamBody {
         if let Some(message) = queue.pop() {
             return Poll::Ready(Ok(message));
         }
+
+        // The queue is empty. A method that has waited for that can continue.
         if std::mem::take(&mut queue.has_waiter) {
             self.woken.set();
         }
         drop(queue);
+
         let poll = |context: &mut Context<'_>| self.future.as_mut().poll(context);
         if self.ended.is_none()
             && let Poll::Ready(result) = self.woken.poll_if_set(context, poll)
         {
             self.ended = Some(result);
         }
+
         match self.queue.lock().pop() {
             Some(message) => Poll::Ready(Ok(message)),
             None => match self.ended.take() {

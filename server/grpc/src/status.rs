@@ -1,4 +1,6 @@
-//! The status of a failed call, and the headers in which a status is sent.
+//! The status of a failed gRPC call, and the headers in which a status is sent. Every error of the
+//! client API ends as a [`Status`], in the trailers of its response or in the headers of a response
+//! without a message.
 
 use std::borrow::Cow;
 
@@ -20,9 +22,9 @@ pub struct Status {
 impl Status {
     /// The client has cancelled the call or has disconnected.
     pub const CANCELED: Self = Self::new(Code::Canceled, "context canceled");
-    /// The budget for requests is used up. Clients know this text from etcd, and the next one.
+    /// The budget for requests is used up. Clients know this text from etcd.
     pub const OVER_BUDGET: Self = Self::new(Code::Unknown, "etcdserver: too many requests");
-    /// A message has not arrived completely in time.
+    /// A message has not arrived completely in time. Clients know this text from etcd, too.
     pub const RECEIVE_TIMEOUT: Self = Self::new(Code::Unavailable, "etcdserver: request timed out");
 
     pub const fn new(code: Code, text: &'static str) -> Self {
@@ -31,7 +33,7 @@ impl Status {
     }
 
     /// Creates a status with details. A long text is cut, because it can repeat a part of a
-    /// request, and waits for a client that may never read it.
+    /// request, and stays in memory for a client that may never read it.
     pub fn with_text(code: Code, mut text: String) -> Self {
         if text.len() > MAX_TEXT_BYTES {
             text = format!("{}...", &text[..text.floor_char_boundary(MAX_TEXT_BYTES)]);
@@ -71,7 +73,7 @@ pub(crate) fn put_status(headers: &mut HeaderMap, status: &Status) {
     }
 }
 
-/// Percent-encodes everything except printable ASCII, and `%` itself, as the protocol requires.
+/// Percent-encodes `%` and each byte that is not printable ASCII, as the protocol requires.
 fn message_value(text: &str) -> HeaderValue {
     let mut encoded = String::with_capacity(text.len());
     for byte in text.bytes() {

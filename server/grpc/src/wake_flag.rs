@@ -1,4 +1,7 @@
 //! Skips the polls of a future that shares its task with others and has not been woken itself.
+//!
+//! A client connection, its requests and its streams all run in one task, and a wake-up of any of
+//! them polls that task. The connection and each stream use a [`WakeFlag`] to avoid needless work.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::AcqRel};
@@ -6,7 +9,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use futures::task::AtomicWaker;
 
-/// Records whether one future has been woken. A new flag is set.
+/// Records whether one future has been woken. A new flag is set, so that the first poll happens.
 pub struct WakeFlag {
     shared: Arc<FlagWaker>,
     waker: Waker,
@@ -42,14 +45,14 @@ impl Default for WakeFlag {
 
 impl WakeFlag {
     /// Sets the flag without waking the task. The caller must make sure that [`Self::poll_if_set`]
-    /// follows.
+    /// is called afterwards.
     #[inline]
     pub fn set(&self) {
         self.shared.is_set.swap(true, AcqRel);
     }
 
-    /// Clears the flag and calls `poll` if it was set. The waker that `poll` gets sets it again,
-    /// and wakes the task.
+    /// If the flag is set, clears it and calls `poll`. The waker that `poll` gets sets the flag
+    /// again, and wakes the task.
     #[inline]
     pub fn poll_if_set<T>(
         &self,

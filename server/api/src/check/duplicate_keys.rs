@@ -1,9 +1,10 @@
-//! Checks that a transaction does not write a key twice.
+//! Checks that a transaction does not write a key twice. This is the last step of the validation of
+//! a transaction, and runs once for each of its two branches.
 //!
-//! Follows `checkIntervals` in `server/etcdserver/api/v3rpc/key.go`, including the order of the
-//! checks. Only one branch of a nested transaction is executed, so both can write the same key. The
-//! deletions of a nested transaction count for the operations after it, but not for those before
-//! it.
+//! The module follows `checkIntervals` in `server/etcdserver/api/v3rpc/key.go`, including the order
+//! of the checks. Only one branch of a nested transaction is executed, so both of its branches may
+//! write the same key. The deletions of a nested transaction are not compared with the puts of the
+//! nested transactions before it.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -12,7 +13,8 @@ use metastore_proto::etcdserverpb::{DeleteRangeRequest, RequestOp};
 
 use crate::error::{self, RpcError};
 
-/// Up to this number, puts are compared in pairs instead of building a set.
+/// In a branch with at most this many operations, the puts are compared in pairs, and no set is
+/// built.
 const MAX_PAIRWISE_PUTS: usize = 8;
 
 /// Rejects a branch that puts a key twice, or puts a key that it deletes.
@@ -23,6 +25,7 @@ pub(super) fn check_branch(operations: &[RequestOp]) -> Result<(), RpcError> {
     writes(operations).map(|_| ())
 }
 
+/// Returns whether a branch is short, and has only ranges and puts.
 fn is_simple(operations: &[RequestOp]) -> bool {
     let plain = |operation: &RequestOp| {
         matches!(
@@ -59,6 +62,7 @@ struct Writes<'a> {
     deletes: Deletes<'a>,
 }
 
+/// Collects the writes of a branch, and rejects the branch at the first conflict between them.
 fn writes(operations: &[RequestOp]) -> Result<Writes<'_>, RpcError> {
     let mut all = Writes::default();
     for operation in operations {
@@ -66,6 +70,7 @@ fn writes(operations: &[RequestOp]) -> Result<Writes<'_>, RpcError> {
             all.deletes.add(delete);
         }
     }
+
     for operation in operations {
         let Some(Request::RequestTxn(nested)) = &operation.request else {
             continue;
@@ -76,6 +81,7 @@ fn writes(operations: &[RequestOp]) -> Result<Writes<'_>, RpcError> {
             all.put(key)?;
         }
         for &key in &failure.puts {
+            // Only one of the two branches is executed, so both may put the same key.
             if success.puts.contains(key) {
                 continue;
             }
@@ -84,6 +90,7 @@ fn writes(operations: &[RequestOp]) -> Result<Writes<'_>, RpcError> {
         all.deletes.merge(success.deletes);
         all.deletes.merge(failure.deletes);
     }
+
     for operation in operations {
         if let Some(key) = put_key(operation) {
             all.put(key)?;
@@ -93,6 +100,7 @@ fn writes(operations: &[RequestOp]) -> Result<Writes<'_>, RpcError> {
 }
 
 impl<'a> Writes<'a> {
+    /// Adds a put. Fails if the key is already put or deleted.
     fn put(&mut self, key: &'a [u8]) -> Result<(), RpcError> {
         if self.deletes.contains(key) || !self.puts.insert(key) {
             return Err(error::DUPLICATE_KEY);
@@ -101,10 +109,12 @@ impl<'a> Writes<'a> {
     }
 }
 
-/// The deleted keys: single ones, and ranges as disjoint intervals `begin -> end`.
+/// The keys that a branch deletes.
 #[derive(Default)]
 struct Deletes<'a> {
+    /// The keys that are deleted one by one.
     keys: HashSet<&'a [u8]>,
+    /// The deleted ranges as disjoint intervals. The map leads from the start of each to its end.
     ranges: BTreeMap<&'a [u8], &'a [u8]>,
 }
 
@@ -117,12 +127,15 @@ impl<'a> Deletes<'a> {
         }
     }
 
-    /// If the end is not greater than the start, the range is empty. etcd treats "\0", which stands
-    /// for no upper bound, as such an end too.
+    /// Adds a range, and merges it with the ranges that it touches.
+    ///
+    /// A range whose end is not greater than its start is empty. In this check etcd also takes the
+    /// end "\0" literally, although it stands for "no upper bound".
     fn add_range(&mut self, begin: &'a [u8], end: &'a [u8]) {
         if begin >= end {
             return;
         }
+
         let mut begin = begin;
         let mut end = end;
         if let Some((&previous_start, &previous_end)) = self.ranges.range(..=begin).next_back()
@@ -131,6 +144,7 @@ impl<'a> Deletes<'a> {
             begin = previous_start;
             end = end.max(previous_end);
         }
+
         while let Some((&next, &next_end)) = self.ranges.range(begin..=end).next() {
             end = end.max(next_end);
             self.ranges.remove(next);

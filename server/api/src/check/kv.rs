@@ -1,4 +1,5 @@
-//! Validates requests of the KV service except transactions.
+//! Validates the ranges, puts and deletions of the KV service, whether they are requests of their
+//! own or operations of a transaction. The names in parentheses are those of etcd's functions.
 
 use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use metastore_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
@@ -22,12 +23,14 @@ pub(crate) fn range(request: &RangeRequest) -> Result<(), RpcError> {
 /// (`checkRangeStreamRequest`).
 pub(crate) fn range_stream(request: &RangeRequest) -> Result<(), RpcError> {
     range(request)?;
+
     let unsorted = request.sort_order == SortOrder::None as i32;
     let by_key = request.sort_target == SortTarget::Key as i32
         && request.sort_order == SortOrder::Ascend as i32;
     if !unsorted && !by_key {
         return Err(error::RANGE_STREAM_SORT);
     }
+
     let filters = [
         request.min_mod_revision,
         request.max_mod_revision,
@@ -40,8 +43,8 @@ pub(crate) fn range_stream(request: &RangeRequest) -> Result<(), RpcError> {
     Ok(())
 }
 
-/// Rejects a put without a key, and one that has a value or lease although it keeps the current one
-/// (`checkPutRequest`).
+/// Rejects a put without a key. Also rejects a put that has a value or a lease although it asks to
+/// keep the current one (`checkPutRequest`).
 pub(crate) fn put(request: &PutRequest) -> Result<(), RpcError> {
     if request.key.is_empty() {
         return Err(error::EMPTY_KEY);

@@ -1,14 +1,15 @@
-//! Limits the size of requests.
+//! Derives two limits from `--max-request-bytes`, as etcd does: one for each gRPC message that is
+//! received, and one for each write that is proposed to raft.
 
 use prost::encoding::encoded_len_varint;
 
 use crate::error::{self, RpcError};
 
-/// The size that a gRPC message can have in addition to `--max-request-bytes` (`grpcOverheadBytes`
-/// in etcd's configuration).
+/// The number of bytes by which a gRPC message may exceed `--max-request-bytes`
+/// (`grpcOverheadBytes` in etcd's configuration).
 const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 
-/// etcd measures a proposal with its envelope, which adds an id (at most 14 bytes).
+/// etcd measures a proposal together with its envelope, which adds an id of at most this size.
 const ENVELOPE_BYTES: usize = 14;
 
 /// Returns the maximum size of a gRPC message.

@@ -1,4 +1,5 @@
-//! Validates transactions, including nested ones.
+//! Validates transactions, including nested ones. The KV service calls [`encoded_txn`] before it
+//! decodes a transaction, and [`txn`] afterwards.
 
 use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::etcdserverpb::{RequestOp, TxnRequest};
@@ -7,19 +8,23 @@ use metastore_proto::nesting::count_messages;
 use super::{duplicate_keys, kv};
 use crate::error::{self, RpcError};
 
-/// How many messages a transaction can contain at all levels, for each operation that is allowed.
-/// Each operation contains two.
+/// For each operation that `--max-txn-ops` allows, a transaction may contain this many protobuf
+/// messages, counted over all levels of nesting. An operation consists of two messages.
 const MESSAGES_PER_OP: usize = 100;
-/// Messages of this average size can be more numerous: nested transactions can have far more
-/// operations than a list, and these do not need much more memory when they are decoded.
+/// A transaction may contain more messages than that if they have at least this size on average.
+/// Nested transactions can have far more operations than a flat list, and messages of this size do
+/// not need much more memory when they are decoded.
 const USUAL_MESSAGE_BYTES: usize = 8;
 
-/// Rejects an encoded transaction with far too many operations. An operation can have two bytes,
-/// and needs a hundred times as much when it is decoded.
+/// Rejects an encoded transaction with far too many operations, before it is decoded. An encoded
+/// operation can be as short as two bytes, and needs a hundred times as much memory when it is
+/// decoded.
 pub(crate) fn encoded_txn(message: &[u8], max_ops: usize) -> Result<(), RpcError> {
     let max_messages = max_ops
         .saturating_mul(MESSAGES_PER_OP)
         .max(message.len() / USUAL_MESSAGE_BYTES);
+
+    // Each message has at least two bytes, so those of a short transaction need not be counted.
     if message.len() / 2 > max_messages && count_messages::<TxnRequest>(message) > max_messages {
         return Err(error::TOO_MANY_OPS);
     }
@@ -29,13 +34,15 @@ pub(crate) fn encoded_txn(message: &[u8], max_ops: usize) -> Result<(), RpcError
 /// Rejects a transaction that is invalid, too large, or writes a key twice (`checkTxnRequest`,
 /// `checkIntervals`).
 ///
-/// `max_ops` limits the longest of compares, success and failure, summed over the nesting levels.
+/// The size of a transaction is the length of the longest of its three lists: compares, success and
+/// failure. `max_ops` limits the sum of the sizes along each path of nested transactions.
 pub(crate) fn txn(request: &TxnRequest, max_ops: usize) -> Result<(), RpcError> {
     check_shape(request, max_ops)?;
     duplicate_keys::check_branch(&request.success)?;
     duplicate_keys::check_branch(&request.failure)
 }
 
+/// Checks the number of operations, and each single compare and operation.
 fn check_shape(request: &TxnRequest, max_ops: usize) -> Result<(), RpcError> {
     let longest = request
         .compare
@@ -45,6 +52,7 @@ fn check_shape(request: &TxnRequest, max_ops: usize) -> Result<(), RpcError> {
     let Some(remaining_ops) = max_ops.checked_sub(longest) else {
         return Err(error::TOO_MANY_OPS);
     };
+
     if request.compare.iter().any(|compare| compare.key.is_empty()) {
         return Err(error::EMPTY_KEY);
     }

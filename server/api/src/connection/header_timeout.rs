@@ -1,5 +1,8 @@
-//! The timeout for the headers of an HTTP/1.1 request. It counts from the first byte of a request,
-//! so that clients may keep idle connections open, as with etcd.
+//! The timeout for the headers of an HTTP/1.1 request on the client port.
+//!
+//! hyper starts its timeout as soon as a connection waits for a request. Each connection therefore
+//! gives hyper a [`HeaderTimer`], which counts only from the first byte of a request. So clients
+//! may keep idle connections open, as with etcd.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,14 +15,15 @@ use hyper::rt::{Sleep, Timer};
 /// Timeout for the headers of an HTTP/1.1 request, as in etcd.
 pub(crate) const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Starts the timeout of each request. The connection reports the data that it receives.
+/// The timer with which hyper starts the timeout of each request.
 #[derive(Clone, Default)]
 pub(crate) struct HeaderTimer {
+    /// Whether data has arrived since the connection began to wait for the current request.
     has_received: Arc<AtomicBool>,
 }
 
 impl HeaderTimer {
-    /// Must be called after data was received.
+    /// Records that data has arrived. The connection must call this after each read.
     pub(crate) fn received(&self) {
         self.has_received.store(true, Relaxed);
     }
@@ -30,7 +34,7 @@ impl Timer for HeaderTimer {
         self.sleep_until(Instant::now() + duration)
     }
 
-    /// Called when the connection starts to wait for a request.
+    /// hyper calls this when the connection starts to wait for a request.
     fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
         self.has_received.store(false, Relaxed);
         Box::pin(HeaderTimeout {
@@ -41,7 +45,8 @@ impl Timer for HeaderTimer {
     }
 }
 
-/// Resolves between one and two periods after the first byte.
+/// A future that checks once in each period of [`HEADER_READ_TIMEOUT`] whether a request has begun.
+/// It resolves between one and two periods after the first byte.
 struct HeaderTimeout {
     sleep: Pin<Box<tokio::time::Sleep>>,
     has_received: Arc<AtomicBool>,

@@ -1,8 +1,8 @@
-//! The timer for the keepalive pings of HTTP/2.
+//! The timer that each client connection gives to hyper for the keepalive pings of HTTP/2.
 //!
-//! A ping to a slow client waits behind the responses, and hyper would close the connection without
-//! its acknowledgement. As in grpc-go, any data shows that the client is alive: it restarts the
-//! current wait.
+//! A ping to a slow client waits behind the responses. With an ordinary timer, hyper would close
+//! the connection because the ping is not acknowledged in time. As in grpc-go, any data from the
+//! client shows that it is alive: with this timer, such data restarts the current wait.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ impl KeepaliveTimer {
         Self { last_read }
     }
 
-    /// Must be called after data was received.
+    /// Records that data has arrived. The connection must call this after each read.
     pub(crate) fn received(&self) {
         *self.last_read.lock() = Instant::now();
     }
@@ -48,7 +48,7 @@ impl Timer for KeepaliveTimer {
     }
 }
 
-/// Resolves when nothing has been received for `duration`.
+/// A future that resolves when nothing has been received for `duration`.
 struct Silence {
     sleep: Pin<Box<tokio::time::Sleep>>,
     duration: Duration,

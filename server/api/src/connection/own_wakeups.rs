@@ -1,8 +1,10 @@
 //! Polls a future again at once if it is woken while it runs.
 //!
-//! A connection and its requests share a task, and wake each other with every response. tokio
-//! schedules a task that was woken while it ran like one that yields, and wakes a sleeping thread
-//! for it. Guarantees: no wake-up is lost, and other tasks run after at most [`MAX_POLLS`] polls.
+//! A connection and its requests share a task, and wake each other with every response. If a task
+//! is woken while it runs, tokio schedules it like a task that yields, and wakes a sleeping thread
+//! for it. The executor of a connection avoids that cost with [`handle_own_wakeups`].
+//!
+//! Guarantees: no wake-up is lost, and other tasks run after at most [`MAX_POLLS`] polls.
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
@@ -22,7 +24,8 @@ const RUNNING: u8 = 1;
 /// State of a future that must be polled again.
 const WOKEN: u8 = 2;
 
-/// The waker of the future. It wakes the task only if the future waits.
+/// The waker that the future gets. It wakes the task only if the future is in the state
+/// [`WAITING`].
 #[derive(Default)]
 struct FutureWaker {
     state: AtomicU8,
@@ -41,21 +44,27 @@ impl Wake for FutureWaker {
     }
 }
 
-/// Runs `future`, and handles its wake-ups without the scheduler while it runs.
+/// Runs `future`. A wake-up that arrives during a poll causes another poll at once, without the
+/// scheduler.
 pub(super) fn handle_own_wakeups<F: Future + Unpin>(
     mut future: F,
 ) -> impl Future<Output = F::Output> {
     let shared = Arc::<FutureWaker>::default();
     let waker = Waker::from(shared.clone());
+
     poll_fn(move |context| {
         shared.task.register(context.waker());
+
         for _ in 0..MAX_POLLS {
             shared.state.swap(RUNNING, AcqRel);
             let polled = Pin::new(&mut future).poll(&mut Context::from_waker(&waker));
+            // The state is still `RUNNING` if no wake-up has arrived during the poll.
             if polled.is_ready() || shared.state.swap(WAITING, AcqRel) == RUNNING {
                 return polled;
             }
         }
+
+        // The future still has work, but other tasks get their turn first.
         context.waker().wake_by_ref();
         Poll::Pending
     })

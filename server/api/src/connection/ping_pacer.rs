@@ -1,10 +1,15 @@
 //! Delays the acknowledgements of the pings with which grpc-go measures a connection.
 //!
-//! That client sends a ping whenever it receives data and has none outstanding. So each watch event
-//! would cost both sides another wake-up, read and write. The measurement only matters if the data
-//! can fill the client's window. Guarantees: an acknowledgement waits for at most [`INTERVAL`], and
-//! not at all if [`BULK_BYTES`] were sent since the previous one. All other frames pass unchanged,
-//! including those for keepalive pings.
+//! A grpc-go client sends a ping whenever it receives data and has no ping outstanding. So each
+//! watch event would cost both sides another wake-up, read and write. The client uses the
+//! measurement to enlarge its window, which only matters if the data can fill that window.
+//!
+//! [`PingPacer`] wraps the byte stream of each client connection, directly below hyper, and
+//! recognizes the acknowledgements among the bytes that hyper writes.
+//!
+//! Guarantees: an acknowledgement waits for at most [`INTERVAL`], and not at all if [`BULK_BYTES`]
+//! were sent since the previous one. All other frames pass unchanged, including those for keepalive
+//! pings.
 
 use std::io::{ErrorKind, IoSlice, Result};
 use std::pin::Pin;
@@ -16,10 +21,10 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 /// Minimum time between two acknowledgements on a connection with little data.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// Half of the client's initial window. It enlarges the window if two thirds arrive within one
-/// measurement.
+/// Half of the client's initial window. The client enlarges its window if two thirds of it arrive
+/// within one measurement.
 const BULK_BYTES: usize = 32 << 10;
-/// The frame that acknowledges such a ping (`bdpPing` in grpc-go's
+/// The frame that acknowledges a measuring ping (`bdpPing` in grpc-go's
 /// `internal/transport/bdp_estimator.go`).
 const ACK: &[u8] = &[0, 0, 8, 6, 1, 0, 0, 0, 0, 2, 4, 16, 16, 9, 14, 7, 7];
 
@@ -30,13 +35,15 @@ const CONTINUATION: u8 = 9;
 /// The flag of the last frame of a header block.
 const END_HEADERS: u8 = 4;
 
-/// The position of a byte stream among the frames of HTTP/2.
+/// Follows the frames of HTTP/2 in the written bytes, to find the places at which an
+/// acknowledgement may be inserted.
 #[derive(Default)]
 struct FramePosition {
+    /// The head of the next frame, of which `head_len` bytes were written so far.
     head: [u8; FRAME_HEAD_BYTES],
     head_len: usize,
     remaining_payload: usize,
-    /// No other frame may interrupt a header block.
+    /// Whether a header block is unfinished. No other frame may interrupt such a block.
     is_in_header_block: bool,
     /// Whether the stream is HTTP/1.1, whose first bytes are no known frame.
     is_other_protocol: bool,
@@ -50,6 +57,7 @@ impl FramePosition {
             && !self.is_other_protocol
     }
 
+    /// Moves the position past `bytes`, which can begin and end anywhere in a frame.
     fn advance(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() && !self.is_other_protocol {
             if self.remaining_payload > 0 {
@@ -80,16 +88,19 @@ impl FramePosition {
     }
 }
 
-/// The stream of a connection. Its task must flush it whenever it is woken, as h2 does.
+/// The byte stream of a connection, with delayed acknowledgements. The task of the connection must
+/// flush the stream whenever the task is woken, as h2 does: the flush sends an acknowledgement that
+/// is due.
 pub(crate) struct PingPacer<S> {
     stream: S,
     position: FramePosition,
-    /// The time until which the next acknowledgement waits, and the bytes since the previous one.
+    /// The time until which the next acknowledgement waits.
     next_ack: Instant,
+    /// The number of bytes that were sent since the previous acknowledgement.
     sent_bytes: usize,
-    /// Exists while an acknowledgement waits.
+    /// The timer of an acknowledgement that is being delayed.
     delay: Option<Pin<Box<Sleep>>>,
-    /// The part of a delayed acknowledgement that must be written next.
+    /// The part of a released acknowledgement that must be written next.
     unwritten: &'static [u8],
 }
 
@@ -105,9 +116,12 @@ impl<S: AsyncWrite + Unpin> PingPacer<S> {
         }
     }
 
+    /// Ends the delay. The acknowledgement is written before any further bytes.
     fn release_ack(&mut self) {
         self.next_ack = Instant::now() + INTERVAL;
-        (self.sent_bytes, self.delay, self.unwritten) = (0, None, ACK);
+        self.sent_bytes = 0;
+        self.delay = None;
+        self.unwritten = ACK;
     }
 
     fn poll_write_ack(&mut self, context: &mut Context<'_>) -> Poll<Result<()>> {
@@ -130,14 +144,15 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for PingPacer<S> {
         self.poll_write_vectored(context, &[IoSlice::new(bytes)])
     }
 
-    /// h2 puts an acknowledgement before the other frames of a write. One that follows them is not
-    /// delayed.
+    /// Only an acknowledgement at the start of a write is delayed, which is where h2 puts it. An
+    /// acknowledgement that follows other frames passes unchanged.
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<Result<usize>> {
         ready!(self.poll_write_ack(context))?;
+
         if self.delay.is_none()
             && self.position.is_between_frames()
             && slices.first().is_some_and(|first| first.starts_with(ACK))
@@ -147,8 +162,10 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for PingPacer<S> {
             } else {
                 self.release_ack();
             }
+            // The caller takes the acknowledgement for written, but this stream sends it later.
             return Poll::Ready(Ok(ACK.len()));
         }
+
         let written = ready!(Pin::new(&mut self.stream).poll_write_vectored(context, slices))?;
         self.sent_bytes = self.sent_bytes.saturating_add(written);
         let mut remaining = written;
@@ -172,6 +189,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for PingPacer<S> {
         {
             pacer.release_ack();
         }
+
         ready!(pacer.poll_write_ack(context))?;
         Pin::new(&mut pacer.stream).poll_flush(context)
     }

@@ -1,7 +1,10 @@
-//! A byte stream that reads more than its caller asks for while a client sends much data.
+//! A byte stream that reads more than its caller asks for while a client sends much data. It wraps
+//! the socket of each client connection, below TLS.
 //!
-//! rustls reads 4 KiB at a time, and h2 at most 8 KiB, which is a system call for about each
-//! request of Kubernetes. Guarantees: the buffer exists only while it has unread data.
+//! rustls reads 4 KiB at a time, and h2 at most 8 KiB. Without this stream, about each request of
+//! Kubernetes would cost a system call of its own.
+//!
+//! Guarantees: the buffer exists only while it has unread data.
 
 use std::io::{IoSlice, Result};
 use std::pin::Pin;
@@ -11,13 +14,13 @@ use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::io::poll_read_buf;
 
-/// The largest size that the allocator caches for each thread.
+/// The size of the buffer, which is the largest size that the allocator caches for each thread.
 const BUFFER_BYTES: usize = 32 << 10;
 
 pub(crate) struct ReadAhead<S> {
     stream: S,
     unread: BytesMut,
-    /// Whether the last read has filled its buffer.
+    /// Whether the last read has filled its buffer, so that more data is probably waiting.
     expects_more: bool,
 }
 
@@ -42,21 +45,26 @@ impl<S: AsyncRead + Unpin> AsyncRead for ReadAhead<S> {
             unread,
             expects_more,
         } = self.get_mut();
+
         if unread.is_empty() {
+            // As long as the client sends little, the data goes directly into the caller's buffer.
             if !std::mem::take(expects_more) {
                 ready!(Pin::new(stream).poll_read(context, buffer))?;
                 *expects_more = buffer.remaining() == 0;
                 return Poll::Ready(Ok(()));
             }
+
             let mut received = BytesMut::with_capacity(BUFFER_BYTES);
             ready!(poll_read_buf(Pin::new(stream), context, &mut received))?;
             *expects_more = received.len() >= BUFFER_BYTES;
             *unread = received;
         }
+
         let count = unread.len().min(buffer.remaining());
         buffer.put_slice(&unread[..count]);
         unread.advance(count);
         if unread.is_empty() {
+            // Replacing the empty buffer frees its memory.
             *unread = BytesMut::new();
         }
         Poll::Ready(Ok(()))

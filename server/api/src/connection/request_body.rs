@@ -1,8 +1,10 @@
 //! The body of a request for an HTTP endpoint or for the JSON gateway.
 //!
-//! Many clients send a whole request before they read. If the connection were closed after an early
-//! response, they would get a broken pipe instead of this response. Guarantees: the unread rest of
-//! a body is received and discarded, for a limited time.
+//! Many clients send a whole request before they read. If the server responded early and closed the
+//! connection, such a client would get a broken pipe instead of the response. So the connection
+//! wraps each such body in a [`RequestBody`] before a handler gets it.
+//!
+//! Guarantees: the unread rest of a body is received and discarded, for a limited time.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -19,19 +21,20 @@ use tokio::time::timeout;
 
 /// Maximum time for discarding the rest of a body.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(60);
-/// Maximum pause of the client during this time.
+/// The discarding also ends if the client sends nothing for this time.
 const DISCARD_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A body whose rest is discarded when it is dropped.
+/// A body that, when it is dropped, spawns a task to discard its unread rest.
 pub(crate) struct RequestBody {
-    /// `None` after its end.
+    /// The wrapped body, or `None` after it has ended or failed.
     body: Option<MeteredBody>,
-    /// False while the client waits for `100 Continue`, which the first read sends.
+    /// Whether the client sends the body. This is false while the client waits for `100 Continue`,
+    /// which hyper sends at the first read of the body.
     is_sending: bool,
 }
 
 impl RequestBody {
-    /// Returns the request with such a body.
+    /// Wraps the body of `request`.
     pub(crate) fn wrap(request: Request<MeteredBody>) -> Request<Self> {
         let is_sending = !request.headers().contains_key(EXPECT);
         request.map(|body| Self {
@@ -53,6 +56,7 @@ impl Body for RequestBody {
         let Some(body) = &mut self.body else {
             return Poll::Ready(None);
         };
+
         let frame = ready!(Pin::new(body).poll_frame(context));
         if !matches!(frame, Some(Ok(_))) {
             self.body = None;

@@ -1,9 +1,11 @@
-//! Executes the requests of a connection in the connection's own task.
+//! Executes the requests of a connection in the connection's own task. Each client connection gives
+//! a [`RequestExecutor`] to hyper, and then runs in [`RequestExecutor::run`].
 //!
 //! Guarantees: a batch of responses needs one wake-up and one write; long responses are written one
-//! by one. When the client disconnects, its requests are cancelled. A request can also be cancelled
-//! while its client prevents it from being polled. Work that takes long must be done elsewhere,
-//! because it would block the connection.
+//! by one. When the client disconnects, its requests are cancelled. With [`cancel_when`], a request
+//! can also be cancelled while its client prevents it from being polled.
+//!
+//! A handler must do long work on another thread, because it would block the whole connection.
 
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
@@ -21,22 +23,27 @@ use parking_lot::Mutex;
 
 use super::own_wakeups::handle_own_wakeups;
 
-/// Responses with this total size are written before the next request is polled. They are still in
-/// the CPU's cache then, and a hundred long responses do not need memory at the same time.
+/// When the unwritten responses reach this total size, they are written before the next request is
+/// polled. They are still in the CPU's cache then, and a hundred long responses do not need memory
+/// at the same time.
 const BATCH_BYTES: usize = 64 << 10;
 
 type BoxedFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
+/// A future that resolves when its request must be cancelled.
 type Cancellation = BoxedFuture<()>;
 
 tokio::task_local! {
-    /// The cancellation that the currently polled future has set.
+    /// The place in which [`cancel_when`] leaves a cancellation. `poll_until` takes it from there
+    /// after it has polled the request.
     static CANCELLATION: Cell<Option<Cancellation>>;
 }
 
-/// Cancels the calling request when `cancellation` resolves. A client that does not read the
-/// response can prevent the request from being polled, but not this: over HTTP/2 the stream is
-/// reset, otherwise the connection is closed.
+/// Cancels the calling request when `cancellation` resolves. Over HTTP/2 the stream is then reset;
+/// otherwise the connection is closed.
+///
+/// A client that does not read its response can prevent the request from being polled, but
+/// `cancellation` is still polled.
 pub(crate) fn cancel_when(cancellation: impl Future<Output = ()> + Send + 'static) {
     // In tests there may be no executor.
     let _ = CANCELLATION.try_with(|cell| cell.set(Some(Box::pin(cancellation))));
@@ -52,7 +59,8 @@ pub(super) fn run_cancellable(
     }
 }
 
-/// The future of [`run_cancellable`]. An async function would contain the request twice.
+/// The future of [`run_cancellable`]. It is written by hand, because the future of an async
+/// function would contain the request twice.
 pub(super) struct CancellableRequest {
     request: BoxedFuture<()>,
     cancellation: Option<Cancellation>,
@@ -73,7 +81,8 @@ impl Future for CancellableRequest {
     }
 }
 
-/// Polls a future and the cancellation that it has set. Returns None if it is cancelled.
+/// Calls `poll`, and then polls the cancellation that this or an earlier call has set with
+/// [`cancel_when`]. Returns `None` if the cancellation has resolved.
 fn poll_until<T>(
     cancellation: &mut Option<Cancellation>,
     context: &mut Context<'_>,
@@ -86,6 +95,7 @@ fn poll_until<T>(
     if registered.is_some() {
         *cancellation = registered;
     }
+
     match (polled, cancellation) {
         (Poll::Ready(output), _) => Poll::Ready(Some(output)),
         (Poll::Pending, Some(cancellation)) => cancellation.as_mut().poll(context).map(|()| None),
@@ -93,16 +103,18 @@ fn poll_until<T>(
     }
 }
 
+/// What the task of a connection learns when one of its futures ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConnectionEvent {
     /// A request was finished.
     Answered,
-    /// No new requests must be accepted.
+    /// The connection must accept no new requests, and finish those in progress.
     Stop,
     /// The connection must be closed immediately.
     Kill,
 }
 
+/// A future that runs in the task of a connection.
 enum ConnectionFuture {
     Request(CancellableRequest),
     Event(BoxedFuture<ConnectionEvent>),
@@ -121,9 +133,10 @@ impl Future for ConnectionFuture {
     }
 }
 
-/// Collects the futures that hyper spawns for the connection's task.
+/// Collects the futures that hyper spawns, so that they run in the connection's task.
 #[derive(Clone, Default)]
 pub(crate) struct RequestExecutor {
+    /// The futures that [`Self::run`] has not taken over yet.
     new: Arc<Mutex<Vec<ConnectionFuture>>>,
     /// Size of the responses since the last write of the connection.
     answered: Arc<AtomicUsize>,
@@ -137,20 +150,21 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for RequestExecutor {
 }
 
 impl RequestExecutor {
+    /// Adds a future that waits for a reason to stop or close the connection.
     pub(crate) fn add(&self, event: impl Future<Output = ConnectionEvent> + Send + 'static) {
         self.new
             .lock()
             .push(ConnectionFuture::Event(Box::pin(event)));
     }
 
-    /// Adds a response of `bytes` that the connection has not written yet.
+    /// Counts a response of `bytes` that the connection has not written yet.
     pub(crate) fn answered(&self, bytes: usize) {
         self.answered.fetch_add(bytes, Relaxed);
     }
 
     /// Runs `connection`, which spawns its requests on this executor, together with these requests.
-    /// Calls `stop` at [`ConnectionEvent::Stop`], and `send` each time the connection may have
-    /// written. Returns None if the connection was killed or cancelled.
+    /// Calls `stop` at [`ConnectionEvent::Stop`]. Calls `send` after each poll of the connection,
+    /// which may have written data. Returns `None` if the connection was killed or cancelled.
     pub(crate) async fn run<C: Future>(
         self,
         mut connection: Pin<&mut C>,
@@ -158,9 +172,11 @@ impl RequestExecutor {
         send: impl Fn(&mut Context<'_>),
     ) -> Option<C::Output> {
         let mut running = FuturesUnordered::new();
-        // Over HTTP/1.1 the connection polls its only request itself.
+        // Over HTTP/1.1 the connection polls its only request itself, so it can have a
+        // cancellation, too.
         let mut cancellation = None;
         let woken = WakeFlag::default();
+
         let combined = poll_fn(move |context| {
             let polled = woken.poll_if_set(context, |context| {
                 let polled = poll_until(&mut cancellation, context, |context| {
@@ -172,6 +188,8 @@ impl RequestExecutor {
             if polled.is_ready() {
                 return polled;
             }
+
+            // The requests run until none is ready, or until their responses fill a batch.
             running.extend(self.new.lock().drain(..));
             self.answered.store(0, Relaxed);
             let mut has_event = false;
@@ -185,13 +203,17 @@ impl RequestExecutor {
                     ConnectionEvent::Kill => return Poll::Ready(None),
                 }
             }
+
+            // After an event the connection must be polled again, for example to write the batch.
             if has_event {
                 woken.set();
                 context.waker().wake_by_ref();
             }
             Poll::Pending
         });
-        // A batch of responses exceeds the budget that tokio gives a task per poll.
+
+        // The future is unconstrained, because a batch of responses exceeds the budget that tokio
+        // gives a task for one poll.
         tokio::task::unconstrained(handle_own_wakeups(pin!(combined))).await
     }
 }

@@ -1,4 +1,5 @@
-//! A TCP or Unix domain socket.
+//! The socket of a client's connection, over TCP or a Unix domain socket. A listener of the client
+//! port creates one for each connection that it accepts.
 
 use std::io::{IoSlice, Result};
 use std::net::SocketAddr;
@@ -24,8 +25,8 @@ impl Socket {
         }
     }
 
-    /// Returns whether the client starts a TLS handshake. A Unix domain socket never accepts both
-    /// TLS and plaintext.
+    /// Returns whether the client starts a TLS handshake, on a port that has TLS. A Unix domain
+    /// socket never accepts both TLS and plaintext, so the answer for it is always yes.
     pub(crate) async fn begins_tls(&self) -> Result<bool> {
         match self {
             Self::Tcp(stream) => starts_with_tls(stream).await,
@@ -33,6 +34,7 @@ impl Socket {
         }
     }
 
+    /// Returns the address at which the server has accepted a TCP connection.
     pub(crate) fn local(&self) -> Option<SocketAddr> {
         match self {
             Self::Tcp(stream) => stream.local_addr().ok(),
@@ -40,7 +42,7 @@ impl Socket {
         }
     }
 
-    /// Returns the client's address for the log.
+    /// Returns the client's address for the log. As in Go, `@` stands for a Unix domain socket.
     pub(crate) fn remote(&self) -> String {
         match self {
             Self::Tcp(stream) => stream
@@ -51,6 +53,7 @@ impl Socket {
     }
 }
 
+/// Evaluates `$call` with the pinned stream of either kind of socket.
 macro_rules! either {
     ($self:ident, $stream:ident => $call:expr) => {
         match $self.get_mut() {

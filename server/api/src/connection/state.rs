@@ -1,4 +1,8 @@
-//! What the requests of one connection share.
+//! The state that the requests of one client connection share: the connection's part of the
+//! member's budgets and queues, and the counters of its client.
+//!
+//! The state is created when a connection opens. Handlers reach it through the credentials of their
+//! call.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,19 +19,33 @@ use crate::response_budget::{ResponseBudget, ResponseShare};
 pub(crate) struct ConnectionState {
     /// The address of the client, if it uses TCP.
     pub(crate) remote: Option<SocketAddr>,
+    /// The position of the connection in the member's fair queue of proposals.
     pub(crate) proposals: ProposalFlow,
+    /// The connection's access to the budget for requests.
     pub(crate) requests: ConnectionBudget,
+    /// The connection's access to the budget for responses.
     pub(crate) responses: ResponseShare,
+    /// Connects the ranges of a kube-apiserver on this connection with the watch of its cache,
+    /// which then gets early progress notifications.
     pub(crate) cache: CacheSlot,
+    /// The member's table of clients, from which the counters come.
     clients: Arc<Clients>,
+    /// The name of the client without a user.
     name: ClientName,
-    /// The last valid token, and the counters of its user. A client that shares a connection
-    /// between users is counted for the latest one.
-    client: Mutex<(Option<HeaderValue>, Arc<ClientCounters>)>,
+    client: Mutex<CurrentClient>,
+}
+
+/// The client for which a connection counts. If several users share a connection, this is the
+/// latest one.
+struct CurrentClient {
+    /// The last valid token on the connection.
+    token: Option<HeaderValue>,
+    counters: Arc<ClientCounters>,
 }
 
 impl ConnectionState {
-    /// `common_name` is that of the verified client certificate.
+    /// Creates the state of a new connection. `common_name` comes from the verified client
+    /// certificate.
     pub(crate) fn new(
         common_name: Option<Arc<str>>,
         remote: Option<SocketAddr>,
@@ -40,43 +58,54 @@ impl ConnectionState {
             user: None,
             address: remote.map(|remote| remote.ip().to_canonical()),
         };
+
         Self {
             remote,
             proposals: ProposalFlow::default(),
             requests,
             responses: ResponseShare::new(budget),
             cache: CacheSlot::default(),
-            client: Mutex::new((None, clients.counters(name.clone()))),
+            client: Mutex::new(CurrentClient {
+                token: None,
+                counters: clients.counters(name.clone()),
+            }),
             clients,
             name,
         }
     }
 
-    /// Resolves when the connection must be closed for its memory.
+    /// Resolves when the budget for requests needs the memory of this connection, which must then
+    /// be closed.
     pub(crate) async fn wait_evicted(&self) {
         self.requests.wait_evicted(self.remote).await;
     }
 
-    /// Counts a request. `user` is called only for a token that differs from the last one.
+    /// Counts a request. If its token differs from the last one, `user` is called to find the
+    /// token's user, and the connection counts for that user from now on.
     pub(crate) fn count_request(
         &self,
         token: Option<&HeaderValue>,
         user: impl FnOnce(&HeaderValue) -> Option<Arc<str>>,
     ) {
         let mut client = self.client.lock();
-        if let Some(token) = token.filter(|token| client.0.as_ref() != Some(token))
+        if let Some(token) = token.filter(|token| client.token.as_ref() != Some(token))
             && let Some(user) = user(token)
         {
             let name = ClientName {
                 user: Some(user),
                 ..self.name.clone()
             };
-            *client = (Some(token.clone()), self.clients.counters(name));
+            *client = CurrentClient {
+                token: Some(token.clone()),
+                counters: self.clients.counters(name),
+            };
         }
-        client.1.requests.inc();
+
+        client.counters.requests.inc();
     }
 
+    /// Passes the counters of the current client to `count`.
     pub(crate) fn count(&self, count: impl FnOnce(&ClientCounters)) {
-        count(&self.client.lock().1);
+        count(&self.client.lock().counters);
     }
 }

@@ -1,11 +1,14 @@
-//! A byte stream that buffers writes until its task has nothing more to write.
+//! A byte stream that buffers writes until its task has nothing more to write. Each client
+//! connection gives the [`BufferedStream`] to hyper, and keeps the [`BufferFlusher`].
 //!
-//! HTTP/2 writes and flushes each frame with more than 256 bytes of data separately: every response
-//! with a value, and each 16 KiB of a long one. This costs a system call, a TCP segment and a
-//! wake-up of the client per frame. This stream sends up to [`MAX_BUFFERED_BYTES`] at once.
-//! Guarantees: buffered data is sent when the task calls [`BufferFlusher::poll_send`], which it
-//! must do before it becomes idle. Memory is used only until then. If data could not be sent, the
-//! next read or write returns the error.
+//! h2 writes and flushes each frame with more than 256 bytes of data separately. That applies to
+//! every response with a value, and to each 16 KiB of a long response. Each such frame would cost a
+//! system call, a TCP segment and a wake-up of the client. This stream sends up to
+//! [`MAX_BUFFERED_BYTES`] at once.
+//!
+//! Guarantees: buffered data is sent when the task calls [`BufferFlusher::poll_send`], which the
+//! task must do before it becomes idle. The buffer uses memory only until its data is sent. If data
+//! could not be sent, the next read or write returns the error.
 
 use std::io::{Error, IoSlice, Result};
 use std::pin::Pin;
@@ -17,29 +20,31 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The maximum size of a frame with its header, unless the client requests larger ones.
 const MAX_FRAME_BYTES: usize = 9 + (16 << 10);
-/// Maximum size of buffered data: a page of a list and some small responses. A smaller buffer would
-/// cause one more wake-up of the client for each.
+/// Maximum size of buffered data, which is enough for a page of a list and some small responses.
+/// With a smaller buffer, each page would cause one more wake-up of the client.
 const MAX_BUFFERED_BYTES: usize = 32 * MAX_FRAME_BYTES + (2 << 10);
-/// Size of a write that gives the buffer its maximum capacity at once, because more writes usually
-/// follow.
+/// A write of at least this size gives the buffer its maximum capacity at once, because more writes
+/// usually follow.
 const LARGE_WRITE_BYTES: usize = 8 << 10;
 
 struct BufferedState<S> {
     stream: S,
+    /// The buffered data.
     waiting: Vec<u8>,
-    /// Number of buffered bytes that were already sent.
+    /// The number of bytes at the start of `waiting` that were already sent.
     sent: usize,
-    /// The error because of which buffered data is lost, until it is returned.
+    /// The error with which buffered data was lost, until a read or write has returned it.
     failed: Option<Error>,
-    /// Without the flusher, buffered data would never be sent, so nothing is buffered.
+    /// Whether the flusher is gone. Nothing is buffered then, because it would never be sent.
     flusher_dropped: bool,
 }
 
 pub(crate) struct BufferedStream<S>(Arc<Mutex<BufferedState<S>>>);
 
-/// Sends the buffered data.
+/// The handle with which the task of a connection sends the buffered data.
 pub(crate) struct BufferFlusher<S>(Arc<Mutex<BufferedState<S>>>);
 
+/// Wraps `stream`, and returns it with its flusher.
 pub(crate) fn buffer_writes<S>(stream: S) -> (BufferedStream<S>, BufferFlusher<S>) {
     let buffered = Arc::new(Mutex::new(BufferedState {
         stream,
@@ -52,15 +57,17 @@ pub(crate) fn buffer_writes<S>(stream: S) -> (BufferedStream<S>, BufferFlusher<S
 }
 
 impl<S> Drop for BufferFlusher<S> {
-    /// The stream continues without buffering when a connection is upgraded to another protocol.
+    /// The flusher is dropped when a connection is upgraded to another protocol. The stream then
+    /// continues without buffering.
     fn drop(&mut self) {
         self.0.lock().flusher_dropped = true;
     }
 }
 
 impl<S: AsyncWrite + Unpin> BufferFlusher<S> {
-    /// Sends buffered data until the stream accepts no more. Wakes the task when it accepts data
-    /// again, and after an error, which the next read or write returns.
+    /// Sends buffered data until the stream accepts no more. The task is woken when the stream
+    /// accepts data again. It is also woken after an error, so that its next read or write returns
+    /// that error.
     pub(crate) fn poll_send(&self, context: &mut Context<'_>) {
         let mut buffered = self.0.lock();
         if let Poll::Ready(Err(error)) = buffered.poll_send(context) {
@@ -71,11 +78,12 @@ impl<S: AsyncWrite + Unpin> BufferFlusher<S> {
 }
 
 impl<S: AsyncWrite + Unpin> BufferedState<S> {
-    /// Returns the error that was not returned yet.
+    /// Returns the error of an earlier attempt to send, once.
     fn check(&mut self) -> Result<()> {
         self.failed.take().map_or(Ok(()), Err)
     }
 
+    /// Sends all buffered data, and flushes the stream. After an error the rest is dropped.
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<Result<()>> {
         while self.sent < self.waiting.len() {
             let stream = Pin::new(&mut self.stream);
@@ -91,12 +99,15 @@ impl<S: AsyncWrite + Unpin> BufferedState<S> {
                 }
             }
         }
+
         self.clear();
         Pin::new(&mut self.stream).poll_flush(context)
     }
 
+    /// Frees the buffer.
     fn clear(&mut self) {
-        (self.waiting, self.sent) = (Vec::new(), 0);
+        self.waiting = Vec::new();
+        self.sent = 0;
     }
 
     fn poll_write(
@@ -105,6 +116,7 @@ impl<S: AsyncWrite + Unpin> BufferedState<S> {
         slices: &[IoSlice<'_>],
     ) -> Poll<Result<usize>> {
         self.check()?;
+
         let bytes = slices.iter().map(|slice| slice.len()).sum();
         if self.flusher_dropped || self.waiting.len() + bytes > MAX_BUFFERED_BYTES {
             ready!(self.poll_send(context))?;
@@ -112,6 +124,7 @@ impl<S: AsyncWrite + Unpin> BufferedState<S> {
         if self.flusher_dropped || bytes > MAX_BUFFERED_BYTES {
             return Pin::new(&mut self.stream).poll_write_vectored(context, slices);
         }
+
         let length = self.waiting.len();
         let capacity = match bytes {
             ..LARGE_WRITE_BYTES => (length + bytes).next_power_of_two(),
@@ -119,6 +132,7 @@ impl<S: AsyncWrite + Unpin> BufferedState<S> {
         };
         self.waiting
             .reserve_exact(capacity.min(MAX_BUFFERED_BYTES) - length);
+
         for slice in slices {
             self.waiting.extend_from_slice(slice);
         }
@@ -134,7 +148,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for BufferedStream<S> {
     ) -> Poll<Result<()>> {
         let mut buffered = self.0.lock();
         buffered.check()?;
-        // The client may wait for the response that upgraded the connection.
+        // The response that has upgraded the connection can still be in the buffer, and the client
+        // may wait for it before it sends anything.
         if buffered.flusher_dropped && !buffered.waiting.is_empty() {
             ready!(buffered.poll_send(context))?;
         }
@@ -163,7 +178,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for BufferedStream<S> {
         true
     }
 
-    /// Buffered data is left to the flusher.
+    /// Does not send buffered data while the flusher exists, because that is the flusher's job.
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
         let mut buffered = self.0.lock();
         buffered.check()?;

@@ -1,9 +1,12 @@
-//! Converts JSON to and from encoded messages, with the same bytes as etcd's gateway.
+//! Converts between JSON and encoded protobuf messages for the gateway. The JSON has the same bytes
+//! as that of etcd's gateway.
 //!
-//! etcd configures protobuf's JSON for Go (`server/embed/serve.go`): original field names, 64-bit
-//! numbers as strings, Base64, no empty fields. When it reads, it accepts both spellings of a name
-//! and ignores unknown ones. The conversion uses the descriptions in `metastore_proto`, and creates
-//! no messages in memory. Errors have the messages of Go's `encoding/json` and `protojson`.
+//! etcd configures Go's `protojson` (`server/embed/serve.go`) to write the original field names,
+//! 64-bit numbers as strings, bytes in Base64, and no empty fields. When etcd reads JSON, it
+//! accepts both spellings of a field's name and ignores unknown names.
+//!
+//! The conversion uses the descriptions of the messages in `metastore_proto`, and builds no decoded
+//! messages in memory. Errors have the texts of Go's `encoding/json` and `protojson`.
 
 mod number;
 mod quote;

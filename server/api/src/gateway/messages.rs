@@ -1,7 +1,8 @@
-//! Converts the JSON of a request to encoded messages.
+//! Reads the JSON body of a request to the gateway, and converts it to the encoded messages that
+//! the handlers of the services expect. The body comes over HTTP or over a WebSocket.
 //!
-//! Guarantees: the size of each message and its text is limited, and both count towards the budget
-//! for requests.
+//! Guarantees: the size of each message and of its text is limited, and both count towards the
+//! budget for requests.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -21,26 +22,30 @@ use crate::error::{self, RpcError};
 
 type BodyStream = BoxStream<'static, Result<Bytes, RpcError>>;
 
-/// The text of a request, received in parts.
+/// The text of a request, which arrives in pieces.
 pub(super) struct BodyText {
     pub(super) pieces: BodyStream,
-    /// The length of all parts, if it is known.
+    /// The length of the whole text, if it is known.
     pub(super) length: Option<usize>,
     pub(super) connection_budget: ConnectionBudget,
 }
 
-/// The messages of a request.
+/// Converts the text of a request to messages, one at a time.
 pub(super) struct RequestMessages {
     pieces: BodyStream,
-    /// The rest of the last part. A part from a WebSocket can be large.
+    /// The rest of the last piece. A piece from a WebSocket can be large, so it is added to
+    /// `values` in small steps.
     piece: Bytes,
     values: JsonSplitter,
-    /// The memory of the next value, if it is large.
+    /// The memory that is reserved for the next JSON value, if that value is large.
     reservation: Option<Reservation>,
+    /// The size of such a reservation: the length of the whole text, or else the maximum for a
+    /// value.
     reservation_bytes: usize,
-    /// The memory of a small value while it is incomplete.
+    /// Counts the memory of a small value while the value is incomplete.
     charge: Charge,
     descriptor: &'static Message,
+    /// Maximum size of an encoded message.
     limit: usize,
 }
 
@@ -48,6 +53,7 @@ impl BodyText {
     /// Reads the text from an HTTP request.
     pub(super) fn of(body: RequestBody, connection_budget: ConnectionBudget) -> Self {
         let length = body.size_hint().exact();
+
         let pieces = stream::unfold(body, |mut body| async {
             loop {
                 let frame = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await?;
@@ -59,6 +65,7 @@ impl BodyText {
                 }
             }
         });
+
         Self {
             pieces: pieces.boxed(),
             length: length.and_then(|length| usize::try_from(length).ok()),
@@ -83,8 +90,8 @@ impl RequestMessages {
         }
     }
 
-    /// Returns the first message, or an empty one if there is none. As in etcd, the rest is
-    /// ignored.
+    /// Returns the first message, or an empty message if there is none. As in etcd, the rest of the
+    /// text is ignored.
     pub(super) async fn into_first(mut self) -> Result<Bytes, RpcError> {
         Ok(self.next().await?.unwrap_or_default())
     }
@@ -100,11 +107,13 @@ impl RequestMessages {
         })
     }
 
+    /// Returns the next message, or `None` at the end of the text.
     async fn next(&mut self) -> Result<Option<Bytes>, RpcError> {
         loop {
             if let Some(value) = self.values.next().map_err(invalid)? {
                 return self.encode(&value).map(Some);
             }
+
             if self.values.pending_bytes() > MAX_SMALL_BYTES {
                 poll_fn(|context| self.poll_reserve(context)).await?;
             }
@@ -125,7 +134,8 @@ impl RequestMessages {
         }
     }
 
-    /// Waits for the memory of a large value. Only the length of the whole text limits its size.
+    /// Waits for the memory of a large value. JSON does not announce the size of a value, so only
+    /// the length of the whole text limits the reservation.
     fn poll_reserve(&mut self, context: &mut Context<'_>) -> Poll<Result<(), RpcError>> {
         self.charge.clear();
         let reservation = self.reservation.get_or_insert_with(|| {
@@ -134,15 +144,19 @@ impl RequestMessages {
             let while_waiting = WhileWaiting::Unread { max_bytes };
             Reservation::new(self.charge.connection(), max_bytes, while_waiting)
         });
+
         ready!(reservation.poll_admitted(context))?;
         self.values.reserve(self.reservation_bytes);
         Poll::Ready(Ok(()))
     }
 
+    /// Returns the next piece of the text. While none has arrived, the incomplete value is counted,
+    /// and the budget can end the request.
     fn poll_piece(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, RpcError>> {
         if let Poll::Ready(piece) = self.pieces.poll_next_unpin(context) {
             return Poll::Ready(piece.transpose());
         }
+
         let bytes = self.values.pending_bytes();
         if let Some(reservation) = &mut self.reservation {
             let reset = reservation.poll_reset(context, bytes);
@@ -153,13 +167,14 @@ impl RequestMessages {
         Poll::Pending
     }
 
-    /// Converts a complete value, and passes its memory on to the message.
+    /// Converts a complete value to a message. The message takes over the reservation of the value.
     fn encode(&mut self, value: &[u8]) -> Result<Bytes, RpcError> {
         self.charge.clear();
         let mut message = json::to_wire(value, self.descriptor).map_err(invalid)?;
         if message.len() > self.limit {
             return Err(grpc::too_large(message.len(), self.limit).into());
         }
+
         let Some(reservation) = self.reservation.take() else {
             return Ok(message.into());
         };

@@ -1,4 +1,6 @@
-//! Converts HTTP headers to gRPC metadata (grpc-gateway's `runtime/context.go`).
+//! Converts the HTTP headers of a request to the JSON gateway into gRPC metadata, so that the
+//! interceptor can treat it like a gRPC request. The rules are those of grpc-gateway's
+//! `runtime/context.go`.
 
 use http::header::{AUTHORIZATION, HeaderMap, HeaderName};
 use metastore_grpc::Code;
@@ -26,6 +28,7 @@ pub(super) fn of(headers: &HeaderMap) -> Result<HeaderMap, RpcError> {
             metadata.append(name, value.clone());
         }
     }
+
     if let Some(timeout) = headers.get(TIMEOUT) {
         check_timeout(&String::from_utf8_lossy(timeout.as_bytes()))?;
         metadata.insert(TIMEOUT, timeout.clone());

@@ -1,4 +1,5 @@
-//! Creates responses like grpc-gateway (`runtime/{handler,errors}.go`).
+//! Creates the HTTP responses of the JSON gateway from the results of the handlers, like
+//! grpc-gateway (`runtime/{handler,errors}.go`).
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -17,18 +18,18 @@ use crate::response_budget::MAX_UNCOUNTED_BYTES;
 use crate::unary_response::{UnaryResponse, send_reserved};
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
-/// The metadata in every response with a message.
+/// The header with the gRPC metadata that every response with a message has.
 const METADATA: (HeaderName, HeaderValue) = (
     HeaderName::from_static("grpc-metadata-content-type"),
     HeaderValue::from_static("application/grpc"),
 );
-/// Converting this number of bytes to JSON takes some milliseconds.
+/// A larger message is converted to JSON on another thread, because that takes some milliseconds.
 const OFFLOAD_BYTES: usize = 1 << 20;
 const NOT_READABLE: RpcError =
     RpcError::new(Code::Internal, "the response cannot be written as JSON");
 
-/// Creates the response of a unary method. A list that is sent as it is read is converted part by
-/// part.
+/// Creates the response of a unary method. A large list is still being read while it is sent, so it
+/// is converted part by part.
 pub(super) async fn unary(
     descriptor: &'static Message,
     response: UnaryResponse,
@@ -45,6 +46,7 @@ pub(super) async fn unary(
     } else {
         to_json(descriptor, &message)?
     };
+
     let parts = match unread {
         None if json.len() <= MAX_UNCOUNTED_BYTES => return Ok(ok_response(Body::document(json))),
         None => {
@@ -52,7 +54,8 @@ pub(super) async fn unary(
             stream::iter([Ok(json.into())]).boxed()
         }
         Some(unread) => {
-            // The key-values are the only array of a list.
+            // The key-values are the only array of a list. The further ones are inserted before its
+            // closing bracket.
             let array_end = json.iter().rposition(|byte| *byte == b']');
             let end = json.split_off(array_end.ok_or(NOT_READABLE)?);
             let connection = connection.clone();
@@ -65,11 +68,13 @@ pub(super) async fn unary(
             start.chain(rest).chain(end).boxed()
         }
     };
+
     let slices = send_reserved(parts, reservation).then(|slice| async {
         if let Ok(slice) = slice {
             return slice;
         }
-        // The status is already sent, and the client must not take the body for complete.
+        // The HTTP status is already sent. The request is cancelled, so that the client does not
+        // take the body for complete.
         cancel_when(async {});
         std::future::pending().await
     });
@@ -82,6 +87,7 @@ fn to_json(descriptor: &Message, message: &[u8]) -> Result<Vec<u8>, RpcError> {
     Ok(json.finish())
 }
 
+/// Converts a further part of a list to elements of its JSON array.
 fn further_elements(descriptor: &Message, part: &[u8]) -> Result<Bytes, RpcError> {
     let mut json = JsonEncoder::new(Escape::Plain, 2 * part.len());
     json.further_elements(descriptor, part)
@@ -89,9 +95,11 @@ fn further_elements(descriptor: &Message, part: &[u8]) -> Result<Bytes, RpcError
     Ok(json.finish().into())
 }
 
+/// Creates the response for a request that has failed.
 pub(super) fn error_response(rpc_error: &RpcError) -> Response<Body> {
     let mut json = JsonEncoder::new(Escape::Plain, 128);
     json.status(rpc_error.code(), rpc_error.text());
+
     let mut response = Response::new(Body::document(json.finish()));
     *response.status_mut() = http_status(rpc_error.code());
     let headers = response.headers_mut();
@@ -104,12 +112,13 @@ pub(super) fn error_response(rpc_error: &RpcError) -> Response<Body> {
     response
 }
 
-/// Creates the response of a streaming method with one message per line. Waits for the first
-/// message, because the status depends on it.
+/// Creates the response of a streaming method, with one message per line. Waits for the first
+/// message, because the HTTP status depends on whether an error comes instead.
 pub(super) async fn streamed(
     descriptor: &'static Message,
     mut responses: StreamBody,
 ) -> Response<Body> {
+    // `poll_message` returns the result of the method as its error when the stream has ended.
     let first = match poll_fn(|context| responses.poll_message(context)).await {
         Ok(response) => result(descriptor, &response),
         Err(Ok(())) => return Response::new(Body::pieces(stream::empty())),
@@ -122,6 +131,7 @@ pub(super) async fn streamed(
             return response;
         }
     };
+
     let following = stream::unfold(Some(responses), move |responses| async move {
         let mut responses = responses?;
         match poll_fn(|context| responses.poll_message(context)).await {
@@ -141,6 +151,7 @@ fn ok_response(body: Body) -> Response<Body> {
     response
 }
 
+/// Returns the line of a stream for a message.
 fn result(descriptor: &Message, response: &EncodedMessage) -> Bytes {
     let message = response.message();
     let mut json = JsonEncoder::new(Escape::Html, 2 * message.len());
@@ -152,6 +163,7 @@ fn result(descriptor: &Message, response: &EncodedMessage) -> Bytes {
     json.finish().into()
 }
 
+/// Returns the line of a stream for an error.
 fn error(rpc_error: &RpcError) -> Bytes {
     let mut json = JsonEncoder::new(Escape::Html, 128);
     json.raw("{\"error\":");
@@ -160,7 +172,7 @@ fn error(rpc_error: &RpcError) -> Bytes {
     json.finish().into()
 }
 
-/// grpc-gateway's `HTTPStatusFromCode`.
+/// Returns the HTTP status for a gRPC code, like grpc-gateway's `HTTPStatusFromCode`.
 fn http_status(code: Code) -> StatusCode {
     match code {
         Code::Ok => StatusCode::OK,

@@ -1,4 +1,5 @@
-//! Maps paths to methods.
+//! Finds the gRPC method for the path of a request to the JSON gateway. The paths of each method
+//! are in the table of RPCs.
 
 use http::Method as Verb;
 use metastore_grpc::Code;
@@ -9,7 +10,7 @@ use crate::rpc::Method;
 
 /// The prefix of all paths.
 const PREFIX: &str = "/v3/";
-/// The prefix before etcd 3.4.
+/// The prefix that was used before etcd 3.4, and is still accepted.
 const BETA_PREFIX: &str = "/v3beta/";
 
 const NOT_FOUND: RpcError = RpcError::new(Code::NotFound, "Not Found");
@@ -37,11 +38,13 @@ impl Route {
             .strip_prefix(PREFIX)
             .or_else(|| path.strip_prefix(BETA_PREFIX));
         let rest = rest.ok_or(NOT_FOUND)?;
+
         let has_path = |method: &&Method| method.json_paths().contains(&rest);
         let method = *Method::ALL.iter().find(has_path).ok_or(NOT_FOUND)?;
         if verb != Verb::POST {
             return Err(NOT_POST);
         }
+
         let descriptor = description::Method::find(method.service(), method.name());
         let descriptor = descriptor.ok_or(NOT_FOUND)?;
         Ok(Self {

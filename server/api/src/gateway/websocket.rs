@@ -1,5 +1,8 @@
-//! The gateway over WebSocket: each message from the client is JSON, and so is each line of the
-//! response (etcd's `grpc-websocket-proxy`).
+//! Serves the JSON gateway over a WebSocket, like etcd's `grpc-websocket-proxy`. The gateway passes
+//! a request to [`accept`] if it is a WebSocket handshake.
+//!
+//! A WebSocket carries one call. The client's messages form the JSON body of the request, and each
+//! line of the response becomes a message to the client.
 //!
 //! Browsers cannot set headers for a WebSocket, so the token is in the subprotocols
 //! `Bearer, <token>` or in the cookie `token`.
@@ -58,6 +61,7 @@ pub(super) fn accept(
         Ok(key) => key,
         Err(status) => return http_error(status, status.canonical_reason().unwrap_or_default()),
     };
+
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     let headers = response.headers_mut();
@@ -68,6 +72,7 @@ pub(super) fn accept(
     if protocols.is_some_and(|protocols| protocols.as_bytes().starts_with(b"Bearer")) {
         headers.insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static("Bearer"));
     }
+
     let upgraded = hyper::upgrade::on(&mut request);
     let interceptor = interceptor.clone();
     let connection = connection_info.state;
@@ -81,6 +86,7 @@ pub(super) fn accept(
             .max_frame_size(longest);
         let stream = TokioIo::new(upgraded);
         let socket = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
+
         let path = request.uri().path().to_owned();
         let headers = forwarded(request.headers());
         tokio::select! {
@@ -93,28 +99,34 @@ pub(super) fn accept(
 }
 
 /// Checks the handshake and returns the response to the client's key.
+/// Only version 13 of the protocol is accepted.
 pub(super) fn check<B>(request: &Request<B>) -> Result<HeaderValue, StatusCode> {
     let headers = request.headers();
     if request.method() != Method::GET {
         return Err(StatusCode::METHOD_NOT_ALLOWED);
     }
+
     let version = headers.get(SEC_WEBSOCKET_VERSION);
-    let key = headers.get(SEC_WEBSOCKET_KEY).filter(|key| !key.is_empty());
-    let key = key.filter(|_| version.is_some_and(|version| version == "13"));
+    let has_version = version.is_some_and(|version| version == "13");
+    let key = headers.get(SEC_WEBSOCKET_KEY);
+    let key = key.filter(|key| has_version && !key.is_empty());
     key.and_then(|key| HeaderValue::try_from(derive_accept_key(key.as_bytes())).ok())
         .ok_or(StatusCode::BAD_REQUEST)
 }
 
-/// Returns the headers of the request that consists of the messages.
+/// Returns the headers for the call that a WebSocket carries. They contain only the token of the
+/// handshake. A token in the cookie takes precedence over one in the subprotocols.
 pub(super) fn forwarded(headers: &HeaderMap) -> HeaderMap {
     let text = |value: &HeaderValue| value.to_str().map(str::to_owned).ok();
     let protocols = headers.get(SEC_WEBSOCKET_PROTOCOL).and_then(text);
     let protocol =
         protocols.and_then(|protocols| Some(protocols.split_once("Bearer,")?.1.trim().to_owned()));
+
     let cookies = headers.get_all(COOKIE).iter().filter_map(text);
     let cookies: Vec<_> = cookies.collect();
     let mut pairs = cookies.iter().flat_map(|cookies| cookies.split(';'));
     let cookie = pairs.find_map(|pair| pair.trim().strip_prefix("token=").map(str::to_owned));
+
     let token = cookie
         .or(protocol)
         .map(|token| HeaderValue::try_from(format!("Bearer {token}")));
@@ -143,6 +155,7 @@ async fn run_socket<S>(
 {
     let (mut sender, mut receiver) = socket.split();
     let (mut text, pieces) = mpsc::channel::<Bytes>(0);
+
     let reading = async {
         while let Some(Ok(message)) = receiver.next().await {
             connection.requests.mark_consumed();
@@ -150,13 +163,14 @@ async fn run_socket<S>(
                 return;
             }
             if message.is_text() || message.is_binary() {
-                // Continue to read even if no more messages are needed, to detect that the client
-                // closes the connection.
+                // A failure to send means that the call needs no more messages. The loop still
+                // continues, to detect when the client closes the connection.
                 let _ = text.send(message.into_data()).await;
                 let _ = text.send(Bytes::from_static(b"\n")).await;
             }
         }
     };
+
     let writing = async {
         let text = BodyText {
             pieces: pieces.map(Ok).boxed(),
@@ -166,28 +180,33 @@ async fn run_socket<S>(
         let mut body = super::respond(interceptor, &Method::POST, path, headers, connection, text)
             .await
             .into_body();
+
         let mut kind = Data::Text;
         loop {
-            // The slices of a large response become fragments. The only message of a unary method
-            // has no line break.
+            // A large response arrives in slices, which become the fragments of one message. The
+            // response of a unary method ends without a line break.
             let mut text = match poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
                 Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
                 None if kind == Data::Continue => Bytes::new(),
                 _ => break,
             };
+
             let is_line = text.ends_with(b"\n");
             text.truncate(text.len() - usize::from(is_line));
             let is_final = is_line || body.is_end_stream();
-            // The slice counts as unread as long as `text` exists.
+
+            // For the budget for responses, the slice counts as unread as long as `text` exists.
             let fragment = Frame::message(text.clone(), OpCode::Data(kind), is_final);
             if sender.send(Message::Frame(fragment)).await.is_err() {
                 return;
             }
             kind = if is_final { Data::Text } else { Data::Continue };
         }
+
         // The client may already be disconnected.
         let _ = sender.close().await;
     };
+
     let reading = pin!(reading);
     let writing = pin!(writing);
     if let Either::Right(((), reading)) = select(reading, writing).await {

@@ -1,4 +1,5 @@
-//! The decoder of the head of an HTTP request, for mutated input.
+//! The entry point through which the fuzzer and the tests feed mutated input to the code that reads
+//! the head of an HTTP request. A member does not use this module.
 
 use http::Request;
 use metastore_fuzzing::Decoder;
@@ -11,7 +12,7 @@ use crate::gateway;
 use crate::interceptor::Metadata;
 
 /// Reads the path, the query and the headers of a request. The first line of the input is the URI,
-/// each other one a header.
+/// and each further line is a header.
 pub const HTTP_REQUEST: Decoder = Decoder {
     name: "http-request",
     generate: || REQUESTS.map(|text| text.as_bytes().to_vec()).into(),
@@ -19,6 +20,7 @@ pub const HTTP_REQUEST: Decoder = Decoder {
     memory_factor: 200,
 };
 
+/// The valid requests from which the mutations start.
 const REQUESTS: [&str; 2] = [
     "/v3//kv/../health?exclude=a%20b+c&serializable=true\nhost:[::1]:2379\n\
      origin:https://etcd.example\naccept-encoding:deflate, gzip;q=1.0, *;q=0.5\ngrpc-timeout:99999999H\n\
@@ -38,16 +40,19 @@ fn parse(input: &[u8]) -> Option<Request<()>> {
     request.body(()).ok()
 }
 
-/// Returns whether the request is allowed and its metadata is valid.
+/// Passes the request to each function that reads its head. Returns whether the request is allowed
+/// and its metadata is valid.
 fn read(request: &Request<()>) -> bool {
     let access = AccessControl {
         hosts: ["::1".to_owned()].into(),
         origins: ["https://etcd.example".to_owned()].into(),
     };
+
     access.allowed_origin(request);
     redirect_to_clean_path(request, &["/v3", "/debug/pprof"]);
     gzip::is_accepted(request.headers());
     query::values(request.uri().query().unwrap_or_default(), "exclude").for_each(drop);
+
     let is_valid = gateway::read_headers(request) && Metadata::read(request.headers()).is_ok();
     access.check_host::<_, Body>(request).is_none() && is_valid
 }

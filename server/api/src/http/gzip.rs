@@ -1,4 +1,4 @@
-//! Compresses the metrics for clients that accept gzip, as Prometheus' handler does.
+//! Compresses the response of `/metrics` for clients that accept gzip, as Prometheus' handler does.
 
 use std::io::{self, Write as _};
 
@@ -14,6 +14,7 @@ pub(super) fn is_accepted(headers: &HeaderMap) -> bool {
         .filter_map(|value| value.to_str().ok())
         .flat_map(|value| value.split(','))
         .map(parse);
+
     let mut gzip = 0.0;
     let mut identity = 0.0;
     for (name, quality) in accepted {

@@ -1,4 +1,9 @@
-//! `/health`, `/livez` and `/readyz` (`server/etcdserver/api/etcdhttp/health.go`).
+//! The HTTP endpoints `/health`, `/livez` and `/readyz`, which probes and load balancers call. They
+//! follow `server/etcdserver/api/etcdhttp/health.go`.
+//!
+//! `/livez` and `/readyz` run lists of named checks, which a client can skip with the parameter
+//! `exclude`. `/readyz` has three checks in addition to etcd's. Its report names these only if they
+//! fail.
 
 use http::{Response, StatusCode};
 use metastore_grpc::Body;
@@ -11,6 +16,7 @@ use metastore_transport::query;
 use super::Endpoints;
 use crate::error::{self, RpcError};
 
+/// A check that etcd has, too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Check {
     /// The alarm CORRUPT is not active.
@@ -32,12 +38,13 @@ impl Check {
     }
 }
 
-/// A check of `/readyz` that etcd lacks, so the report lists it only if it fails.
+/// The additional check that syncs of the raft log return.
 const LOG_SYNC: &str = "log_sync";
-/// Another such check. Probes of liveness ignore it, because a restart would cost a vote, or the
-/// last copy of the data.
+/// The additional check that the member's files are not damaged. Liveness probes ignore it, because
+/// a restart would cost a vote, or the last copy of the data.
 const DATA_FILES: &str = "data_files";
-/// Another such check. An operator makes no member the leader that is not ready.
+/// The additional check that large messages pass between the members. It affects readiness, because
+/// an operator does not make a member the leader while that member is not ready.
 const REPLICATION: &str = "replication";
 
 const LIVEZ: &[Check] = &[Check::SerializableRead];
@@ -48,11 +55,13 @@ const READYZ: &[Check] = &[
     Check::NonLearner,
 ];
 
+/// The checks that one path asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Checks {
+    /// `livez` or `readyz`.
     kind: &'static str,
     list: &'static [Check],
-    /// The endpoint of a single check does not support `exclude`.
+    /// Whether the path names a single check. Such an endpoint does not support `exclude`.
     single: bool,
 }
 
@@ -67,6 +76,7 @@ pub(super) fn checks_at(path: &str) -> Option<Checks> {
         let single = false;
         return Some(Checks { kind, list, single });
     }
+
     let name = rest.strip_prefix('/')?;
     let index = list.iter().position(|check| check.name() == name)?;
     Some(Checks {
@@ -76,7 +86,7 @@ pub(super) fn checks_at(path: &str) -> Option<Checks> {
     })
 }
 
-/// Runs the checks and returns `ok`, or the failures.
+/// Runs the checks, and responds with `ok` or with a report that names the failures.
 pub(super) async fn run(endpoints: &Endpoints, checks: Checks, query: &str) -> Response<Body> {
     let excluded: Vec<_> = if checks.single {
         Vec::new()
@@ -84,12 +94,15 @@ pub(super) async fn run(endpoints: &Endpoints, checks: Checks, query: &str) -> R
         query_values(query, "exclude")
     };
     warn_of_unknown(&excluded, checks.list);
-    // These come first, because the linearizable read of such a member might only time out.
+
+    // The additional checks come first, because the linearizable read of a member that fails one of
+    // them might only time out.
     if checks.list == READYZ
         && let Some((name, reason)) = first_own_failure(endpoints, &excluded)
     {
         return failure(checks, &format!("[-]{name} failed: {reason}\n"));
     }
+
     let mut report = String::new();
     let mut failed = false;
     for check in checks.list {
@@ -105,6 +118,7 @@ pub(super) async fn run(endpoints: &Endpoints, checks: Checks, query: &str) -> R
         failed |= result.is_err();
         record_result(endpoints, checks.kind, name, result.is_ok());
     }
+
     if failed {
         return failure(checks, &report);
     }
@@ -131,6 +145,7 @@ fn first_own_failure(endpoints: &Endpoints, excluded: &[String]) -> Option<(&'st
     }
 }
 
+/// Returns the damage of the member's files, unless that check is excluded.
 fn damage(endpoints: &Endpoints, excluded: &[String]) -> Option<Damage> {
     let is_checked = !excluded.iter().any(|name| name == DATA_FILES);
     endpoints.node.damage().filter(|_| is_checked)
@@ -180,6 +195,7 @@ fn record_result(endpoints: &Endpoints, kind: &str, name: &str, success: bool) {
     metrics.checks.with([kind, name, result]).inc();
 }
 
+/// Logs the excluded names that belong to no check.
 fn warn_of_unknown(excluded: &[String], list: &[Check]) {
     let unknown = |name: &&String| {
         ![LOG_SYNC, DATA_FILES, REPLICATION].contains(&name.as_str())
@@ -197,13 +213,14 @@ fn query_values(query: &str, name: &str) -> Vec<String> {
         .collect()
 }
 
-/// `/health`: checks alarms, leader and a read. This is the older endpoint, which fails if any
-/// alarm is active.
+/// Responds to `/health`, which checks the alarms, the leader and a read. This is the older
+/// endpoint, which fails if any alarm is active.
 pub(super) async fn health(endpoints: &Endpoints, query: &str) -> Response<Body> {
     let excluded = query_values(query, "exclude");
     let serializable = query::values(query, "serializable")
         .next()
         .is_some_and(|value| value == "true");
+
     match first_failure(endpoints, &excluded, serializable).await {
         None => {
             endpoints.metrics.health_success.inc();
@@ -221,6 +238,7 @@ pub(super) async fn health(endpoints: &Endpoints, query: &str) -> Response<Body>
     }
 }
 
+/// Returns the reason why `/health` fails, or `None` if the member is healthy.
 async fn first_failure(
     endpoints: &Endpoints,
     excluded: &[String],
@@ -240,6 +258,7 @@ async fn first_failure(
             _ => format!("ALARM {name}"),
         });
     }
+
     if !serializable && let Some(damage) = damage(endpoints, excluded) {
         return Some(damage.to_string());
     }
@@ -247,6 +266,7 @@ async fn first_failure(
         tracing::warn!("serving /health false; no leader");
         return Some("RAFT NO LEADER".to_owned());
     }
+
     let error = read(endpoints, serializable).await.err()?;
     tracing::warn!(error = error.text(), "serving /health false; Range fails");
     Some(format!("RANGE ERROR:{}", error.text()))

@@ -1,4 +1,5 @@
-//! `/debug/vars`: etcd's published variables, as far as they apply.
+//! The HTTP endpoint `/debug/vars`. It shows those of etcd's published variables that apply to this
+//! server, as JSON.
 
 use rustix::process::{Resource, getrlimit};
 use serde_json::json;
@@ -16,6 +17,7 @@ pub(super) fn to_json(endpoints: &Endpoints) -> String {
         ),
         ("raft.status", raft_status(endpoints)),
     ];
+
     let lines: Vec<_> = variables
         .iter()
         .map(|(name, value)| format!("\"{name}\": {value}"))

@@ -1,7 +1,9 @@
-//! Rejects and cancels streams that require a leader (`hasleader`) when the cluster has none.
+//! Tells the interceptor when to reject or cancel the streams that require a leader (`hasleader`).
+//! One background task counts the election timeouts that pass without a leader; each of them is
+//! called a check.
 //!
 //! New streams are rejected after there was no leader for one election timeout. Existing streams
-//! are cancelled only after three, because reconnecting them costs more (`monitorLeader` in
+//! are cancelled only after three, because reconnecting them costs more (`monitorLeader` in etcd's
 //! `v3rpc/interceptor.go`).
 
 use std::time::Duration;
@@ -12,8 +14,8 @@ use tokio::sync::watch;
 /// Number of consecutive checks without a leader after which streams are cancelled.
 const MAX_LEADERLESS_CHECKS: u64 = 3;
 
-/// Monitors the member's status, and publishes the number of consecutive checks without a leader.
-/// Stops when there are no receivers.
+/// Spawns the task that monitors the member's status. Returns a receiver of the number of
+/// consecutive checks without a leader. The task stops when all receivers are dropped.
 pub(crate) fn monitor_leader(
     mut status: watch::Receiver<Status>,
     election_timeout: Duration,
@@ -25,7 +27,9 @@ pub(crate) fn monitor_leader(
                 () = wait_next_check(&mut status, election_timeout) => {}
                 () = sender.closed() => return,
             }
+
             if status.borrow().has_leader() {
+                // The count is reset. The receivers are woken only if it was not zero already.
                 sender.send_if_modified(|checks| std::mem::take(checks) > 0);
             } else {
                 sender.send_modify(|checks| *checks += 1);
@@ -35,19 +39,20 @@ pub(crate) fn monitor_leader(
     receiver
 }
 
-/// Resolves one election timeout after there is no leader. While there is one, nothing has to be
-/// checked.
+/// Waits until the member has no leader, and then for one election timeout. While there is a
+/// leader, nothing has to be checked.
 async fn wait_next_check(status: &mut watch::Receiver<Status>, election_timeout: Duration) {
     // If the member has stopped, its last status is final.
     let _ = status.wait_for(|status| !status.has_leader()).await;
     tokio::time::sleep(election_timeout).await;
 }
 
-/// Returns whether there is a leader, and first waits for the election if one was just lost.
+/// Returns whether there is a leader. If the leader was just lost, this function first waits until
+/// another one is elected, or until the first check has found none.
 ///
 /// The clients of a leader that has exited reconnect during that election, and would end their
-/// watches after a rejection. etcd accepts them, because its followers notice the exit only after
-/// an election timeout.
+/// watches after a rejection. etcd accepts these clients, because its followers notice the exit
+/// only after an election timeout.
 pub(crate) async fn wait_for_election(
     mut status: watch::Receiver<Status>,
     mut checks: watch::Receiver<u64>,
@@ -67,7 +72,9 @@ pub(crate) async fn wait_leader_lost(mut checks: watch::Receiver<u64>) {
             return;
         }
     }
-    // The monitor has stopped because the API was dropped. That cancels its streams in another way.
+
+    // The monitor has stopped because the API was dropped, which cancels the streams in another
+    // way.
     std::future::pending().await
 }
 

@@ -1,4 +1,5 @@
-//! The metadata in the headers of a request.
+//! Parses the gRPC metadata in the headers of a request. The interceptor does this once at the
+//! start of each call.
 
 use std::time::Duration;
 
@@ -13,14 +14,14 @@ use crate::error::{self, RpcError};
 pub(crate) struct Metadata<'a> {
     /// `grpc-timeout`: the time that the client waits, starting when the request is received.
     pub(crate) timeout: Option<Duration>,
-    /// `hasleader: true`: reject requests and cancel streams while there is no leader.
+    /// `hasleader: true`: the call is rejected or cancelled while there is no leader.
     pub(crate) requires_leader: bool,
-    /// [`REQUIRE_AUTH_KEY`]: the same while authentication is disabled.
+    /// [`REQUIRE_AUTH_KEY`]: the call is rejected or cancelled while authentication is disabled.
     pub(crate) requires_auth: bool,
     /// `client-api-version`: the version of the client, `unknown` if missing.
     pub(crate) client_version: &'a str,
-    /// `token`, or else `authorization`: identifies the user (`server/auth/store.go`
-    /// AuthInfoFromCtx).
+    /// `token`, or else `authorization`: the token that identifies the user (`AuthInfoFromCtx` in
+    /// etcd's `server/auth/store.go`).
     pub(crate) token: Option<&'a HeaderValue>,
     /// `grpc-encoding`: how the messages are compressed.
     pub(crate) encoding: Encoding,
@@ -41,6 +42,7 @@ impl<'a> Metadata<'a> {
             encoding: Encoding::Identity,
             from_gateway: false,
         };
+
         let mut authorization = None;
         // There are few headers, so comparing each one is faster than hashing the names.
         for (name, value) in headers {
@@ -56,6 +58,7 @@ impl<'a> Metadata<'a> {
                 _ => {}
             }
         }
+
         metadata.token = metadata.token.or(authorization);
         Ok(metadata)
     }

@@ -1,4 +1,5 @@
-//! Counts calls by their method and by the version of their client.
+//! Counts calls by their method and by the version of their client, for `/metrics`. The interceptor
+//! creates a [`RequestMetricsGuard`] for each call.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,7 +11,8 @@ use parking_lot::RwLock;
 use crate::rpc::{Kind, Method};
 use crate::trace::{self, Span};
 
-/// These services appear after their first use, so that the series at the start are those of etcd.
+/// The metrics of these services appear only after their first use, so that a new member shows the
+/// same series as etcd.
 const SERVICES_SHOWN_WHEN_USED: [&str; 3] = [
     "v3lockpb.Lock",
     "v3electionpb.Election",
@@ -19,18 +21,21 @@ const SERVICES_SHOWN_WHEN_USED: [&str; 3] = [
 
 /// Maximum number of versions, so that a client with changing versions cannot exhaust the memory.
 const MAX_VERSIONS: usize = 64;
-/// Stands for all versions beyond [`MAX_VERSIONS`].
+/// The label of all versions beyond [`MAX_VERSIONS`].
 const OTHER_VERSIONS: &str = "other";
 
 pub(crate) struct CallMetrics {
+    /// The counters of each method, at the index of the method's number.
     methods: Vec<Arc<MethodCounters>>,
-    /// The unary calls and the streams of each version. Usually there are only a few versions.
+    /// Each version with two counters: for its unary calls, and for its streams. Usually there are
+    /// only a few versions.
     versions: RwLock<Vec<(String, [Counter; 2])>>,
     extensive: bool,
 }
 
 impl CallMetrics {
-    /// `extensive` adds a histogram of durations for each method.
+    /// Creates the counters. With `extensive`, a histogram of durations is reported for each
+    /// method, too.
     pub(crate) fn new(extensive: bool) -> Self {
         Self {
             methods: Method::ALL.iter().map(|_| Arc::default()).collect(),
@@ -43,12 +48,14 @@ impl CallMetrics {
         &self.methods[method as usize]
     }
 
+    /// Counts a call of a client that has this version.
     pub(crate) fn count_version(&self, kind: Kind, version: &str) {
         let kind = usize::from(kind != Kind::Unary);
         let versions = self.versions.read();
         if let Some((_, calls)) = versions.iter().find(|(name, _)| name == version) {
             return calls[kind].inc();
         }
+
         drop(versions);
         self.count_new_version(kind, version);
     }
@@ -58,6 +65,7 @@ impl CallMetrics {
         let mut versions = self.versions.write();
         let is_full = versions.len() >= MAX_VERSIONS;
         let version = if is_full { OTHER_VERSIONS } else { version };
+
         let known = versions.iter().position(|(name, _)| name == version);
         let index = known.unwrap_or_else(|| {
             versions.push((version.to_owned(), Default::default()));
@@ -77,6 +85,7 @@ impl Collect for CallMetrics {
             }
         }
         MethodCounters::report(scrape, &methods, self.extensive);
+
         let versions = self.versions.read();
         let versions = versions.iter().flat_map(|(version, calls)| {
             let kinds = ["unary", "stream"].into_iter().zip(calls);
@@ -88,8 +97,10 @@ impl Collect for CallMetrics {
     }
 }
 
-/// A request in progress. If it is dropped before it is finished, it counts as cancelled.
+/// Records the metrics and ends the span of a request in progress. If the guard is dropped before
+/// the request is finished, the request counts as cancelled.
 pub(crate) struct RequestMetricsGuard {
+    /// The counters of the method, or `None` after the end of the request was recorded.
     counters: Option<Arc<MethodCounters>>,
     since: Instant,
     span: Option<Span>,
@@ -105,7 +116,7 @@ impl RequestMetricsGuard {
         }
     }
 
-    /// Sets the span of the request, which ends with it.
+    /// Sets the span that ends together with the request.
     pub(crate) fn trace(&mut self, span: Option<Span>) {
         self.span = span;
     }

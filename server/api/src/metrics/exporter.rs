@@ -1,4 +1,5 @@
-//! Collects the metrics of all parts of a member, and converts them for Prometheus.
+//! Collects the metrics of all parts of a member, and converts them to the types of the
+//! `prometheus` crate. The [`Exporter`] is registered in the registry that `/metrics` reads.
 
 use std::sync::Arc;
 
@@ -39,6 +40,7 @@ impl Collect for Exporter {
         self.requests.collect_metrics(scrape);
         self.responses.collect_metrics(scrape);
         process::collect_metrics(scrape);
+
         let features = self.features.iter();
         let features = features.map(|gate| ([&gate.name, &gate.stage], gate.enabled));
         let memory = self.node.required_memory(self.metrics.connections.get());
@@ -51,8 +53,8 @@ impl Collect for Exporter {
 }
 
 impl Collector for Exporter {
-    /// The registry needs descriptions only to find duplicate names. The comparison with the
-    /// documentation finds those, too.
+    /// Returns no descriptions. The registry needs them only to find duplicate names, and the test
+    /// that compares the metrics with the documentation finds those, too.
     fn desc(&self) -> Vec<&Desc> {
         Vec::new()
     }
@@ -62,7 +64,8 @@ impl Collector for Exporter {
     }
 }
 
-/// Converts metrics for the encoders of Prometheus.
+/// Converts metrics for the encoders of the `prometheus` crate. Families without a series are
+/// omitted.
 pub fn to_prometheus(scrape: Scrape) -> Vec<MetricFamily> {
     let families = scrape.families.iter();
     let families = families.filter(|family| !family.series.is_empty());
@@ -78,6 +81,7 @@ fn convert_family(family: &Family) -> MetricFamily {
         Kind::Gauge => MetricType::GAUGE,
         Kind::Histogram => MetricType::HISTOGRAM,
     });
+
     for (values, value) in &family.series {
         let mut labels: Vec<_> = family.labels.iter().zip(values).collect();
         labels.sort_unstable();
@@ -87,6 +91,7 @@ fn convert_family(family: &Family) -> MetricFamily {
             label.set_value(value.clone());
             label
         });
+
         let mut metric = convert_value(family.kind, value);
         metric.set_label(labels.collect());
         converted.mut_metric().push(metric);
@@ -114,6 +119,7 @@ fn convert_value(kind: Kind, value: &Value) -> Metric {
                 bucket.set_cumulative_count(count);
                 bucket
             });
+
             let mut histogram = proto::Histogram::default();
             histogram.set_bucket(buckets.collect());
             histogram.set_sample_count(snapshot.count);

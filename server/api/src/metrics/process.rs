@@ -1,4 +1,5 @@
-//! Metrics of the process from the kernel, with the names of the Prometheus libraries and of etcd.
+//! Reads the metrics of this process from the kernel, each time that `/metrics` is requested. They
+//! have the names of the Prometheus libraries and of etcd.
 
 use std::fs;
 
@@ -6,16 +7,18 @@ use metastore_metrics::{Scrape, report};
 use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::process::{Resource, getrlimit};
 
-/// Values that cannot be read are omitted.
+/// Reports the metrics of the process. A value that cannot be read is omitted.
 pub(super) fn collect_metrics(scrape: &mut Scrape) {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
     let limit = |resource| getrlimit(resource).current.unwrap_or(u64::MAX);
     let seconds = |ticks: u64| ticks as f64 / clock_ticks_per_second() as f64;
+
     let open_files = fs::read_dir("/proc/self/fd").ok().map(Iterator::count);
     let stat = Stat::read(&read("/proc/self/stat"));
     let start = stat.zip(boot_time(&read("/proc/stat")));
     let start = start.map(|(stat, boot)| boot as f64 + seconds(stat.start_ticks));
     let (received, sent) = octets(&read("/proc/self/net/netstat")).unzip();
+
     report! { scrape,
         Gauge "os_fd_limit" = limit(Resource::Nofile), "The file descriptor limit.";
         Gauge "os_fd_used" = open_files, "The number of used file descriptors.";
@@ -31,7 +34,7 @@ pub(super) fn collect_metrics(scrape: &mut Scrape) {
     }
 }
 
-/// The required fields of `/proc/<pid>/stat` (proc_pid_stat(5)).
+/// The fields of `/proc/<pid>/stat` that the metrics need (proc_pid_stat(5)).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Stat {
     cpu_ticks: u64,
@@ -43,7 +46,8 @@ struct Stat {
 
 impl Stat {
     fn read(text: &str) -> Option<Self> {
-        // The name in parentheses can contain any character. The third field follows it.
+        // The second field is the name of the process in parentheses, and can contain any
+        // character. So the fields are split only from the third one on.
         let (_, rest) = text.rsplit_once(')')?;
         let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
         let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();
@@ -62,8 +66,9 @@ fn boot_time(text: &str) -> Option<u64> {
     line.trim().parse().ok()
 }
 
-/// Returns the received and sent IP bytes from `net/netstat`, which has one line of names and one
-/// of values. They belong to the network namespace of the process, as in the Prometheus libraries.
+/// Returns the received and the sent IP bytes from `net/netstat`, which has one line of names and
+/// one of values. As in the Prometheus libraries, the numbers cover the whole network namespace of
+/// the process.
 fn octets(text: &str) -> Option<(u64, u64)> {
     let mut lines = text.lines().filter_map(|line| line.strip_prefix("IpExt: "));
     let names = lines.next()?;

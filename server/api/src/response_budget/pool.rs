@@ -1,8 +1,10 @@
-//! A quantity that the requests of all connections share.
+//! A limited quantity, such as bytes of memory, that the requests of all connections share. The
+//! budget for responses consists of three such pools. Each connection has a [`PoolShare`], through
+//! which its requests wait for a [`Permit`].
 //!
-//! Guarantees: connections take turns, and each leaves room for the others. The reservations stay
-//! within the capacity, except for the largest one, with which they stay within the ceiling. A
-//! request of any size is served when it is alone.
+//! Guarantees: connections take turns, and each leaves room for the others. The reservations
+//! without the largest one stay within the capacity, and all reservations together stay within the
+//! ceiling. As an exception, a request of any size is served when it is alone.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,16 +20,19 @@ pub(super) struct Pool(Arc<Mutex<PoolState>>);
 
 #[derive(Default)]
 struct PoolState {
+    /// The limit for all reservations without the largest one.
     capacity: u64,
+    /// The limit for all reservations including the largest one, if they exceed the capacity.
     ceiling: u64,
-    /// A connection with several reservations must leave this multiple of them free.
+    /// A connection gets a further reservation only if this multiple of all its reservations
+    /// remains free.
     free_factor: u64,
-    /// The last id of a share or a request.
+    /// The last id that was given to a share or a request. A later request has a higher id.
     last_id: u64,
     used: u64,
     used_by_request: BTreeMap<u64, u64>,
     used_by_share: BTreeMap<u64, u64>,
-    /// At most one request of each share, oldest first.
+    /// The requests that wait, the oldest first. Each share has at most one request here.
     waiting: VecDeque<Waiter>,
 }
 
@@ -39,15 +44,16 @@ struct Waiter {
     admitted: oneshot::Sender<()>,
 }
 
-/// The access of one connection.
+/// The access of one connection to a pool.
 pub(super) struct PoolShare {
     pool: Pool,
     id: u64,
-    /// Held by the request that is in the queue of the pool.
+    /// The lock that a request holds while it is in the queue of the pool. The other requests of
+    /// the connection wait for this lock.
     turn: tokio::sync::Mutex<()>,
 }
 
-/// A reserved amount, or a position in the queue. It is released when this is dropped.
+/// A reserved amount, or a position in the queue. It is released when the permit is dropped.
 pub(super) struct Permit {
     pool: Pool,
     id: u64,
@@ -70,10 +76,11 @@ impl Pool {
         })))
     }
 
-    /// Existing reservations stay, even if they exceed the new limits.
+    /// Changes the limits. Existing reservations stay, even if they exceed the new limits.
     pub(super) fn resize(&self, capacity: u64, ceiling: u64) {
         let mut state = self.0.lock();
-        (state.capacity, state.ceiling) = (capacity, ceiling);
+        state.capacity = capacity;
+        state.ceiling = ceiling;
         state.admit();
     }
 
@@ -95,6 +102,7 @@ impl Pool {
 }
 
 impl PoolShare {
+    /// Waits until `amount` is reserved. Increments `waits` once if the request has to wait.
     pub(super) async fn take(&self, amount: u64, waits: &Counter) -> Permit {
         let since = Instant::now();
         let (_turn, has_waited) = match self.turn.try_lock() {
@@ -104,6 +112,7 @@ impl PoolShare {
                 (self.turn.lock().await, true)
             }
         };
+
         let (admitted, mut admission) = oneshot::channel();
         let permit = {
             let mut state = self.pool.0.lock();
@@ -123,8 +132,11 @@ impl PoolShare {
                 share,
             }
         };
+
         if admission.try_recv().is_err() {
-            waits.add(u64::from(!has_waited));
+            if !has_waited {
+                waits.inc();
+            }
             // The sender stays in the queue as long as the permit exists.
             let _ = admission.await;
         }
@@ -145,11 +157,13 @@ impl Permit {
         state.admit();
     }
 
-    /// Returns a function that tells whose requests have waited for `min_wait`. Another connection
-    /// counts only if it has reserved less, so that a greedy one displaces no other.
+    /// Returns a function that tells whose requests have waited for at least `min_wait`. A request
+    /// of another connection counts only if that connection has reserved less than this one, so
+    /// that a greedy connection displaces no other.
     pub(super) fn demand(&self, min_wait: Duration) -> impl Fn() -> Demand + Send + use<> {
         let pool = self.pool.clone();
         let own = self.share;
+
         move || {
             let state = pool.0.lock();
             let used = |share: u64| state.used_by_share.get(&share).copied();
@@ -157,6 +171,7 @@ impl Permit {
                 .waiting
                 .iter()
                 .filter(|waiter| waiter.since.elapsed() >= min_wait);
+
             let demands = overdue.map(|waiter| match waiter.share {
                 share if share == own => Demand::SameConnection,
                 share if used(share) >= used(own) => Demand::None,
@@ -182,16 +197,22 @@ impl PoolState {
         self.last_id
     }
 
+    /// Sets the amount that the request `id` of `share` uses. The maps keep no entries for zero.
     fn set_used(&mut self, id: u64, share: u64, amount: u64) {
         let before = self.used_by_request.remove(&id).unwrap_or(0);
         let of_share = self.used_by_share.remove(&share).unwrap_or(0) - before + amount;
         self.used = self.used - before + amount;
-        self.used_by_request
-            .extend((amount > 0).then_some((id, amount)));
-        self.used_by_share
-            .extend((of_share > 0).then_some((share, of_share)));
+
+        if amount > 0 {
+            self.used_by_request.insert(id, amount);
+        }
+        if of_share > 0 {
+            self.used_by_share.insert(share, of_share);
+        }
     }
 
+    /// Admits the waiting requests in their order. Stops at the first one that does not fit, unless
+    /// later ones may overtake it.
     fn admit(&mut self) {
         let mut at = 0;
         while let Some(waiter) = self.waiting.get(at) {
@@ -212,22 +233,27 @@ impl PoolState {
         }
     }
 
+    /// Returns whether the request would leave too little for other connections. The first
+    /// reservation of a connection never does.
     fn exceeds_share(&self, waiter: &Waiter) -> bool {
         let free = self.capacity.saturating_sub(self.used + waiter.amount);
         let own = self.used_by_share.get(&waiter.share);
         own.is_some_and(|own| (own + waiter.amount) * self.free_factor > free)
     }
 
-    /// Returns whether an amount fits beside the reservations whose id is lower than `before`.
+    /// Returns whether `amount` fits beside the reservations of the requests whose id is lower than
+    /// `before`.
     fn fits(&self, amount: u64, before: u64) -> bool {
         if self.used + amount <= self.capacity {
             return true;
         }
+
         let others = self.used_by_request.range(..before);
         let (sum, largest) = others.fold((amount, amount), |(sum, largest), (_, &other)| {
             (sum + other, largest.max(other))
         });
-        sum == amount || sum <= self.ceiling && sum - largest <= self.capacity
+        // The sum equals the amount if the request is alone.
+        sum == amount || (sum <= self.ceiling && sum - largest <= self.capacity)
     }
 }
 

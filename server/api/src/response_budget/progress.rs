@@ -1,4 +1,7 @@
-//! Decides when a client reads a response too slowly.
+//! Decides when a client reads a large response so slowly that the response must be cut off.
+//!
+//! The sender of the response counts each part in a [`Progress`]. Meanwhile [`wait_stalled`] checks
+//! that count regularly, and asks whether another request needs the memory of the response.
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
@@ -10,21 +13,25 @@ use super::pool::Demand;
 
 /// Number of checks within the timeout.
 pub(super) const CHECKS_PER_TIMEOUT: u32 = 30;
-/// What a client must read within the timeout while other connections wait.
+/// The number of bytes that a client must read within the timeout while other connections wait.
 const MIN_BYTES_PER_TIMEOUT: u64 = 1 << 20;
 
-/// Counts the bytes of a response that the connection has got, and those that it has written.
+/// Counts the bytes of a response on their way to the client.
 #[derive(Default)]
 pub(crate) struct Progress {
+    /// The bytes that were handed to the connection.
     started: AtomicU64,
+    /// The bytes that the connection has written.
     written: AtomicU64,
+    /// Wakes the sender when all started bytes are written.
     changed: Notify,
 }
 
-/// Counts a part as written when it is dropped.
+/// A part of a response, with its size. The part counts as written when this guard is dropped.
 pub(crate) struct UnwrittenPart(Arc<Progress>, u64);
 
 impl Progress {
+    /// Counts a part that is about to be handed to the connection.
     pub(crate) fn start_part(self: &Arc<Self>, bytes: usize) -> UnwrittenPart {
         self.started.fetch_add(bytes as u64, SeqCst);
         UnwrittenPart(self.clone(), bytes as u64)
@@ -50,16 +57,17 @@ impl Drop for UnwrittenPart {
     }
 }
 
-/// Counts the checks since a client has last read a number of bytes.
+/// Counts the checks since a client has last read a minimum number of bytes.
 #[derive(Default)]
 struct Pace {
+    /// The written bytes at the check at which the client last reached the minimum.
     written: u64,
     checks: u32,
 }
 
 impl Pace {
-    /// Returns whether the client has not read `min_bytes` within the timeout. Time without
-    /// anything to read does not count.
+    /// Counts a check, and returns whether the client has not read `min_bytes` within the timeout.
+    /// Time in which the client has nothing to read does not count.
     fn check(&mut self, progress: &Progress, min_bytes: u64) -> bool {
         let written = progress.written.load(SeqCst);
         if written >= self.written + min_bytes {
@@ -71,8 +79,9 @@ impl Pace {
     }
 }
 
-/// Resolves when the client is slow while others wait, or reads nothing while its own connection
-/// waits: the responses of one connection slow each other down.
+/// Resolves when the client is slow while other connections wait, or when it reads nothing while
+/// requests of its own connection wait. The second rule is more lenient, because the responses of
+/// one connection slow each other down.
 pub(super) async fn wait_stalled(
     progress: Weak<Progress>,
     timeout: Duration,
@@ -80,11 +89,14 @@ pub(super) async fn wait_stalled(
 ) {
     let mut slow = Pace::default();
     let mut stopped = Pace::default();
+
     loop {
         tokio::time::sleep(timeout / CHECKS_PER_TIMEOUT).await;
+        // A response that no longer exists is never cut off.
         let Some(progress) = progress.upgrade() else {
             return std::future::pending().await;
         };
+
         let min_demand = if stopped.check(&progress, 1) {
             Demand::SameConnection
         } else {

@@ -1,4 +1,8 @@
-//! Serves a single connection.
+//! Serves a single client connection, in a task that the listener has spawned for it.
+//!
+//! The task waits for the first byte, runs the TLS handshake if there is one, and gives the stream
+//! to hyper. It passes each gRPC request to the interceptor, and each other request to the HTTP
+//! endpoints.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -48,30 +52,32 @@ pub(super) struct ConnectionContext {
     pub(super) api: Arc<ClientApi>,
     pub(super) tls: Option<Arc<dyn TlsSource>>,
     pub(super) traffic: ListenerRole,
-    /// Finish the requests in progress.
+    /// The token that tells the connections to finish their requests in progress.
     pub(super) stop: CancellationToken,
-    /// Close the connection immediately.
+    /// The token that tells the connections to close immediately.
     pub(super) kill: CancellationToken,
     pub(super) upgrades: UpgradedConnections,
 }
 
 struct ClientIdentity {
-    /// Whether it uses TLS.
+    /// Whether the client uses TLS.
     secure: bool,
-    /// The common name of its verified certificate.
+    /// The common name of the client's verified certificate.
     name: Option<Arc<str>>,
 }
 
 impl ConnectionContext {
-    /// Serves the connection until it is closed. Each step has a separate future, so that an open
-    /// connection does not need the memory of a handshake, and one without TLS not that of one with
-    /// it.
+    /// Serves the connection until it is closed.
+    ///
+    /// Each step has a separate boxed future. So an open connection does not keep the memory of its
+    /// handshake, and a connection without TLS does not need the memory for TLS.
     pub(super) async fn serve(self: Arc<Self>, socket: Limited<Socket>) {
         let _open = self.api.exporter.metrics.connections.track();
         let remote = socket.get_ref().remote();
-        // Only spans use the address.
+        // Only spans use the local address.
         let is_traced = self.api.interceptor.tracing.is_enabled();
         let local = is_traced.then(|| socket.get_ref().local()).flatten();
+
         let accepted_at = Instant::now();
         let first = tokio::select! {
             () = self.stop.cancelled() => return,
@@ -80,11 +86,14 @@ impl ConnectionContext {
         let Ok(Ok(secure)) = first else {
             return;
         };
+
         let socket = ReadAhead::new(socket);
         let Some(tls) = self.tls.as_ref().filter(|_| secure) else {
             let client = ClientIdentity { secure, name: None };
             return Box::pin(self.serve_http(socket, &remote, local, client)).await;
         };
+
+        // On a port that requires TLS, the wait for the first byte counts as part of the handshake.
         let start = if tls.accepts_plaintext() {
             Instant::now()
         } else {
@@ -97,7 +106,8 @@ impl ConnectionContext {
         }
     }
 
-    /// On a port that requires TLS, the first byte is a part of the handshake.
+    /// Returns how long a new connection may be silent. On a port that requires TLS, the first byte
+    /// is a part of the handshake.
     fn first_byte_timeout(&self) -> Duration {
         match &self.tls {
             Some(tls) if !tls.accepts_plaintext() => HANDSHAKE_TIMEOUT,
@@ -105,8 +115,8 @@ impl ConnectionContext {
         }
     }
 
-    /// Runs the TLS handshake, and logs why it fails. The stream is boxed, because each future that
-    /// it passes through would keep a kilobyte for it.
+    /// Runs the TLS handshake, and logs the reason if it fails. The returned stream is boxed,
+    /// because each future that it passes through would otherwise keep a kilobyte for it.
     async fn accept_tls(
         &self,
         tls: &dyn TlsSource,
@@ -119,6 +129,7 @@ impl ConnectionContext {
             () = self.kill.cancelled() => return None,
             accepted = timeout_at(deadline, accept) => accepted,
         };
+
         let error = match accepted {
             Ok(Ok(stream)) => {
                 let certificates = stream.get_ref().1.peer_certificates();
@@ -132,6 +143,7 @@ impl ConnectionContext {
             Ok(Err(error)) => tls.handshake_text(&error),
             Err(_) => "TLS handshake timed out".to_owned(),
         };
+
         tracing::warn!(
             remote_addr = remote,
             error,
@@ -161,6 +173,8 @@ impl ConnectionContext {
         }
     }
 
+    /// Serves HTTP/1.1 or HTTP/2 on `stream`, whichever the client speaks, until the connection
+    /// ends.
     async fn serve_http<S>(
         self: &Arc<Self>,
         stream: S,
@@ -179,8 +193,6 @@ impl ConnectionContext {
             self.api.exporter.responses.clone(),
         ));
         self.add_events(&requests, state.clone());
-        let reader = state.clone();
-        let writer = state.clone();
         let service = ConnectionService(Arc::new(RequestHandler {
             local,
             port: self.clone(),
@@ -188,21 +200,27 @@ impl ConnectionContext {
             state: state.clone(),
             executor: requests.clone(),
         }));
+
         let header_timer = HeaderTimer::default();
         let keepalive_timer = KeepaliveTimer::new();
         let mut builder = builder(&self.options, requests.clone(), header_timer.clone());
         builder.http2().timer(keepalive_timer.clone());
+
+        // The wrappers are listed from the socket towards hyper.
         let stream = MeteredStream::new(AuthorityFilter::new(stream), state.requests.clone());
+        let reader = state.clone();
         let stream = InspectReader::new(stream, move |bytes: &[u8]| {
             header_timer.received();
             keepalive_timer.received();
             reader.count(|client| client.received_bytes.add(bytes.len() as u64));
         });
+        let writer = state.clone();
         let stream = InspectWriter::new(stream, move |bytes: &[u8]| {
             writer.count(|client| client.sent_bytes.add(bytes.len() as u64));
         });
         let (stream, sender) = buffer_writes(stream);
         let stream = PingPacer::new(stream);
+
         let connection =
             pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
         let result = requests
@@ -224,6 +242,7 @@ impl ConnectionContext {
             stop.cancelled().await;
             ConnectionEvent::Stop
         });
+
         let kill = self.kill.clone();
         requests.add(async move {
             kill.run_until_cancelled(state.wait_evicted()).await;
@@ -232,8 +251,8 @@ impl ConnectionContext {
     }
 }
 
-/// hyper moves the future of a request several times, and would keep its memory until the response
-/// is sent, which for a watch is as long as the connection.
+/// The future of a request. It is boxed, because hyper moves it several times, and would otherwise
+/// keep its memory until the response is sent. For a watch, that can be as long as the connection.
 type ResponseFuture = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
 struct ConnectionService(Arc<RequestHandler>);
@@ -253,7 +272,7 @@ impl Service<Request<Incoming>> for ConnectionService {
 
 /// Handles the requests of one connection.
 struct RequestHandler {
-    /// The address for spans, if tracing is enabled.
+    /// The local address of the connection, for spans. It is set only if tracing is enabled.
     local: Option<SocketAddr>,
     port: Arc<ConnectionContext>,
     client: ClientIdentity,
@@ -262,11 +281,14 @@ struct RequestHandler {
 }
 
 impl RequestHandler {
+    /// Counts a request in the budget for requests, and selects its handler by its protocol and the
+    /// role of the listener.
     fn handle(self: Arc<Self>, request: Request<Incoming>) -> ResponseFuture {
         let request = match self.state.requests.meter_request(request) {
             Ok(request) => request,
             Err(status) => return Box::pin(ok(grpc::refusal_response(&status))),
         };
+
         match self.port.traffic {
             ListenerRole::Both | ListenerRole::Grpc if is_grpc(&request) => {
                 self.handle_grpc(request)
@@ -285,11 +307,12 @@ impl RequestHandler {
         }
     }
 
-    /// Reads the headers at once, so that the future does not contain them, and the next request
-    /// reuses their memory.
+    /// Starts a gRPC call. The headers are read before the future is created, so that the future
+    /// does not contain them, and the next request reuses their memory.
     fn handle_grpc(self: Arc<Self>, request: Request<MeteredBody>) -> ResponseFuture {
         let interceptor = &self.port.api.interceptor;
         let name = self.client.name.as_ref();
+
         match interceptor.accept(request, name, &self.state) {
             Ok((mut call, mut request_stream)) if call.is_unary() => Box::pin(async move {
                 let interceptor = &self.port.api.interceptor;
@@ -321,12 +344,14 @@ impl RequestHandler {
                 state: self.state.clone(),
                 upgrades: &self.port.upgrades,
             };
+
             let endpoints = &self.port.api.endpoints;
             let request = RequestBody::wrap(request);
             Ok(self.answered(endpoints.handle_request(request, served, connection).await))
         })
     }
 
+    /// Tells the executor the size of a response, so that it knows when a batch must be written.
     fn answered(&self, response: Response<Body>) -> Response<Body> {
         let bytes = response.body().size_hint().lower();
         self.executor
@@ -335,6 +360,7 @@ impl RequestHandler {
     }
 }
 
+/// Configures hyper for one connection.
 fn builder(
     options: &ConnectionOptions,
     requests: RequestExecutor,
@@ -347,12 +373,14 @@ fn builder(
         .max_headers(MAX_HEADERS)
         .header_read_timeout(HEADER_READ_TIMEOUT)
         .title_case_headers(true);
+
     let settings = ListenerSettings {
         flow_control: FlowControl::CLIENT_REQUESTS,
         max_concurrent_streams: options.max_concurrent_streams,
         keepalive_interval: options.keepalive_interval,
         keepalive_timeout: options.keepalive_timeout,
     };
+
     settings.apply(&mut builder);
     builder
 }

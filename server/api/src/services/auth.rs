@@ -1,4 +1,8 @@
-//! The Auth service (`server/etcdserver/api/v3rpc/auth.go`, `server/etcdserver/v3_server.go`).
+//! The handlers of the Auth service, which manage users and roles, and issue tokens. They follow
+//! etcd's `server/etcdserver/api/v3rpc/auth.go` and `server/etcdserver/v3_server.go`.
+//!
+//! A change is proposed to raft, and the state machine checks the caller's permission when it
+//! applies the change. A query reads this member's state after a linearizable read.
 //!
 //! Guarantees: a change is one log entry. The log contains only hashes of passwords and tokens.
 
@@ -105,14 +109,16 @@ impl AuthService {
             .await
     }
 
-    /// Commits a change whose command is the client's message.
+    /// Commits a change whose command is the client's message. `request` is the variant of the
+    /// command for that message.
     async fn change<T: Message + Default + Described>(
         &self,
         credentials: &Credentials,
         request: fn(T) -> Request,
         message: Bytes,
     ) -> Reply {
-        // A role keeps the keys of a permission, and with them their buffer.
+        // The message is copied, because a role keeps the keys of a permission, and would keep the
+        // buffer of the request with them.
         let request = request(decode(Bytes::copy_from_slice(&message))?);
         self.commit(credentials, request, message.len()).await
     }
@@ -123,16 +129,22 @@ impl AuthService {
         Ok(ResponseWriter::new(&self.node.header(applied.revision)).finish())
     }
 
+    /// Converts a request to add a user to its command, which has a hash instead of the password.
     async fn new_user(
         &self,
         credentials: &Credentials,
         request: AuthUserAddRequest,
     ) -> Result<UserAdd, RpcError> {
-        let has_none = request.options.is_some_and(|options| options.no_password);
-        let password = if has_none { "" } else { &request.password };
+        let has_no_password = request.options.is_some_and(|options| options.no_password);
+        let password = if has_no_password {
+            ""
+        } else {
+            &request.password
+        };
         self.authorize_password_hashing(credentials, password)
             .await?;
-        let password_hash = if has_none {
+
+        let password_hash = if has_no_password {
             Bytes::new()
         } else {
             self.password_hasher.hash(request.password).await?
@@ -144,6 +156,8 @@ impl AuthService {
         })
     }
 
+    /// Converts a request to change a password to its command. The client sends either the password
+    /// or its hash.
     async fn new_password(
         &self,
         credentials: &Credentials,
@@ -152,6 +166,7 @@ impl AuthService {
         let auth = self
             .authorize_password_hashing(credentials, &request.password)
             .await?;
+
         let password_hash = if request.password.is_empty() {
             let user = auth.user(&request.name).ok_or(error::USER_NOT_FOUND)?;
             validate_client_hash(user, &request.hashed_password)?
@@ -164,8 +179,9 @@ impl AuthService {
         })
     }
 
-    /// Allows only root to cause the work of hashing a password; applying the command checks this
-    /// again. As in etcd, invalid passwords are rejected before that check.
+    /// Allows only root to cause the work of hashing a password, and returns the users and roles.
+    /// The state machine checks the permission again when it applies the command. As in etcd, a
+    /// password that is too long is rejected before the permission is checked.
     async fn authorize_password_hashing(
         &self,
         credentials: &Credentials,
@@ -187,6 +203,7 @@ impl AuthService {
         Ok((self.node.view().auth(), caller))
     }
 
+    /// Answers a query with `respond`, which gets the current users and roles, and the caller.
     async fn query(
         &self,
         credentials: &Credentials,
@@ -212,7 +229,7 @@ impl AuthService {
             .await
     }
 
-    /// Every user can query itself.
+    /// Returns the roles of a user. Every user may query itself; only root may query others.
     pub(super) async fn user_get(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let request: AuthUserGetRequest = decode(message)?;
         let respond = |auth: &Auth, caller: Option<&Caller>| {
@@ -241,8 +258,8 @@ impl AuthService {
             .await
     }
 
-    /// Every user can query its own roles. The role root has all permissions, whatever was granted
-    /// to it.
+    /// Returns the permissions of a role. Every user may query its own roles; only root may query
+    /// others. The role root has all permissions, whatever was granted to it.
     pub(super) async fn role_get(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let request: AuthRoleGetRequest = decode(message)?;
         let respond = |auth: &Auth, caller: Option<&Caller>| {
@@ -250,6 +267,7 @@ impl AuthService {
             if !user.is_some_and(|user| user.roles.contains(&request.role)) {
                 auth.check_root(caller)?;
             }
+
             let role = auth.role(&request.role).ok_or(error::ROLE_NOT_FOUND)?;
             let perm = if request.role == ROOT_ROLE {
                 vec![root_permission()]
@@ -282,21 +300,28 @@ impl AuthService {
     pub(super) async fn authenticate(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let AuthenticateRequest { mut name, password } = decode(message.clone())?;
         let password = Password::new(password);
+
+        // Raft has stopped on the last copy, whose state cannot change any more.
         if !self.node.is_last_copy() {
             self.node.read_barrier().await?;
         }
-        // The message has counted for its name. While the password waits, only that of an existing
-        // user stays long.
+
+        // The message has kept the name counted in the budget for requests. The check of the
+        // password can wait for long, so the message is dropped now. Below, the name is shortened
+        // unless it belongs to an existing user.
         drop(message);
+
         for _ in 0..MAX_AUTH_RETRIES {
             let auth = self.node.view().auth();
             if !auth.is_enabled() {
                 return Err(error::AUTH_NOT_ENABLED);
             }
+
             let user = auth.user(&name);
             if user.is_none() {
                 name = name[..name.floor_char_boundary(MAX_UNKNOWN_NAME_BYTES)].to_owned();
             }
+
             let highest_cost = self.highest_cost.clone();
             let users = auth.clone();
             let matches =
@@ -315,6 +340,8 @@ impl AuthService {
                 );
                 return Err(error::AUTH_FAILED);
             }
+
+            // If users or roles have changed during the check, the password is checked again.
             match self.token(credentials, &name, auth.revision()).await {
                 Err(rpc_error) if rpc_error == error::AUTH_OLD_REVISION => {}
                 token => {
@@ -347,6 +374,8 @@ impl AuthService {
             }
             TokenProvider::None => return Err(error::AUTH_FAILED),
         };
+
+        // The last copy cannot write to the log, so only this member stores the token.
         if self.node.is_last_copy() {
             let auth = self.node.view().auth();
             if auth.revision() != auth_revision {
@@ -357,6 +386,8 @@ impl AuthService {
                 .insert_local(&auth, &user, &secret.hash());
             return Ok(secret.into_token(0));
         }
+
+        // A simple token is published to all members through the log.
         let request = SimpleTokens::new_authentication(user, &secret.hash(), auth_revision);
         let request = Request::Authentication(request);
         let anonymous = Credentials {
@@ -391,10 +422,11 @@ fn validate_client_hash(user: &User, hash: &str) -> Result<Bytes, RpcError> {
 
 /// Returns the hash of a user's password, or None if it can authenticate only with a certificate.
 fn hash_of(user: &User) -> Option<Bytes> {
-    let has_none = user.options.is_some_and(|options| options.no_password);
-    (!has_none).then(|| user.password.clone())
+    let has_no_password = user.options.is_some_and(|options| options.no_password);
+    (!has_no_password).then(|| user.password.clone())
 }
 
+/// Returns the permission to read and write all keys.
 fn root_permission() -> Permission {
     Permission {
         perm_type: Type::Readwrite.into(),

@@ -1,4 +1,8 @@
-//! The Cluster service (`server/etcdserver/api/v3rpc/member.go`).
+//! The handlers of the Cluster service, which list, add, remove, update and promote members. They
+//! follow etcd's `server/etcdserver/api/v3rpc/member.go`.
+//!
+//! The node checks and executes each change. Only root may request one, which is checked before the
+//! handler runs.
 
 use std::sync::Arc;
 
@@ -29,7 +33,7 @@ pub(super) struct ClusterService {
 }
 
 impl ClusterService {
-    /// As in etcd, the header has no revision.
+    /// Lists the members. As in etcd, the header has no revision.
     pub(super) async fn member_list(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let request: MemberListRequest = decode(message)?;
         // Raft has stopped on the last copy, whose state cannot change any more.
@@ -37,6 +41,7 @@ impl ClusterService {
             check_can_catch_up(&self.node)?;
             self.node.read_barrier().await?;
         }
+
         self.authorizer.require_authenticated(credentials).await?;
         Ok(EncodedMessage::encode(&MemberListResponse {
             header: Some(self.node.header(0)),
@@ -65,7 +70,8 @@ impl ClusterService {
         }))
     }
 
-    /// etcd's server does not check the URLs, only its clients do.
+    /// Changes the peer URLs of a member. Invalid URLs are rejected here; in etcd only the clients
+    /// check them.
     pub(super) async fn member_update(&self, _: &Credentials, message: Bytes) -> Reply {
         let request: MemberUpdateRequest = decode(message)?;
         let peer_urls = match self.peer_urls(&request.peer_urls) {
@@ -75,6 +81,7 @@ impl ClusterService {
             }
             peer_urls => peer_urls?,
         };
+
         let membership = self.node.membership();
         let members = membership.update_member(request.id, peer_urls).await?;
         Ok(EncodedMessage::encode(&MemberUpdateResponse {
@@ -92,6 +99,7 @@ impl ClusterService {
             failures.with([rpc_error.text()]).inc();
             rpc_error
         })?;
+
         Ok(EncodedMessage::encode(&MemberPromoteResponse {
             header: Some(self.node.header(0)),
             members: encode_members(&members),

@@ -1,5 +1,9 @@
-//! The Election service (`server/etcdserver/api/v3election/election.go`): executes `Election` of
-//! the Go package `client/v3/concurrency` on the server.
+//! The handlers of the Election service (`server/etcdserver/api/v3election/election.go`). They
+//! execute `Election` of the Go package `client/v3/concurrency` on the server.
+//!
+//! Each candidate has a key with its lease in a queue below the name of the election. The candidate
+//! with the oldest key is the leader, and the value of that key is what it proclaims. These
+//! elections are between clients, and have nothing to do with raft's leader.
 
 use std::sync::Arc;
 
@@ -34,8 +38,8 @@ pub(super) struct ElectionService {
 }
 
 impl ElectionService {
-    /// Returns when the caller's lease is the leader. If the lease is lost meanwhile, it returns an
-    /// error; etcd returns success.
+    /// Adds the caller as a candidate, and returns when it is the leader. If its lease is lost
+    /// meanwhile, the caller gets an error; etcd returns success.
     pub(super) async fn campaign(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let request: CampaignRequest = decode(message)?;
         let queue_client = QueueClient::new(&self.queues, credentials);
@@ -44,12 +48,15 @@ impl ElectionService {
         let mut enqueued = queue_client
             .enqueue(queue, lease, request.value.clone())
             .await?;
+
         let leader = LeaderKey {
             name: Bytes::copy_from_slice(&request.name),
             key: enqueued.queue_key.key.clone(),
             rev: enqueued.queue_key.revision,
             lease,
         };
+
+        // If the lease already had a key with another value, that key gets the new value.
         if enqueued
             .value
             .take()
@@ -57,7 +64,8 @@ impl ElectionService {
         {
             put_leader_value(&queue_client, &leader, request.value.clone()).await?;
         }
-        // The wait has no limit, and must not use the budget for requests.
+
+        // The wait has no time limit, so the request must not stay in the budget for requests.
         drop(request);
         if !enqueued.is_first
             && queue_client
@@ -67,6 +75,7 @@ impl ElectionService {
         {
             return Err(error::ELECTION_NOT_LEADER);
         }
+
         enqueued.queue_key.keep_until_lease_expires();
         Ok(EncodedMessage::encode(&CampaignResponse {
             header: enqueued.header,
@@ -74,6 +83,7 @@ impl ElectionService {
         }))
     }
 
+    /// Changes the value of the leader's key.
     pub(super) async fn proclaim(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let request: ProclaimRequest = decode(message)?;
         let mut leader = request.leader.ok_or(error::ELECTION_LEADER_MISSING)?;
@@ -83,6 +93,7 @@ impl ElectionService {
         Ok(EncodedMessage::encode(&ProclaimResponse { header }))
     }
 
+    /// Returns the key and the value of the current leader.
     pub(super) async fn leader(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let request: LeaderRequest = decode(message)?;
         let queue_client = QueueClient::new(&self.queues, credentials);
@@ -94,7 +105,7 @@ impl ElectionService {
         }))
     }
 
-    /// Succeeds if the caller is no longer the leader.
+    /// Deletes the leader's key. This also succeeds if the caller is no longer the leader.
     pub(super) async fn resign(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let request: ResignRequest = decode(message)?;
         let leader = request.leader.ok_or(error::ELECTION_LEADER_MISSING)?;
@@ -107,6 +118,7 @@ impl ElectionService {
             success: vec![operation(Operation::RequestDeleteRange(delete))],
             failure: Vec::new(),
         };
+
         let queue_client = QueueClient::new(&self.queues, credentials);
         let TxnResponse { header, .. } = queue_client.txn(&request).await?;
         Ok(EncodedMessage::encode(&ResignResponse { header }))
@@ -124,18 +136,22 @@ impl ElectionService {
         let queue_client = QueueClient::new(&self.queues, credentials);
         let queue = prefix(&request.name);
         let mut request = Some(request);
-        let range = (&queue[..], &prefix_end(&queue)[..]);
+        let queue_end = prefix_end(&queue);
         let mut observer = ElectionObserver {
             authorizer: WatchAuthorizer::begin(&self.authorizer, credentials).await?,
-            range,
+            key: &queue,
+            range_end: &queue_end,
             sink,
         };
+
         let send_leaders = async {
             loop {
                 let response = queue_client.queue_head(&queue).await?;
-                // The client has the permission. From now on its name is like the key of a watch,
-                // and is not counted.
+                // The read has shown that the client has the permission. From now on the name of
+                // the election is treated like the key of a watch, which does not count in the
+                // budget for requests.
                 drop(request.take());
+
                 let leader = match response.kvs.into_iter().next() {
                     Some(leader) => Some((response.header, leader)),
                     None => self.first_put(&queue, revision(response.header)).await?,
@@ -145,11 +161,17 @@ impl ElectionService {
                 }
             }
         };
+
+        // A second authorizer ends the stream when the permission is revoked, even if nothing is
+        // being sent.
         let authorizer = WatchAuthorizer::begin(&self.authorizer, credentials).await?;
-        authorizer.run_while_authorized(range, send_leaders).await
+        authorizer
+            .run_while_authorized(&queue, &queue_end, send_leaders)
+            .await
     }
 
-    /// Waits for the first key in an empty queue. Returns None if events may have been missed.
+    /// Waits for the first key that is put into an empty queue after the revision `since`. Returns
+    /// `None` if events may have been missed.
     async fn first_put(
         &self,
         queue: &Bytes,
@@ -166,7 +188,8 @@ impl ElectionService {
         Ok(None)
     }
 
-    /// Sends a leader and its values until its key is deleted.
+    /// Sends a leader and then each of its new values, until its key is deleted or events may have
+    /// been missed.
     async fn watch_leader(
         &self,
         header: Option<ResponseHeader>,
@@ -175,6 +198,7 @@ impl ElectionService {
     ) -> Result<(), RpcError> {
         let mut stream = self.open_watch(leader.key.clone(), Bytes::new(), revision(header))?;
         observer.send_leader(header, Some(leader)).await?;
+
         while let Some((revision, events)) = events(&mut stream).await? {
             for event in events {
                 if is_deletion(&event) {
@@ -201,28 +225,31 @@ impl ElectionService {
     }
 }
 
+/// The client of an `Observe` stream.
 struct ElectionObserver<'a> {
     authorizer: WatchAuthorizer<'a>,
-    range: (&'a [u8], &'a [u8]),
+    /// The range of the election's queue, which the client must be allowed to read.
+    key: &'a [u8],
+    range_end: &'a [u8],
     sink: &'a mut ResponseSink,
 }
 
 impl ElectionObserver<'_> {
-    /// Checks the permission again, so that values that were written after its revocation are not
-    /// sent.
+    /// Sends a leader's key and value. The permission is checked again first, so that the client
+    /// gets no value that was written after the permission was revoked.
     async fn send_leader(
         &mut self,
         header: Option<ResponseHeader>,
         kv: Option<KeyValue>,
     ) -> Result<(), RpcError> {
-        self.authorizer.check_read(self.range).await?;
+        self.authorizer.check_read(self.key, self.range_end).await?;
         let response = EncodedMessage::encode(&LeaderResponse { header, kv });
         self.sink.send(response).await;
         Ok(())
     }
 }
 
-/// Changes the value of a leader's key, if it is still the leader.
+/// Changes the value of a leader's key. Fails if that key no longer exists.
 async fn put_leader_value(
     queue_client: &QueueClient,
     leader: &LeaderKey,
@@ -239,6 +266,7 @@ async fn put_leader_value(
         success: vec![operation(Operation::RequestPut(put))],
         failure: Vec::new(),
     };
+
     let response = queue_client.txn(&request).await?;
     if response.succeeded {
         Ok(response.header)

@@ -1,6 +1,8 @@
-//! The gRPC health service, `grpc.health.v1`.
+//! The handlers of the standard gRPC health service, `grpc.health.v1`, which probes and the gRPC
+//! proxy call.
 //!
-//! The client port is open only while the member can serve, so the status is always the same.
+//! The client port is open only while the member can serve, so these handlers always report the
+//! same status. The interceptor can still reject a call, for example on a learner.
 
 use bytes::Bytes;
 use metastore_grpc::{Code, EncodedMessage, ResponseSink, decode};
@@ -11,7 +13,7 @@ use super::Reply;
 use crate::caller::Credentials;
 use crate::error::RpcError;
 
-/// The name of the whole server, which is the only one in etcd.
+/// The service name that stands for the whole server. It is the only name that etcd knows.
 const WHOLE_SERVER: &str = "";
 
 const UNKNOWN_SERVICE: RpcError = RpcError::new(Code::NotFound, "unknown service");
@@ -34,7 +36,7 @@ impl HealthService {
         }))
     }
 
-    /// Sends the status once, because it does not change.
+    /// Sends the status once, because it does not change, and keeps the stream open.
     pub(super) async fn watch(
         &self,
         _: &Credentials,
@@ -47,6 +49,8 @@ impl HealthService {
         } else {
             ServingStatus::ServiceUnknown
         };
+
+        // The stream stays open, so the request must not stay in the budget for requests.
         drop(request);
         sink.send(EncodedMessage::encode(&response(state))).await;
         std::future::pending().await

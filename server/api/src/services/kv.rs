@@ -1,6 +1,9 @@
-//! The KV service (`server/etcdserver/api/v3rpc/key.go`, `server/etcdserver/v3_server.go`).
+//! The handlers of the KV service, which follow etcd's `server/etcdserver/api/v3rpc/key.go` and
+//! `server/etcdserver/v3_server.go`. This file has `Put`, `DeleteRange` and `Compact`: each
+//! validates its request, proposes it to raft and encodes the result. Ranges and transactions are
+//! in the submodules.
 //!
-//! Guarantees: a put or a range of one key costs one decoding, one call of the member and one
+//! Guarantees: a put, or a range of one key, costs one decoding, one call of the node and one
 //! buffer for the response.
 
 mod memory;
@@ -30,7 +33,7 @@ use crate::slow_log::SlowLog;
 use crate::trace::Tracing;
 use crate::unary_response::UnaryResponse;
 
-/// Tags of `PutResponse` and `DeleteRangeResponse`, except the header.
+/// The field numbers of `PutResponse.prev_kv` and `DeleteRangeResponse.deleted`.
 const PUT_PREV: u32 = 2;
 const DELETED: u32 = 2;
 
@@ -52,10 +55,12 @@ impl KvService {
         if let Err(error) = check::put(&put) {
             return Err(self.proposer.reject(Request::Put(put), error).await);
         }
+
         let applied = self
             .proposer
             .propose(credentials, Request::Put(put), size)
             .await?;
+
         let header = self.node.header(applied.revision);
         match applied.response {
             Response::Put { prev } => Ok(ResponseWriter::new(&header)
@@ -73,6 +78,8 @@ impl KvService {
         let size = message.len();
         let request = decode(message)?;
         check::delete_range(&request)?;
+
+        // The previous values of a whole range can be large, so their memory is reserved first.
         let query = memory::deleted_keys(&request).filter(|query| !query.end.is_empty());
         let request = Request::DeleteRange(request);
         let reservation = match query {
@@ -81,6 +88,7 @@ impl KvService {
             }
             None => None,
         };
+
         let applied = self.proposer.propose(credentials, request, size).await?;
         let header = self.node.header(applied.revision);
         match applied.response {
@@ -94,11 +102,13 @@ impl KvService {
         }
     }
 
-    /// With `physical`, the response is sent when the disk space is released.
+    /// Compacts the store. If the request has `physical` set, the response is sent only when the
+    /// disk space is released.
     pub(super) async fn compact(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let size = message.len();
         let request: metastore_proto::etcdserverpb::CompactionRequest = decode(message)?;
         let physical = request.physical;
+
         let applied = self
             .proposer
             .propose(credentials, Request::Compaction(request), size)
@@ -106,6 +116,7 @@ impl KvService {
         let Response::Compaction { done } = applied.response else {
             return Err(unexpected_response_error(&applied.response));
         };
+
         if physical {
             self.node
                 .store()
@@ -117,10 +128,12 @@ impl KvService {
             }));
             finished.await.map_err(|_| error::STOPPED)?;
         }
+
         Ok(ResponseWriter::new(&current_header(&self.node)).finish())
     }
 
-    /// Waits until this member has applied everything that any member had responded to before.
+    /// Waits until this member has applied every change that any member had acknowledged to a
+    /// client before. A read that follows is linearizable.
     async fn read_barrier(&self) -> Result<(), RpcError> {
         if !self.node.has_newest_state() {
             self.node.read_barrier().await?;
@@ -131,7 +144,7 @@ impl KvService {
     }
 
     /// Records the duration of a range or a read-only transaction that started at `since`. A slow
-    /// one is logged with its encoded request, `message`.
+    /// read is logged with its request, which is encoded in `message`.
     fn record_read(
         &self,
         credentials: &Credentials,
@@ -146,6 +159,7 @@ impl KvService {
             RequestKind::ReadonlyTxn
         };
         let took = self.metrics.record_request(kind, result.is_ok(), since);
+
         if took > self.slow_log.slow_read {
             self.node.metrics().slow_applies.inc();
             self.slow_log

@@ -1,4 +1,7 @@
-//! The Lease service (`server/etcdserver/api/v3rpc/lease.go`).
+//! The handlers of the Lease service (`server/etcdserver/api/v3rpc/lease.go`).
+//!
+//! Grants and revocations are proposed to raft. For renewals and remaining TTLs, the node asks the
+//! leader.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -31,11 +34,11 @@ use crate::trace::{self, Tracing};
 /// The TTL in responses for a lease that does not exist.
 const LEASE_NOT_FOUND_TTL: i64 = -1;
 
-/// Maximum number of renewals of one stream that wait for the leader together with its first one.
+/// Maximum number of renewals of one stream that are executed together with one that already waits.
 const MAX_BATCHED_RENEWALS: usize = 512;
 
-/// The same for all streams of a member. A leader handles this number of requests of a follower at
-/// the same time.
+/// Maximum number of batched renewals of all streams of this member. It is the number of requests
+/// of one follower that a leader handles at the same time.
 pub(super) const MAX_CONCURRENT_RENEWALS: usize = 1024;
 
 #[derive(Clone)]
@@ -49,8 +52,8 @@ pub(super) struct LeaseService {
     pub(super) renewals: Arc<Semaphore>,
 }
 
-/// A `LeaseKeepAliveResponse`. It is frequent, and [`ResponseWriter`] encodes a header faster than
-/// prost.
+/// The fields of a `LeaseKeepAliveResponse`. It has its own type because it is frequent, and
+/// [`ResponseWriter`] encodes a header faster than prost does.
 struct KeepAliveResponse {
     header: ResponseHeader,
     id: i64,
@@ -67,7 +70,8 @@ impl KeepAliveResponse {
 }
 
 impl LeaseService {
-    /// Chooses an id if the request has none. This member's minimum TTL applies.
+    /// Grants a lease. Chooses an id if the request has none, and raises the TTL to this member's
+    /// minimum.
     pub(super) async fn grant(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let size = message.len();
         let mut request: LeaseGrantRequest = decode(message)?;
@@ -75,10 +79,12 @@ impl LeaseService {
             request.id = self.node.new_lease_id();
         }
         request.ttl = request.ttl.max(self.node.min_lease_ttl());
+
         let request = Request::LeaseGrant(request);
         if let Err(error) = self.authorizer.require_authenticated(credentials).await {
             return Err(self.proposer.reject(request, error).await);
         }
+
         let applied = self.proposer.propose(credentials, request, size).await?;
         let Response::LeaseGrant { id, ttl } = applied.response else {
             return Err(unexpected_response_error(&applied.response));
@@ -102,7 +108,7 @@ impl LeaseService {
         }))
     }
 
-    /// Responds in the order of the requests.
+    /// Renews a lease for each request of the stream, and responds in the order of the requests.
     pub(super) async fn keep_alive(
         &self,
         credentials: &Credentials,
@@ -111,6 +117,8 @@ impl LeaseService {
     ) -> Result<(), RpcError> {
         while let Some(message) = request_stream.next().await.transpose() {
             let mut renewal = pin!(self.renew(credentials, message));
+            // If a renewal has to wait, the requests that have already arrived are executed with
+            // it.
             let response = if let Poll::Ready(response) = futures::poll!(renewal.as_mut()) {
                 response?
             } else {
@@ -127,8 +135,8 @@ impl LeaseService {
     }
 
     /// Executes the `received` requests while the `first` one waits, so that they share its round
-    /// trips to the leader and to the quorum. Responds only afterwards: a client that does not read
-    /// must not keep the permits.
+    /// trips to the leader and to the quorum. The responses are sent only when all renewals have
+    /// ended, so that a client that does not read cannot keep the permits.
     async fn renew_batch(
         &self,
         credentials: &Credentials,
@@ -145,10 +153,12 @@ impl LeaseService {
             Ok(join_all(received.into_iter().map(renew)).await)
         };
         let (first, others) = try_join(first, others).await?;
+
         for result in std::iter::once(Ok::<_, RpcError>(first)).chain(others) {
             let (mut response, renewed) = result?;
-            // The client counts the TTL from the response, which may have waited for a slow
-            // renewal.
+            // The client counts the TTL from the arrival of the response, which may have waited for
+            // a slower renewal. So the wait is subtracted. A positive TTL stays at least 1, because
+            // 0 means that the lease is gone.
             let waited = renewed.elapsed().as_secs() as i64;
             response.ttl = (response.ttl - waited).max(response.ttl.min(1));
             sink.feed(|| response.encode()).await;
@@ -157,7 +167,8 @@ impl LeaseService {
         Ok(())
     }
 
-    /// Executes one request of a stream of renewals. The TTL of a lease that no longer exists is 0.
+    /// Executes one request of a stream of renewals. For a lease that no longer exists, the
+    /// response has a TTL of 0.
     async fn renew(
         &self,
         credentials: &Credentials,
@@ -166,12 +177,14 @@ impl LeaseService {
         let LeaseKeepAliveRequest { id } = message
             .and_then(decode_streamed)
             .inspect_err(|status| self.metrics.stream_failed("lease-keepalive", status))?;
+
         // Read the header first, so that the response never shows a lease as existing at a revision
         // at which it was revoked.
         let header = current_header(&self.node);
         if self.node.view().is_auth_enabled() {
             Box::pin(self.authorize_renewal(credentials, id)).await?;
         }
+
         let span = self.tracing.span(|| trace::lease_renewal(id));
         let ttl = match trace::with_span(span.as_ref(), self.node.lease_renew(id)).await {
             Ok(ttl) => ttl,
@@ -181,17 +194,19 @@ impl LeaseService {
         Ok(KeepAliveResponse { header, id, ttl })
     }
 
-    /// Requires write permission for all keys of a lease to renew it (etcd: `checkLeaseRenew`).
+    /// Rejects a caller that may not write all keys of the lease (etcd: `checkLeaseRenew`).
     async fn authorize_renewal(&self, credentials: &Credentials, id: i64) -> Result<(), RpcError> {
         self.authorizer.require_authenticated(credentials).await?;
         let caller = self.authorizer.caller(credentials).await?;
         Ok(self.node.view().check_lease_write(caller.as_ref(), id)?)
     }
 
-    /// Returns a TTL of -1 for a lease that does not exist.
+    /// Returns the remaining TTL of a lease, and its keys if they are requested. The TTL of a lease
+    /// that does not exist is -1.
     pub(super) async fn time_to_live(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let request: LeaseTimeToLiveRequest = decode(message)?;
         self.authorizer.require_authenticated(credentials).await?;
+
         let mut response = LeaseTimeToLiveResponse {
             id: request.id,
             ttl: LEASE_NOT_FOUND_TTL,
@@ -199,9 +214,10 @@ impl LeaseService {
         };
         if request.keys {
             // A deletion detaches its keys from their leases one after another. The response must
-            // contain all or none.
+            // show either all of these changes or none, so the pending entries are applied first.
             self.node.wait_all_applied().await?;
         }
+
         match self.node.lease_remaining(request.id).await {
             Ok(seconds) => {
                 let view = self.node.view();
@@ -214,6 +230,7 @@ impl LeaseService {
             Err(NodeError::LeaseNotFound) => {}
             Err(error) => return Err(error.into()),
         }
+
         response.header = Some(current_header(&self.node));
         Ok(EncodedMessage::encode(&response))
     }
@@ -228,7 +245,9 @@ impl LeaseService {
         let view = self.node.view();
         let keys = view.lease_keys(id).unwrap_or_default();
         let auth = view.auth();
-        // Check exactly these keys, because others may have been attached to the lease since.
+
+        // The check uses exactly the keys that are returned, because others may have been attached
+        // to the lease since they were read.
         if auth.check_root(caller.as_ref()).is_err() {
             let allowed = |key: &[u8]| auth.check_read(caller.as_ref(), key, &[]);
             keys.iter().try_for_each(|key| allowed(key))?;
@@ -236,7 +255,7 @@ impl LeaseService {
         Ok(keys.into_iter().map(Bytes::from).collect())
     }
 
-    /// The caller must be allowed to read all keys of all leases.
+    /// Lists the ids of all leases. The caller must be allowed to read all keys of all leases.
     pub(super) async fn leases(&self, credentials: &Credentials, _: Bytes) -> Reply {
         self.authorizer.require_authenticated(credentials).await?;
         let caller = self.authorizer.caller(credentials).await?;
@@ -244,6 +263,7 @@ impl LeaseService {
         for id in &ids {
             self.node.view().check_lease_read(caller.as_ref(), *id)?;
         }
+
         let ids = ids.into_iter();
         Ok(EncodedMessage::encode(&LeaseLeasesResponse {
             header: Some(current_header(&self.node)),

@@ -1,5 +1,8 @@
-//! The Lock service (`server/etcdserver/api/v3lock/lock.go`): executes `Mutex` of the Go package
-//! `client/v3/concurrency` on the server.
+//! The handlers of the Lock service (`server/etcdserver/api/v3lock/lock.go`). They execute `Mutex`
+//! of the Go package `client/v3/concurrency` on the server.
+//!
+//! Each caller puts a key with its lease into a queue below the name of the lock. The oldest key
+//! holds the lock.
 
 use std::sync::Arc;
 
@@ -24,13 +27,16 @@ impl LockService {
         let enqueued = queue_client
             .enqueue(prefix(&request.name), lease, Bytes::new())
             .await?;
-        // The wait has no limit, and must not use the budget for requests.
+
+        // The wait has no time limit, so the request must not stay in the budget for requests.
         drop(request);
         let header = if enqueued.is_first {
             enqueued.header
         } else {
             queue_client.wait_for_turn(&enqueued.queue_key).await?
         };
+
+        // There is no header if the caller's key was deleted while it waited.
         let response = LockResponse {
             header: Some(header.ok_or(error::MUTEX_SESSION_EXPIRED)?),
             key: enqueued.queue_key.key.clone(),
@@ -39,7 +45,7 @@ impl LockService {
         Ok(EncodedMessage::encode(&response))
     }
 
-    /// Succeeds if the key is already deleted.
+    /// Releases a lock by deleting its key. This also succeeds if the key is already deleted.
     pub(super) async fn unlock(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let UnlockRequest { key } = decode(message)?;
         let delete = DeleteRangeRequest {

@@ -2,14 +2,16 @@
 //! are built on it (`client/v3/concurrency/{key,mutex,election}.go`).
 //!
 //! A key consists of the prefix and the lease id in hexadecimal. Clients that implement the queue
-//! themselves create the same keys, so all of them share one queue. The first key owns the lock or
-//! the leadership. Guarantees: a waiting client watches only its own key and the previous one, and
-//! leaves no key behind when it disconnects. All keys are read and written with the permissions of
-//! the caller.
+//! themselves create the same keys, so they share one queue with the callers of these services. The
+//! first key owns the lock or the leadership.
 //!
-//! The client SDK repeats this recipe in `concurrency/src/queue_key.rs`: it sends requests through
-//! a client and must not depend on the server's crates, and here the member that executes the queue
-//! calls itself.
+//! Guarantees: a waiting client watches only its own key and the previous one, and leaves no key
+//! behind when it disconnects. All keys are read and written with the permissions of the caller,
+//! except when an abandoned key is deleted.
+//!
+//! The client SDK has the same algorithm in `concurrency/src/queue_key.rs`. The two cannot share
+//! code: the SDK sends its requests through a client and must not depend on the server's crates,
+//! whereas this module calls the handlers of its own member.
 
 use std::sync::Arc;
 
@@ -46,6 +48,7 @@ use crate::unary_response::UnaryResponse;
 /// defaultSessionTTL).
 const LEASE_TTL: i64 = 60;
 
+/// What all queues of a member share.
 pub(super) struct Queues {
     pub(super) node: Node,
     pub(super) authorizer: Authorizer,
@@ -55,15 +58,16 @@ pub(super) struct Queues {
     pub(super) stopping: CancellationToken,
 }
 
-/// Executes requests on behalf of a caller.
+/// Operates on queues on behalf of one caller, by calling the handlers of KV and Lease.
 #[derive(Clone)]
 pub(super) struct QueueClient {
     queues: Arc<Queues>,
     credentials: Credentials,
 }
 
-/// A key in a queue. It is deleted when this is dropped, unless it existed before and was already
-/// the first one.
+/// A key in a queue. Dropping this value deletes the key, so that a caller that disconnects or
+/// fails leaves the queue. The key stays if it existed before and was already the first one, or
+/// after [`QueueKey::keep_until_lease_expires`].
 pub(super) struct QueueKey {
     queues: Arc<Queues>,
     prefix: Bytes,
@@ -117,7 +121,7 @@ impl QueueClient {
         )
     }
 
-    /// Returns the lease of the request, or grants one.
+    /// Returns `lease`, or grants a new lease if `lease` is 0.
     pub(super) async fn lease_or_grant(&self, lease: i64) -> Result<i64, RpcError> {
         if lease != 0 {
             return Ok(lease);
@@ -142,13 +146,14 @@ impl QueueClient {
         value: Bytes,
     ) -> Result<Enqueued, RpcError> {
         let queue_client = self.clone();
-        // Continues when the caller disconnects, because only the result shows which key must be
-        // deleted.
+        // The task continues if the caller disconnects, because only its result shows which key
+        // must be deleted.
         let task =
             tokio::spawn(async move { queue_client.try_enqueue(prefix, lease, value).await });
         task.await.map_err(RpcError::unknown)?
     }
 
+    /// Puts the key unless it exists, and reads the first key of the queue, in one transaction.
     async fn try_enqueue(
         self,
         prefix: Bytes,
@@ -173,6 +178,8 @@ impl QueueClient {
             failure: vec![operation(Operation::RequestRange(get_key)), first],
         };
         let response = self.txn(&request).await?;
+
+        // Response 0 has the caller's key if it existed. Response 1 has the first key of the queue.
         let first_kv = |index: usize| match response
             .responses
             .get(index)
@@ -181,12 +188,14 @@ impl QueueClient {
             Some(Answer::ResponseRange(range)) => range.kvs.first(),
             _ => None,
         };
+
         let existing = first_kv(0);
         let revision = existing.map_or_else(
             || revision(response.header),
             |existing| existing.create_revision,
         );
         let is_first = first_kv(1).is_none_or(|first| first.create_revision == revision);
+
         Ok(Enqueued {
             value: existing.map(|existing| existing.value.clone()),
             queue_key: QueueKey {
@@ -207,8 +216,8 @@ impl QueueClient {
         self.range(&head_request(prefix)).await
     }
 
-    /// Waits until all keys before `queue_key` are deleted. Returns the header of the response that
-    /// has confirmed it, or `None` if `queue_key` itself is deleted.
+    /// Waits until all keys before `queue_key` are deleted. Returns the header of the read which
+    /// confirms that `queue_key` still exists then, or `None` if `queue_key` itself was deleted.
     pub(super) async fn wait_for_turn(
         &self,
         queue_key: &QueueKey,
@@ -218,6 +227,7 @@ impl QueueClient {
             sort_order: SortOrder::Descend.into(),
             ..head_request(&queue_key.prefix)
         };
+
         loop {
             let response = self.range(&predecessors).await?;
             let Some(predecessor) = response.kvs.first() else {
@@ -231,21 +241,20 @@ impl QueueClient {
                 return Ok(None);
             }
         }
+
         let request = RangeRequest {
             key: queue_key.key.clone(),
             ..Default::default()
         };
         let response = self.range(&request).await?;
-        let exists = |kv: &KeyValue| kv.create_revision == queue_key.revision;
-        Ok(response
-            .kvs
-            .first()
-            .is_some_and(exists)
-            .then_some(response.header)
-            .flatten())
+        match response.kvs.first() {
+            Some(kv) if kv.create_revision == queue_key.revision => Ok(response.header),
+            _ => Ok(None),
+        }
     }
 
-    /// Waits until one of two keys is deleted after `revision`. Returns false if it is `queue_key`.
+    /// Waits until `predecessor` or `queue_key` is deleted after `revision`. Returns false if
+    /// `queue_key` was deleted, and true if the caller must look at the queue again.
     async fn wait_for_predecessor(
         &self,
         queue_key: &QueueKey,
@@ -268,11 +277,12 @@ impl QueueClient {
         };
         watch(&predecessor.key)?;
         let own_watch = watch(&queue_key.key)?.watch_id;
+
         let response = tokio::select! {
             response = stream.next() => response,
             () = self.queues.stopping.cancelled() => return Err(error::STOPPED),
         };
-        // Any other response means that an event may have been missed. The caller checks again.
+        // A response without events means that one may have been missed, so the caller looks again.
         Ok(!matches!(response, WatchResponse::Events { watch_id, .. } if watch_id == own_watch))
     }
 }
@@ -283,8 +293,10 @@ fn encode(request: &impl Message) -> Bytes {
     request.encode_to_vec().into()
 }
 
-/// Runs the handler of a method that checks the permissions itself, and decodes its response. As in
-/// etcd, where a client inside the server executes the request, an error loses its code.
+/// Runs the handler of a method that checks the permissions itself, and decodes its response.
+///
+/// An error of etcd loses its code and becomes `Unknown`. The same happens in etcd, where a client
+/// inside the server executes the request.
 fn call<'a, R: Message + Default + Described + 'a>(
     credentials: &'a Credentials,
     handler: impl Future<Output = Result<impl Into<UnaryResponse> + Send, RpcError>> + Send + 'a,
@@ -324,8 +336,9 @@ impl Drop for QueueKey {
     }
 }
 
-/// Deletes a key that was created at `revision`. It is executed as root: the caller was allowed to
-/// create the key, but its credentials may be invalid now.
+/// Deletes an abandoned key, if it is still the one that was created at `revision`. The deletion is
+/// executed as root: the caller was allowed to create the key, but its credentials may be invalid
+/// now.
 async fn delete_key(queues: Arc<Queues>, key: Bytes, lease: i64, revision: i64) {
     let delete = DeleteRangeRequest {
         key: key.clone(),
@@ -340,8 +353,9 @@ async fn delete_key(queues: Arc<Queues>, key: Bytes, lease: i64, revision: i64) 
         caller: Some(queues.authorizer.caller_for_user(ROOT_USER)),
         request: Some(request),
     };
-    // As in etcd, there is no retry, because the same lease may have acquired the lock again with
-    // this key. The key is deleted with its lease.
+
+    // As in etcd, a failed deletion is not retried, because the same lease may have acquired the
+    // lock again with this key. The key is then deleted with its lease.
     if queues.node.view().lease(lease).is_some()
         && let Err(error) = queues.node.propose(command).await
     {
@@ -349,7 +363,7 @@ async fn delete_key(queues: Arc<Queues>, key: Bytes, lease: i64, revision: i64) 
     }
 }
 
-/// Formats the id like Go, because it can be negative.
+/// Formats a lease id in hexadecimal like Go, which writes a negative id with a minus sign.
 fn lease_hex(lease: i64) -> String {
     let sign = if lease < 0 { "-" } else { "" };
     format!("{sign}{:x}", lease.unsigned_abs())
@@ -376,7 +390,7 @@ pub(super) fn revision(header: Option<ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }
 
-/// Returns the name of the queue followed by a slash.
+/// Returns the prefix of the keys in the queue `name`, which is the name followed by a slash.
 pub(super) fn prefix(name: &[u8]) -> Bytes {
     [name, b"/"].concat().into()
 }

@@ -1,4 +1,9 @@
-//! The Maintenance service (`server/etcdserver/api/v3rpc/maintenance.go`).
+//! The handlers of the Maintenance service (`server/etcdserver/api/v3rpc/maintenance.go`), which
+//! administrators and the operator call: status, alarms, hashes, defragmentation, leadership and
+//! downgrades. `Snapshot` is in the submodule.
+//!
+//! The caller's permission is checked before a handler runs, except for `Alarm`, where it depends
+//! on the action.
 
 mod snapshot;
 
@@ -41,6 +46,7 @@ impl MaintenanceService {
         let members = self.node.view().members();
         let downgrade = members.downgrade_target().map(str::to_owned);
         let memory = self.node.required_memory(self.metrics.connections.get());
+
         let mut errors = Vec::new();
         if !status.has_leader() {
             errors.push(error::NO_LEADER.text().to_owned());
@@ -48,6 +54,7 @@ impl MaintenanceService {
         let alarms = self.node.view().alarms(AlarmType::None);
         errors.extend(alarms.iter().map(describe));
         errors.extend(self.node.damage().as_ref().map(ToString::to_string));
+
         Ok(EncodedMessage::encode(&StatusResponse {
             header: Some(self.node.header(indexes.revision)),
             version: versions.server.clone(),
@@ -57,8 +64,8 @@ impl MaintenanceService {
             raft_term: status.term,
             raft_applied_index: indexes.applied,
             errors,
-            // In etcd the difference is what a compaction has freed and only a defragmentation
-            // returns. Here there is none.
+            // In etcd, the difference to `db_size` is the space that a compaction has freed and
+            // only a defragmentation returns. This server has no such difference.
             db_size_in_use: size,
             is_learner: status.is_learner,
             storage_version: self.node.storage_version(),
@@ -85,6 +92,7 @@ impl MaintenanceService {
                 self.authorizer.require_root(credentials).await?;
             }
         }
+
         let applied = self
             .proposer
             .propose(credentials, Request::Alarm(request), size)
@@ -98,7 +106,7 @@ impl MaintenanceService {
         }))
     }
 
-    /// The response has a header, as from etcd 3.8 on.
+    /// Makes another member the leader. The response has a header, as it has from etcd 3.8 on.
     pub(super) async fn move_leader(&self, _: &Credentials, message: Bytes) -> Reply {
         let request: MoveLeaderRequest = decode(message)?;
         self.node
@@ -121,13 +129,14 @@ impl MaintenanceService {
             Err(_) => return Err(error::UNKNOWN_METHOD),
         };
         result.inspect_err(|error| tracing::warn!(%error, "reject downgrade request"))?;
+
         Ok(EncodedMessage::encode(&DowngradeResponse {
             header: Some(current_header(&self.node)),
             version: self.node.short_cluster_version().unwrap_or_default(),
         }))
     }
 
-    /// The response has a header, as from etcd 3.8 on.
+    /// Defragments this member. The response has a header, as it has from etcd 3.8 on.
     pub(super) async fn defragment(&self, _: &Credentials, _: Bytes) -> Reply {
         tracing::info!("starting defragment");
         if let Err(error) = self.node.defragment().await {
@@ -167,6 +176,7 @@ fn describe(alarm: &AlarmMember) -> String {
     format!("memberID:{} alarm:{kind}", alarm.member_id)
 }
 
+/// Converts a number of bytes to the signed type of the protocol.
 fn bytes(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }

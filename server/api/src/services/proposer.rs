@@ -1,4 +1,7 @@
-//! Turns requests into commands of the raft log.
+//! Turns the write requests of clients into commands of the raft log.
+//!
+//! The handlers of the services pass each validated write to the [`Proposer`]. It identifies the
+//! caller, checks the size, waits until the quotas admit the write, and has the node propose it.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -43,7 +46,8 @@ impl Proposer {
         }
     }
 
-    /// Admits and proposes a request of `size` encoded bytes, and waits for its outcome.
+    /// Proposes a request of `size` encoded bytes when the quotas admit it, and waits until it is
+    /// applied.
     pub(super) fn propose(
         &self,
         credentials: &Credentials,
@@ -53,7 +57,8 @@ impl Proposer {
         self.propose_reserved(credentials, request, size, None)
     }
 
-    /// Like [`Self::propose`], for a request that may have reserved memory for its response.
+    /// Does the same as [`Self::propose`] for a request that may have reserved memory for its
+    /// response. That memory is released while the request waits for a quota.
     pub(super) fn propose_reserved(
         &self,
         credentials: &Credentials,
@@ -61,7 +66,7 @@ impl Proposer {
         size: usize,
         reservation: Option<&mut Reservation>,
     ) -> impl Future<Output = Result<AppliedCommand, RpcError>> + Send {
-        // The future of an `async fn` would contain the request twice.
+        // This is not an `async fn`, because its future would then contain the request twice.
         let mut command = command(request);
         async move {
             let checked = self
@@ -75,6 +80,7 @@ impl Proposer {
             if let Err(error) = checked {
                 return Err(self.reject_command(command, error).await);
             }
+
             let permit = match reservation {
                 None => self.node.quota().admit(&command).await?,
                 Some(reservation) => {
@@ -83,6 +89,7 @@ impl Proposer {
                     Box::pin(share.release_during(reservation, size, admission)).await?
                 }
             };
+
             let kind = RequestKind::of(&command);
             let since = Instant::now();
             self.tracing.add_event("Send raft proposal");
@@ -91,6 +98,7 @@ impl Proposer {
                 .propose_for_client(&credentials.connection.proposals, &permit, command)
                 .await;
             self.tracing.add_event("Receive raft result");
+
             // As in etcd, a command that was applied and rejected is the client's mistake, not a
             // failure of the member.
             let is_applied = matches!(result, Ok(_) | Err(metastore_node::Error::Apply(_)));
@@ -99,8 +107,8 @@ impl Proposer {
         }
     }
 
-    /// Returns the error for a request that has failed before its admission. As in etcd, that of a
-    /// full store comes first.
+    /// Returns the error for a request that has failed with `error` before its admission. As in
+    /// etcd, if the store is too full for the request, that error takes precedence.
     pub(super) fn reject(&self, request: Request, error: RpcError) -> BoxFuture<'_, RpcError> {
         self.reject_command(command(request), error)
     }

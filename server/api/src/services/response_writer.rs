@@ -1,4 +1,4 @@
-//! Writes etcd's responses around parts that are already encoded.
+//! Encodes the frequent responses of the services by hand, around parts that are already encoded.
 //!
 //! The lower crates return `KeyValue`s and whole bodies as encoded bytes. This module adds the gRPC
 //! prefix, the response header and a few small fields, so that nothing is decoded or encoded twice.
@@ -15,7 +15,8 @@ use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, k
 /// separate chunk.
 const MAX_INLINE_BODY_BYTES: usize = 8 * 1024;
 
-/// Writes a response: first the header, then single fields, then encoded ones.
+/// Writes a response in this order: the header, the single fields, and the body of fields that are
+/// already encoded.
 ///
 /// The fields are collected before they are written, so that the buffer has exactly the required
 /// size.
@@ -25,8 +26,10 @@ pub(super) struct ResponseWriter<'a> {
     count: usize,
 }
 
+/// Maximum number of single fields in a response.
 const FIELDS: usize = 5;
 
+/// A single field: its number, and its value.
 enum Field<'a> {
     Varint(u32, u64),
     /// An embedded message, a string or bytes.
@@ -58,7 +61,7 @@ impl Field<'_> {
     }
 }
 
-/// Is cheaper than prost's function for the long ids that each header has.
+/// Appends a varint. This is cheaper than prost's function for the long ids that each header has.
 fn push_varint(mut value: u64, bytes: &mut Vec<u8>) {
     while value >= 0x80 {
         bytes.push(value.to_le_bytes()[0] | 0x80);
@@ -76,8 +79,10 @@ fn write_header(header: &ResponseHeader, bytes: &mut Vec<u8>) {
         raft_term,
         leader_id,
     } = *header;
+
     encode_key(1, WireType::LengthDelimited, bytes);
     push_varint(header.encoded_len() as u64, bytes);
+
     let values = [
         cluster_id,
         member_id,
@@ -85,6 +90,7 @@ fn write_header(header: &ResponseHeader, bytes: &mut Vec<u8>) {
         raft_term,
         leader_id,
     ];
+    // The fields are numbered from 1 in this order. The wire type of a varint is 0.
     for (tag, value) in (1..).zip(values) {
         if value != 0 {
             bytes.push(tag << 3);
@@ -165,7 +171,8 @@ impl<'a> ResponseWriter<'a> {
         EncodedMessage::from_chunks(self.write(length, 0).into(), vec![body.into()])
     }
 
-    /// Returns the response, with further fields that `encode` writes: exactly `length` bytes.
+    /// Returns the response, with further fields that `encode` appends. It must append exactly
+    /// `length` bytes.
     pub(super) fn finish_encoding(
         self,
         length: usize,
@@ -185,18 +192,21 @@ impl<'a> ResponseWriter<'a> {
         EncodedMessage::from_chunks(self.write(body, 0).into(), pieces)
     }
 
-    /// Returns the start of a response: `body`, after which the caller must send `unread` more
-    /// bytes of encoded fields.
+    /// Returns the start of a response, which ends with `body`. The caller must send `unread` more
+    /// bytes of encoded fields after it.
     pub(super) fn finish_incomplete(self, body: Bytes, unread: usize) -> EncodedMessage {
         EncodedMessage::from_chunks(self.write(body.len() + unread, 0).into(), vec![body])
     }
 
+    /// Writes the gRPC prefix, the header and the single fields. The length in the prefix includes
+    /// a body of `body` bytes, and the buffer has room for `body_capacity` of them.
     fn write(&self, body: usize, body_capacity: usize) -> Vec<u8> {
         let fields = || self.fields.iter().flatten();
         let header = self
             .header
             .map_or(0, |header| message::encoded_len(1, header));
         let fields_length = header + fields().map(Field::len).sum::<usize>();
+
         let mut bytes = message_buffer(fields_length + body, fields_length + body_capacity);
         if let Some(header) = self.header {
             write_header(header, &mut bytes);

@@ -1,4 +1,5 @@
-//! The Usage service: what fills and loads this member.
+//! The handler of the Usage service, which etcd does not have. It tells an administrator which keys
+//! fill this member, and which clients cause its load.
 
 use std::sync::Arc;
 
@@ -22,7 +23,8 @@ impl UsageService {
         let request: UsageRequest = decode(message)?;
         let node = self.node.clone();
         let usage = if request.depth == 0 {
-            // The administrator must get an answer while others keep all readers busy.
+            // This request does not wait for a turn among the large reads, because the
+            // administrator must get an answer while other clients keep all their threads busy.
             let usage = metastore_blocking::spawn_blocking(move || node.usage(&request));
             usage.await.map_err(internal_error)?
         } else {
@@ -32,6 +34,7 @@ impl UsageService {
                 .read(move || Ok(node.usage(&request)))
                 .await?
         };
+
         let clients = self.clients.describe();
         Ok(EncodedMessage::encode(&UsageResponse { clients, ..usage }))
     }

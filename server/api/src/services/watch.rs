@@ -1,9 +1,10 @@
-//! The Watch service (`server/etcdserver/api/v3rpc/watch.go`).
+//! The handler of the Watch service (`server/etcdserver/api/v3rpc/watch.go`). It connects a
+//! client's gRPC stream with a [`WatchStream`] of the crate `watch`, which finds and encodes the
+//! events.
 //!
-//! Each stream is one future. It handles the client's requests and the responses of its watches in
-//! turn, and sends these when the connection accepts them. If a client does not read, the future
-//! waits, and no work is done for this stream. Events are sent as the crate `watch` has encoded
-//! them.
+//! Each stream is one future. The future alternates between the client's requests and the responses
+//! of its watches, and sends a response when the connection accepts it. If a client does not read,
+//! the future waits, and no work is done for this stream.
 
 mod authorizer;
 
@@ -31,10 +32,10 @@ pub(crate) use authorizer::WatchAuthorizer;
 /// The watch id in the response for a watch that was not created.
 const INVALID_WATCH_ID: i64 = -1;
 
-/// The watch id in a requested progress notification.
+/// The watch id in a progress notification that the client has requested for its whole stream.
 const STREAM_PROGRESS_WATCH_ID: i64 = -1;
 
-/// Tags of `WatchResponse`.
+/// The field numbers of `WatchResponse`.
 const WATCH_ID: u32 = 2;
 const CREATED: u32 = 3;
 const CANCELED: u32 = 4;
@@ -52,7 +53,8 @@ pub(super) struct WatchService {
 }
 
 impl WatchService {
-    /// The watches continue after the client's last request.
+    /// Serves a stream until it fails or is cancelled. The watches continue after the client has
+    /// sent its last request.
     pub(super) async fn watch(
         &self,
         credentials: &Credentials,
@@ -62,7 +64,9 @@ impl WatchService {
         let mut stream = self.node.watchable().stream(self.stream_options());
         let mut authorizer = WatchAuthorizer::new(&self.authorizer, credentials);
         let mut listening = true;
+        // `next` holds a response that was already available at the end of the previous round.
         let mut next = None;
+
         loop {
             let response = if next.is_some() {
                 next.take()
@@ -75,8 +79,8 @@ impl WatchService {
                         let message = message.inspect_err(failed);
                         match message.map_err(stream_error)? {
                             Some(message) => {
-                                // Requests are rare, and the watches last longer than the future of
-                                // one.
+                                // The future is boxed, because requests are rare, and the stream
+                                // would otherwise keep its memory.
                                 Box::pin(self.handle_request(credentials, &mut authorizer, &mut stream, sink, message)).await?;
                             }
                             None => listening = false,
@@ -86,8 +90,9 @@ impl WatchService {
                     response = stream.next() => Some(response),
                 }
             };
-            // Check the permissions before sending the response, because it may contain a key that
-            // was written after their revocation.
+
+            // The permissions are checked before the response is sent, because it may contain a key
+            // that was written after they were revoked.
             let forbidden = authorizer.cancel_unauthorized(&mut stream).await;
             let is_allowed = |response: &WatchResponse| {
                 let watch_id = response.watch_id();
@@ -106,8 +111,9 @@ impl WatchService {
                 };
                 self.send_response(response, sink).await;
             }
-            // Often many watches have events at the same time. Requests are handled after each
-            // frame at the latest.
+
+            // Often many watches have events at the same time, so the next response is taken at
+            // once. When the responses fill a frame, the client's requests get a turn again.
             if stream.has_responses() && !sink.is_full() {
                 next = stream.next().now_or_never();
             }
@@ -134,6 +140,7 @@ impl WatchService {
         let since = Instant::now();
         let request: WatchRequest = decode_streamed(message)
             .inspect_err(|status| self.metrics.stream_failed("watch", status))?;
+
         let response = match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
                 Some(self.create(authorizer, stream, create).await)
@@ -151,6 +158,7 @@ impl WatchService {
             }
             None => None,
         };
+
         if let Some(response) = response {
             sink.send(response).await;
             self.metrics.watch_control.observe_duration(since.elapsed());
@@ -158,6 +166,7 @@ impl WatchService {
         Ok(())
     }
 
+    /// Creates a watch, and returns the response that confirms or rejects it.
     async fn create(
         &self,
         authorizer: &mut WatchAuthorizer<'_>,
@@ -165,7 +174,8 @@ impl WatchService {
         request: WatchCreateRequest,
     ) -> EncodedMessage {
         let _span = self.tracing.span(|| trace::watch(&request));
-        // An invalid start revision is rejected before checking permissions.
+        // A negative start revision skips the check of permissions, so that its own error comes
+        // first.
         let allowed = match request.start_revision {
             ..0 => Ok(()),
             _ => authorizer.check(&request).await,
@@ -174,6 +184,7 @@ impl WatchService {
             Ok(()) => stream.create(request).map_err(|error| error.to_string()),
             Err(rpc_error) => Err(rpc_error.to_string()),
         };
+
         match created {
             Ok(created) => {
                 let header = self.node.header(created.revision);
@@ -203,6 +214,7 @@ impl WatchService {
         };
         sink.feed(|| encode_response(&response, &self.node.header(revision)))
             .await;
+
         let seconds = since.elapsed().as_secs_f64();
         let metrics = &self.metrics;
         match response {

@@ -1,5 +1,8 @@
-//! Names and attributes of operation spans, in the order of etcd
-//! (`server/etcdserver/{v3_server,tracing}.go`, `api/v3rpc/watch.go`).
+//! Derives the name and the attributes of an operation's span from its request. The functions run
+//! only for calls whose span is recorded.
+//!
+//! Names, attributes and their order are those of etcd (`server/etcdserver/{v3_server,tracing}.go`,
+//! `api/v3rpc/watch.go`).
 
 use bytes::Bytes;
 use metastore_proto::etcdserverpb::request_op::Request;
@@ -45,6 +48,7 @@ fn operation(name: &'static str, attributes: impl Into<Vec<KeyValue>>) -> Operat
     Operation { name, attributes }
 }
 
+/// Creates an attribute for a key, which is truncated to [`KEY_BYTES`].
 fn key(name: &'static str, key: &[u8]) -> KeyValue {
     let prefix = &key[..key.len().min(KEY_BYTES)];
     KeyValue::new(name, String::from_utf8_lossy(prefix).into_owned())
@@ -58,7 +62,7 @@ fn range(request: &RangeRequest) -> Operation {
     range
 }
 
-/// KV.RangeStream.
+/// Returns the operation of `KV.RangeStream`.
 pub(crate) fn range_stream(request: &RangeRequest) -> Operation {
     let attributes = [
         key("range_begin", &request.key),
@@ -85,6 +89,7 @@ fn delete_range(request: &DeleteRangeRequest) -> Operation {
 fn txn(request: &TxnRequest) -> Operation {
     let length = |length: usize| i64::try_from(length).unwrap_or(i64::MAX);
     let compared = request.compare.iter().map(|compare| &compare.key);
+
     let attributes = [
         key("compare_first_key", first(compared)),
         key(
@@ -129,6 +134,7 @@ fn first_type(operations: &[RequestOp]) -> &'static str {
     }
 }
 
+/// Returns the lease of the first put, or -1 if there is no put.
 fn first_lease(operations: &[RequestOp]) -> i64 {
     let lease = |operation: &RequestOp| match &operation.request {
         Some(Request::RequestPut(put)) => Some(put.lease),

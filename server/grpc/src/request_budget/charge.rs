@@ -1,4 +1,8 @@
-//! Counts memory that a request holds outside of a large message.
+//! Counts memory that a request holds outside of a large message, as a part of the budget for
+//! requests.
+//!
+//! The readers of requests use a [`Charge`] for a small message while it is incomplete, and a
+//! connection calls [`charge_headers`] for a request whose headers may be long.
 
 use std::sync::Arc;
 
@@ -10,11 +14,11 @@ use crate::status::Status;
 
 /// The memory of a header besides its name and its value.
 const HEADER_COST_BYTES: usize = 128;
-/// The number of headers above which that memory alone matters.
+/// With more headers than this, [`HEADER_COST_BYTES`] matters even if all of them are short.
 pub(super) const MAX_FEW_HEADERS: usize = 32;
 
-/// Bytes that have already arrived, so that a delay cannot limit them. They are released when this
-/// is dropped.
+/// Counts bytes that have already arrived. Making their request wait would free nothing, so a
+/// charge either fits or is refused. The bytes are released when the charge is dropped.
 pub struct Charge {
     connection: ConnectionBudget,
     bytes: usize,
@@ -34,15 +38,16 @@ impl Charge {
         &self.connection
     }
 
-    /// Changes the size.
+    /// Changes the number of counted bytes.
     ///
     /// # Errors
-    /// It has grown, and the budget is used up. The request must fail.
+    /// The charge has grown, and the budget is used up. The request must fail.
     #[inline]
     pub fn set(&mut self, bytes: usize) -> Result<(), Status> {
         if bytes == self.bytes {
             return Ok(());
         }
+
         let has_grown = bytes > self.bytes;
         let is_high = self.replace(bytes);
         let client = &self.connection.0.client;
@@ -59,6 +64,8 @@ impl Charge {
         }
     }
 
+    /// Sets the number of bytes. Returns whether the charges of the connection are high enough to
+    /// be refused.
     fn replace(&mut self, bytes: usize) -> bool {
         let old_bytes = std::mem::replace(&mut self.bytes, bytes);
         self.connection
@@ -73,7 +80,8 @@ impl Drop for Charge {
     }
 }
 
-/// A value that keeps all headers of its request counted, because they can share a buffer.
+/// The value of a header, which keeps all headers of its request counted, because they can share
+/// one buffer.
 struct ChargedValue {
     value: HeaderValue,
     _charge: Arc<Charge>,
@@ -85,8 +93,8 @@ impl AsRef<[u8]> for ChargedValue {
     }
 }
 
-/// Counts the headers of a request if they are long, as long as the request or one of their values
-/// exists.
+/// Counts the headers of a request if they are long. They stay counted as long as the request or
+/// one of their values exists.
 #[cold]
 pub(super) fn charge_headers<B>(
     connection: &ConnectionBudget,

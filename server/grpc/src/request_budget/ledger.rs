@@ -1,5 +1,14 @@
-//! Decides which messages are admitted, reset or refused, and which connections are paused or
-//! closed. Reads no clock.
+//! The bookkeeping of the budget for requests. The [`Ledger`] decides which large messages are
+//! admitted, reset or refused, and which connections are paused or closed.
+//!
+//! Each connection that uses memory has an `Account`, and each large message has a `Claim`. The
+//! reservations and the connections call the ledger under one lock, and pass it the time; it reads
+//! no clock.
+//!
+//! The budget has three equal parts: for admitted messages, for the data that can arrive while
+//! messages wait, and for other buffered bytes. Connections on which no request for keys has
+//! succeeded are called unserved, and together get only half of the admitted and of the buffered
+//! part.
 
 mod eviction;
 #[cfg(test)]
@@ -17,7 +26,7 @@ pub(super) use eviction::CHECK_INTERVAL;
 
 /// A connection makes progress each time that its admitted messages have grown by this size.
 const PROGRESS_BYTES: usize = 64 << 10;
-/// Unserved connections get an eighth of a part beyond their half for messages up to this size.
+/// For messages up to this size, unserved connections may exceed their half by an eighth of a part.
 /// Otherwise a few slow uploads would hold up each new client.
 const MAX_SHORT_BYTES: usize = 256 << 10;
 
@@ -35,10 +44,11 @@ enum Standing {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Buffered {
     pub(super) total: usize,
-    /// The part of the total that single requests hold, which can be refused.
+    /// The part of `total` that single requests hold as charges. Such requests can be refused.
     pub(super) charged: usize,
 }
 
+/// The bytes that are used in each of the three parts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Usage {
     admitted: usize,
@@ -51,6 +61,7 @@ impl Usage {
         self.admitted + self.waiting + self.buffered.total
     }
 
+    /// Applies `operation` to each number and its counterpart in `other`.
     fn combine(&mut self, other: &Self, operation: fn(usize, usize) -> usize) {
         self.admitted = operation(self.admitted, other.admitted);
         self.waiting = operation(self.waiting, other.waiting);
@@ -64,36 +75,42 @@ struct Account {
     client: Arc<Client>,
     standing: Standing,
     usage: Usage,
-    /// Its messages that wait, the oldest first.
+    /// The messages of the connection that wait for admission, the oldest first.
     queue: VecDeque<ClaimId>,
-    /// The last progress of its admitted messages, and their bytes since then.
+    /// The time at which the admitted messages of the connection have last made progress.
     received_at: Instant,
+    /// The bytes of these messages that have arrived since `received_at`.
     received_bytes: usize,
-    /// The last time at which its buffered bytes have decreased, or were zero.
+    /// The last time at which the buffered bytes of the connection have decreased, or were zero.
     drained_at: Instant,
-    /// The task that does not read the connection until these bytes decrease.
+    /// The waker of the connection's task while that task is paused. It is woken when the buffered
+    /// bytes decrease.
     paused: Option<Waker>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ClaimState {
+    /// The message waits for admission.
     Waiting,
     /// The message is admitted and incomplete.
     Receiving,
+    /// The message has arrived, and counts until it is freed.
     Complete,
-    /// The request must fail. Its bytes count until it has.
+    /// The message has stalled, and its request must fail. Its bytes count until the request has
+    /// failed.
     Reset,
     /// The request must fail without having been admitted.
     Refused,
 }
 
-/// A large message.
+/// The claim of a large message to its memory.
 struct Claim {
     client: ClientId,
     bytes: usize,
-    /// The bytes that can arrive while it waits.
+    /// The bytes that can arrive while the message waits for admission.
     window: usize,
     state: ClaimState,
+    /// The time at which the claim has entered its state.
     since: Instant,
     waker: Option<Waker>,
 }
@@ -119,18 +136,23 @@ pub(super) struct Counters {
 pub(super) struct Ledger {
     /// The size of each of the three parts.
     part_bytes: usize,
+    /// Maximum of the waiting bytes of one connection.
     max_connection_waiting: usize,
     accounts: BTreeMap<ClientId, Account>,
     /// The accounts with messages that wait.
     queued: BTreeSet<ClientId>,
     claims: BTreeMap<ClaimId, Claim>,
     next_claim: ClaimId,
+    /// The total usage of the served connections.
     served: Usage,
+    /// The total usage of the unserved connections.
     unserved: Usage,
+    /// The time of the last admission of a message.
     admitted_at: Instant,
-    /// The last check of the messages, or the time since which some wait if that is later.
+    /// The time of the last check of the messages. If no message waited then, it is the time at
+    /// which one began to wait.
     observed_at: Instant,
-    /// The end of the last time in which this process did not run.
+    /// The end of the last period in which this process did not run.
     resumed_at: Instant,
     next_message_check: Instant,
     next_buffer_check: Instant,
@@ -174,7 +196,8 @@ impl Ledger {
         self.counters
     }
 
-    /// Adds a message of `bytes`, of which `window` can arrive before it is admitted.
+    /// Adds a claim for a message of `bytes`, and admits it at once if possible. `window` bytes of
+    /// the message can arrive before it is admitted.
     pub(super) fn claim(
         &mut self,
         client: &Arc<Client>,
@@ -196,6 +219,7 @@ impl Ledger {
         if self.queued.is_empty() {
             self.observed_at = now;
         }
+
         self.open_account(client, now);
         self.update(client.id, |account| {
             account.usage.waiting += window;
@@ -238,10 +262,12 @@ impl Ledger {
         let Some(claim) = self.claims.get_mut(&id) else {
             return;
         };
+        // A claim keeps at least one byte, so that its account is not removed.
         let unused = claim.bytes.saturating_sub(bytes.max(1));
         claim.bytes -= unused;
         claim.waker = None;
         claim.enter(ClaimState::Complete, now);
+
         let client = claim.client;
         self.update(client, |account| account.usage.admitted -= unused);
         if unused > 0 {
@@ -249,10 +275,12 @@ impl Ledger {
         }
     }
 
+    /// Removes a claim, and gives its memory to the messages that wait.
     pub(super) fn release(&mut self, id: ClaimId, now: Instant) {
         let Some(claim) = self.claims.remove(&id) else {
             return;
         };
+
         self.update(claim.client, |account| match claim.state {
             ClaimState::Waiting => {
                 account.usage.waiting -= claim.window;
@@ -263,9 +291,11 @@ impl Ledger {
             }
             ClaimState::Refused => {}
         });
+
         self.admit_waiting(now);
     }
 
+    /// Records the bytes of a connection that belong to no large message.
     pub(super) fn set_buffered(&mut self, client: &Arc<Client>, buffered: Buffered, now: Instant) {
         self.open_account(client, now);
         self.update(client.id, |account| {
@@ -280,8 +310,9 @@ impl Ledger {
         });
     }
 
-    /// Returns whether a request must fail because the charges of all requests are too high. They
-    /// leave room for the data that completes them.
+    /// Returns whether a request must fail because the charges of all connections of its standing
+    /// are too high. Charges may use only three quarters of their half, which leaves room for the
+    /// data that completes their messages.
     pub(super) fn refuses_charge(&mut self, client: &Client) -> bool {
         let Some(account) = self.accounts.get(&client.id) else {
             return false;
@@ -294,35 +325,40 @@ impl Ledger {
         is_refused
     }
 
-    /// Returns whether a connection must not be read for now. If so, `waker` is woken when its own
-    /// bytes decrease, and the caller asks again after [`CHECK_INTERVAL`] at the latest.
+    /// Returns whether a connection must not be read for now. If so, `waker` is woken when the
+    /// connection's own buffered bytes decrease, and the caller must ask again after
+    /// [`CHECK_INTERVAL`] at the latest.
     pub(super) fn pauses(&mut self, client: &Client, waker: &Waker, now: Instant) -> bool {
         let Some(account) = self.accounts.get(&client.id) else {
             return false;
         };
-        // A single connection is never paused, so that it can receive a message of any size over a
-        // WebSocket.
+
+        // The connection's own bytes count only up to a limit. So a single connection is never
+        // paused, and can receive a message of any size over a WebSocket.
         let own = account.usage.buffered.total;
         let others = self.usage(account.standing).buffered.total - own;
         if others + own.min(self.half_part() / 2) <= self.half_part() {
             return false;
         }
+
         self.update(client.id, |account| account.paused = Some(waker.clone()));
         self.check_buffers(now);
         true
     }
 
+    /// Admits the waiting messages in their turn, until one does not fit.
     fn admit_waiting(&mut self, now: Instant) {
         while let Some((client, id)) = self.next_waiting() {
             let free = self.free_bytes();
             let Some(claim) = self.claims.get_mut(&id) else {
                 return;
             };
-            // No later message overtakes this one. One that exceeds the budget waits until half of
-            // it is free.
+            // No later message overtakes this one. A message that is larger than half of the part
+            // waits only until that half is free.
             if claim.bytes.min(self.part_bytes / 2) > free {
                 return;
             }
+
             claim.enter(ClaimState::Receiving, now);
             let Claim { bytes, window, .. } = *claim;
             self.admitted_at = now;
@@ -334,16 +370,17 @@ impl Ledger {
         }
     }
 
-    /// Returns the message whose turn it is: the oldest one of the connection that has the least
-    /// admitted bytes.
+    /// Returns the message whose turn it is: the oldest one of the connection that has the fewest
+    /// admitted bytes. Between connections with equally many, a served one comes first.
     fn next_waiting(&self) -> Option<(ClientId, ClaimId)> {
         let accounts = self.queued.iter().map(|client| &self.accounts[client]);
         let within_share = accounts.filter(|account| self.is_within_share(account));
         let next = within_share.min_by_key(|account| {
             let order = match account.standing {
                 Standing::Served => account.queue[0],
-                // Abandoned messages accumulate at the front, and each would have to stall before a
-                // new client's turn.
+                // Among unserved connections the newest message comes first. Abandoned messages
+                // accumulate among the oldest, and each would have to stall before a new client got
+                // its turn.
                 Standing::Unserved => ClaimId::MAX - account.queue[0],
             };
             (account.usage.admitted, account.standing, order)
@@ -351,7 +388,7 @@ impl Ledger {
         Some((next.client.id, next.queue[0]))
     }
 
-    /// Returns whether the next message of a connection leaves enough for the others.
+    /// Returns whether the next message of a connection leaves enough memory for other connections.
     fn is_within_share(&self, account: &Account) -> bool {
         let bytes = self.claims[&account.queue[0]].bytes;
         let mut max_unserved = self.half_part();
@@ -363,7 +400,9 @@ impl Ledger {
         {
             return false;
         }
-        // Exceeding the share is better than refusing a message.
+
+        // A connection that has more than what is free must let others go first, unless too many
+        // messages wait: exceeding the share is better than refusing a message.
         account.usage.admitted <= self.free_bytes() || self.has_excess_waiting(account)
     }
 
@@ -371,8 +410,8 @@ impl Ledger {
         account.usage.waiting > self.max_connection_waiting || self.waiting() > self.part_bytes
     }
 
-    /// Returns the room for messages. A huge message of an unserved connection takes no more than
-    /// the half of its kind.
+    /// Returns the free memory for admitted messages. The unserved connections count with at most
+    /// their half, even if a huge message of theirs exceeds it.
     fn free_bytes(&self) -> usize {
         let admitted = self.served.admitted + self.unserved.admitted.min(self.half_part());
         self.part_bytes.saturating_sub(admitted)
@@ -393,7 +432,8 @@ impl Ledger {
         }
     }
 
-    /// Creates the account of a connection if it has none. [`Self::update`] must follow.
+    /// Creates the account of a connection if it has none. The caller must call [`Self::update`]
+    /// next, which removes the account again if it stays empty.
     fn open_account(&mut self, client: &Arc<Client>, now: Instant) {
         self.accounts.entry(client.id).or_insert_with(|| Account {
             client: client.clone(),
@@ -412,6 +452,8 @@ impl Ledger {
         let Some(account) = self.accounts.get_mut(&client) else {
             return;
         };
+
+        // The account is taken out of the totals and added again, because its standing can change.
         let totals = [&mut self.served, &mut self.unserved];
         totals[account.standing as usize].combine(&account.usage, |total, own| total - own);
         change(account);

@@ -1,24 +1,28 @@
-//! Estimates the bytes that hyper holds for one connection, from what it reads and what it passes
-//! on.
+//! Estimates the bytes that hyper holds for one client connection, for the budget for requests.
 //!
-//! hyper reports neither its buffers nor the data that it discards. So the estimate for HTTP/2 is
-//! limited by the windows of the bodies that are not known to be empty, and an error does not
-//! outlast them.
+//! The byte stream of the connection tells its [`Meter`] what hyper reads from the socket, and the
+//! bodies of the requests tell it what hyper passes on. The difference is still in hyper's buffers.
+//! When it has changed enough, it is reported to the ledger, which keeps the totals of all
+//! connections.
+//!
+//! hyper reports neither its buffers nor the data that it discards, so the difference can be too
+//! high. For HTTP/2 it is therefore limited to the windows of the bodies that may have unread data.
+//! An error in the estimate then ends with these bodies.
 
 use super::MAX_SMALL_BYTES;
 use super::ledger::Buffered;
 
-/// The ledger learns of changes of this size. Smaller amounts are not counted, so that most
-/// requests never lock it.
+/// The ledger learns only of changes of at least this size. Smaller amounts are not counted, so
+/// that most requests never lock the ledger.
 const REPORT_BYTES: usize = 32 << 10;
 
-/// Maximum size of a read from a connection with HTTP/1.1. hyper would keep a buffer of up to 408
-/// KiB for larger ones.
+/// Maximum size of a read from a connection with HTTP/1.1. With larger reads, hyper would keep a
+/// buffer of up to 408 KiB.
 pub(super) const MAX_HTTP1_READ_BYTES: usize = 16 << 10;
-/// What hyper reads ahead of a body with such reads.
+/// How much hyper reads ahead of a body of HTTP/1.1, with reads of that size.
 const HTTP1_WINDOW_BYTES: usize = 4 * MAX_HTTP1_READ_BYTES;
 
-/// The start of the first bytes of HTTP/2, which is no request of HTTP/1.1.
+/// The start of the preface of HTTP/2. No request of HTTP/1.1 starts like this.
 const PREFACE_START: &[u8; FRAME_HEAD_BYTES] = b"PRI * HTT";
 const PREFACE_BYTES: usize = 24;
 const FRAME_HEAD_BYTES: usize = 9;
@@ -29,17 +33,18 @@ const CONTINUATION: u8 = 9;
 /// Flags of frames.
 const END_HEADERS: u8 = 4;
 const PADDED: u8 = 8;
-/// The memory of an unread frame besides its data. It is counted for frames that are smaller than
-/// that, as by h2.
+/// The memory of an unread frame besides its data. Like h2, the meter counts it only for frames
+/// whose data is smaller than this.
 const FRAME_COST_BYTES: usize = 256;
-/// Compressed headers up to this size cannot be long, unless they are many.
+/// A compressed header block up to this size cannot contain long headers, unless it has many of
+/// them.
 const MAX_SHORT_BLOCK_BYTES: usize = MAX_SMALL_BYTES / 2;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Protocol {
     #[default]
     Unknown,
-    /// Includes WebSockets.
+    /// HTTP/1.1, or a WebSocket that was opened with it.
     Http1,
     Http2,
 }
@@ -48,26 +53,31 @@ enum Protocol {
 pub(super) struct Meter {
     stream_window: usize,
     protocol: Protocol,
+    /// The head of the next frame, of which `head_len` bytes were read so far.
     head: [u8; FRAME_HEAD_BYTES],
     head_len: usize,
+    /// The bytes of the current frame that were not read yet.
     remaining_payload: usize,
     /// The size of the header block that is being received.
     header_block_bytes: usize,
+    /// Whether any header block on this connection has exceeded [`MAX_SHORT_BLOCK_BYTES`].
     has_long_header_block: bool,
     /// Data that was read from the socket, and not yet from its body.
     unread_bytes: usize,
     unread_small_frames: usize,
-    /// The highest value of the unread bytes with HTTP/1.1. The libraries never shrink their
-    /// buffers.
+    /// The highest value of `unread_bytes` with HTTP/1.1. It matters because the libraries never
+    /// shrink their buffers.
     peak_bytes: usize,
-    /// Bodies that may have unread data.
+    /// The number of bodies that may have unread data.
     unread_bodies: usize,
-    /// Those of them whose message waits for admission, and their windows, which the ledger counts
-    /// separately.
+    /// The number of those bodies whose message waits for admission.
     waiting_bodies: usize,
+    /// The windows of the waiting bodies, which the ledger counts separately.
     waiting_bytes: usize,
+    /// The total of the connection's charges: long headers, and small incomplete messages.
     charged_bytes: usize,
     has_new_request: bool,
+    /// The numbers that the ledger has last learned.
     reported: Buffered,
 }
 
@@ -87,6 +97,7 @@ impl Meter {
                 self.peak_bytes = self.peak_bytes.max(self.unread_bytes);
                 return;
             }
+
             if self.remaining_payload > 0 {
                 let count = self.remaining_payload.min(bytes.len());
                 self.remaining_payload -= count;
@@ -106,6 +117,7 @@ impl Meter {
         }
     }
 
+    /// Counts a frame by its head. The first nine bytes of a connection show its protocol instead.
     fn begin_frame(&mut self, head: [u8; FRAME_HEAD_BYTES]) {
         if self.protocol == Protocol::Unknown {
             if head == *PREFACE_START {
@@ -116,9 +128,11 @@ impl Meter {
             }
             return;
         }
+
         let [high, middle, low, kind, flags, ..] = head;
         let length = u32::from_be_bytes([0, high, middle, low]) as usize;
         self.remaining_payload = length;
+
         match kind {
             DATA => {
                 self.unread_bytes += length;
@@ -137,7 +151,8 @@ impl Meter {
         }
     }
 
-    /// Counts a request, whose body may have unread data. Returns whether its headers can be long.
+    /// Counts a new request, whose body may have unread data. Returns whether the headers of the
+    /// request can be long.
     pub(super) fn begin_request(&mut self) -> bool {
         self.has_new_request = true;
         self.unread_bodies += 1;
@@ -159,15 +174,16 @@ impl Meter {
         }
     }
 
-    /// With HTTP/1.1, whatever the connection delivers was all that it had.
+    /// Records that a connection with HTTP/1.1 has delivered something. It always delivers all that
+    /// it has, so nothing is unread afterwards. Has no effect with HTTP/2.
     pub(super) fn consume_all(&mut self) {
         if self.protocol == Protocol::Http1 {
             self.unread_bytes = 0;
         }
     }
 
-    /// Forgets data that was discarded. All requests that were read from the socket must have
-    /// begun.
+    /// Removes data that hyper has discarded from the estimate. The caller must make sure that
+    /// [`Self::begin_request`] was called for all requests that were read from the socket.
     pub(super) fn forget_discarded(&mut self) {
         if self.protocol == Protocol::Http2 {
             let windows = self.unread_bodies * self.stream_window;
@@ -184,7 +200,7 @@ impl Meter {
         self.unread_bodies -= 1;
     }
 
-    /// Returns how much of a message of `bytes` can arrive while it is not read.
+    /// Returns how much of a message of `bytes` can arrive while its body is not read.
     pub(super) fn window(&self, bytes: usize) -> usize {
         match self.protocol {
             Protocol::Http1 => bytes.min(HTTP1_WINDOW_BYTES),
@@ -202,7 +218,8 @@ impl Meter {
         self.waiting_bytes -= window;
     }
 
-    /// Replaces a charge. Returns whether those of the connection are high enough to be refused.
+    /// Changes the size of a charge. Returns whether the charges of the connection are high enough
+    /// to be refused.
     pub(super) fn replace_charge(&mut self, old_bytes: usize, new_bytes: usize) -> bool {
         self.charged_bytes = self.charged_bytes - old_bytes + new_bytes;
         self.charged_bytes >= REPORT_BYTES
@@ -217,7 +234,7 @@ impl Meter {
         self.reported.total > 0
     }
 
-    /// Returns the buffered bytes if the ledger must learn them.
+    /// Returns the buffered bytes if they have changed so much that the ledger must learn them.
     #[inline]
     pub(super) fn take_report(&mut self) -> Option<Buffered> {
         let total = self.library_bytes() + self.charged_bytes;
@@ -235,10 +252,12 @@ impl Meter {
             }
             Buffered { total, charged }
         };
+
         self.reported = report;
         Some(report)
     }
 
+    /// Returns the estimate of the bytes in the buffers of hyper and the libraries around it.
     #[inline]
     fn library_bytes(&self) -> usize {
         if self.protocol == Protocol::Http1 {
@@ -247,6 +266,7 @@ impl Meter {
         if self.unread_bodies == 0 {
             return self.header_block_bytes;
         }
+
         let windows = self.unread_bodies.saturating_sub(self.waiting_bodies) * self.stream_window;
         let unread = self.unread_bytes.saturating_sub(self.waiting_bytes);
         self.header_block_bytes + unread.min(windows) + self.unread_small_frames * FRAME_COST_BYTES

@@ -1,4 +1,8 @@
-//! The body of a request, whose unread data counts towards the budget.
+//! The body of a request, whose unread data counts towards the budget for requests.
+//!
+//! A connection passes each new request to [`ConnectionBudget::meter_request`], which wraps its
+//! body in a [`MeteredBody`]. The connection's meter estimates how much data hyper holds. For that
+//! it must know how many bodies may have unread data; such a body is said to count as unread.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,7 +23,7 @@ use crate::status::Status;
 type NextFrame = Option<hyper::Result<Frame<Bytes>>>;
 
 /// A body that tells the meter of its connection what it has delivered, and whether it may have
-/// more.
+/// more data.
 pub struct MeteredBody {
     body: Incoming,
     connection: ConnectionBudget,
@@ -27,24 +31,27 @@ pub struct MeteredBody {
 }
 
 enum State {
-    /// The body was never empty, and counts as unread. Most are complete by then, and need no waker
-    /// of their own.
+    /// No poll has found the body empty yet, so it counts as unread. Most bodies end in this state,
+    /// and never need a waker of their own.
     New,
+    /// The body was empty once. Since then it is polled with its own waker, which notices new data.
     Watched(Arc<Arrivals>, Waker),
     Ended,
 }
 
-/// The waker of an empty body. It notices data even if the request is blocked, and does not read
-/// it.
+/// The waker of a body that was found empty. When data arrives, it counts the body as unread again,
+/// even if the request is blocked and does not read that data.
 struct Arrivals {
     connection: ConnectionBudget,
-    /// Whether the body counts as unread. It changes only while the meter is locked.
+    /// Whether the body counts as unread. This changes only while the meter is locked.
     is_unread: AtomicBool,
+    /// Whether the waker was woken since the start of the last poll.
     is_woken: AtomicBool,
     task: AtomicWaker,
 }
 
 impl Arrivals {
+    /// Stops counting the body as unread, after a poll has found it empty.
     fn mark_empty(&self) {
         self.connection.update(|meter| {
             // Data can have arrived on another thread since the body was polled.
@@ -62,13 +69,14 @@ impl Wake for Arrivals {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        // The connection reports the change with its next read.
+        // The connection reports this change to the ledger with its next read.
         let mut meter = self.connection.0.meter.lock();
         self.is_woken.swap(true, AcqRel);
         if !self.is_unread.swap(true, AcqRel) {
             meter.add_unread_body();
         }
         drop(meter);
+
         self.task.wake();
     }
 }
@@ -89,6 +97,7 @@ impl ConnectionBudget {
             connection: self.clone(),
             state: State::New,
         });
+
         if can_be_long || request.headers().len() > MAX_FEW_HEADERS {
             charge_headers(self, &mut request)?;
         }
@@ -108,6 +117,7 @@ impl MeteredBody {
                 if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) {
                     return Poll::Ready(frame);
                 }
+
                 let arrivals = Arc::new(Arrivals {
                     connection: self.connection.clone(),
                     is_unread: AtomicBool::new(true),
@@ -122,6 +132,7 @@ impl MeteredBody {
                 if !arrivals.is_unread.load(Acquire) {
                     return Poll::Pending;
                 }
+
                 arrivals.is_woken.swap(false, AcqRel);
                 let polled = Pin::new(&mut self.body).poll_frame(&mut Context::from_waker(waker));
                 if polled.is_pending() {
@@ -133,6 +144,7 @@ impl MeteredBody {
         }
     }
 
+    /// Stops counting the body for good.
     fn end(&mut self) {
         match std::mem::replace(&mut self.state, State::Ended) {
             State::New => self.connection.update(Meter::remove_unread_body),

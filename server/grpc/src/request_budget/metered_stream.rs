@@ -1,4 +1,9 @@
-//! The byte stream of a connection, which is read only as far as the budget allows.
+//! The byte stream of a client connection, which is read only as far as the budget for requests
+//! allows.
+//!
+//! A [`MeteredStream`] lies between the socket and hyper. It passes all that hyper reads to the
+//! connection's meter, which estimates how much of it is still buffered. It stops reading while the
+//! budget has no room for buffered bytes. Writes pass unchanged.
 
 use std::future::Future;
 use std::io::{IoSlice, Result};
@@ -12,8 +17,8 @@ use super::ConnectionBudget;
 use super::ledger::CHECK_INTERVAL;
 use super::meter::MAX_HTTP1_READ_BYTES;
 
-/// Maximum size of the reads before the requests get a turn. h2 reads as long as it can, and only
-/// then passes anything on.
+/// After reads of this total size, the stream pauses so that the requests get a turn. h2 reads as
+/// long as it can, and only then passes anything on.
 const TURN_BYTES: usize = 256 << 10;
 
 /// Counts what hyper reads from a connection.
@@ -21,15 +26,16 @@ pub struct MeteredStream<S> {
     stream: S,
     connection: ConnectionBudget,
     turn: Turn,
-    /// Exists while the connection is paused.
+    /// The timer for asking the ledger again. It exists while the budget pauses the connection.
     check: Option<Pin<Box<Sleep>>>,
 }
 
+/// How much hyper has read without an interruption.
 #[derive(Clone, Copy)]
 enum Turn {
     /// The last read was not ready.
     Idle,
-    /// This number of bytes was read since then.
+    /// This number of bytes was read since a read was last not ready.
     Reading(usize),
     /// Nothing is read until hyper has passed on all requests.
     Yielding,
@@ -75,7 +81,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for MeteredStream<S> {
     ) -> Poll<Result<()>> {
         let this = self.get_mut();
         let mut meter = this.connection.0.meter.lock();
-        // hyper tries to read again after each request that it passes on, until it has none left.
+        // hyper tries to read again after each request that it passes on. A read without a new
+        // request therefore shows that it has none left.
         let has_new_request = meter.take_new_request();
         if !has_new_request && !matches!(this.turn, Turn::Reading(_)) {
             meter.forget_discarded();

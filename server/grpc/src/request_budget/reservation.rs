@@ -1,4 +1,9 @@
-//! The memory of one large message, from its first bytes until it is freed.
+//! The memory of one large message in the budget for requests, from its first bytes until it is
+//! freed.
+//!
+//! The reader of a request creates a [`Reservation`] when a large message begins. It waits with
+//! [`Reservation::poll_admitted`], calls [`Reservation::poll_reset`] whenever it waits for more
+//! data, and ends with [`Reservation::attach`]. The budget's ledger makes all decisions.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -11,33 +16,35 @@ use super::ConnectionBudget;
 use super::ledger::{CHECK_INTERVAL, ClaimId, ClaimState};
 use crate::status::Status;
 
-/// What a request holds while its message waits for admission.
+/// How much data a request can receive while its message waits for admission.
 #[derive(Clone, Copy, Debug)]
 pub enum WhileWaiting {
-    /// The caller does not read the body, so the client can fill its window, unless the whole body
-    /// is shorter than this.
+    /// The caller does not read the body, so the client can fill the window of the stream.
+    /// `max_bytes` is the maximum size of the whole body, which can be less than that window.
     Unread { max_bytes: usize },
-    /// The caller continues to read, and fails the request if more than this arrives.
+    /// The caller continues to read, and fails the request if more than `max_bytes` arrive.
     Read { max_bytes: usize },
 }
 
-/// Memory for a message, which is released when this is dropped.
+/// The memory for a message. It is released when the reservation is dropped.
 pub struct Reservation {
     connection: ConnectionBudget,
     claim: ClaimId,
-    /// `None` after the admission.
+    /// The state of the wait for admission, or `None` after the admission.
     wait: Option<Wait>,
-    /// The bytes of the message that the ledger knows of.
+    /// The received bytes of the message that were reported to the ledger.
     received_bytes: usize,
 }
 
 struct Wait {
     /// The window in which data can arrive, if the caller does not read it.
     unread_window: Option<usize>,
+    /// The timer for the ledger's next search for stalled clients.
     check: Pin<Box<Sleep>>,
 }
 
-/// The buffer of a complete message. It is freed before its reservation.
+/// The buffer of a complete message. The order of the fields frees the buffer before its
+/// reservation.
 struct ReservedMessage {
     message: Bytes,
     _reservation: Reservation,
@@ -58,6 +65,7 @@ impl Reservation {
             }
             WhileWaiting::Read { max_bytes } => (max_bytes, true),
         };
+
         let mut ledger = connection.ledger().lock();
         let claim = ledger.claim(&connection.0.client, bytes, window, Instant::now());
         let is_admitted = ledger.state(claim) == ClaimState::Receiving;
@@ -73,6 +81,7 @@ impl Reservation {
                 check: Box::pin(sleep(CHECK_INTERVAL)),
             });
         }
+
         Self {
             connection: connection.clone(),
             claim,
@@ -84,7 +93,8 @@ impl Reservation {
     /// Waits until the message has its memory.
     ///
     /// # Errors
-    /// Too many messages wait.
+    /// The ledger has refused the message, because too many messages wait, or it has waited too
+    /// long.
     pub fn poll_admitted(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         let Some(wait) = &mut self.wait else {
             return Poll::Ready(Ok(()));
@@ -113,13 +123,15 @@ impl Reservation {
         }
     }
 
-    /// Returns an error if the message has stalled while others need its memory. The caller has
-    /// `received_bytes` of it, and waits for more.
+    /// Reports the progress of an incomplete message: the caller has `received_bytes` of it, and
+    /// waits for more. The result is ready with an error if the message has stalled while others
+    /// need its memory.
     pub fn poll_reset(&mut self, context: &mut Context<'_>, received_bytes: usize) -> Poll<Status> {
         let mut ledger = self.connection.ledger().lock();
         if ledger.state(self.claim) == ClaimState::Reset {
             return Poll::Ready(Status::RECEIVE_TIMEOUT);
         }
+
         let new_bytes = received_bytes.saturating_sub(self.received_bytes);
         self.received_bytes = received_bytes;
         ledger.receive(self.claim, new_bytes, Instant::now());
@@ -135,6 +147,7 @@ impl Reservation {
         ledger.receive(self.claim, new_bytes, now);
         ledger.complete(self.claim, message.len(), now);
         drop(ledger);
+
         Bytes::from_owner(ReservedMessage {
             message,
             _reservation: self,

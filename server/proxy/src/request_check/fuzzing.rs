@@ -1,4 +1,5 @@
-//! The decoder of the requests to the proxy, for mutated input.
+//! The entry point through which the fuzzer and the tests feed mutated input to the code that
+//! checks and rewrites the requests to the proxy. A running proxy does not use this module.
 
 use bytes::Bytes;
 use metastore_fuzzing::Decoder;
@@ -17,22 +18,27 @@ pub const REQUESTS: Decoder = Decoder {
     name: "proxy-requests",
     generate: || vec![[framed(&example()), framed(&TxnRequest::default())].concat()],
     decode: |input| read_txns(input).is_ok(),
-    // An empty operation has two bytes.
+    // An empty operation has only two bytes, and needs far more memory when it is decoded.
     memory_factor: 500,
 };
 
 fn read_txns(input: &[u8]) -> Result<(), Status> {
     let mut result = Ok(());
-    let options = (MAX_MESSAGE_BYTES, Encoding::Identity);
-    let framing = for_each_message(&[input], options, &mut |message| {
-        if result.is_ok() {
-            result = read_txn(message);
-        }
-        Ok(())
-    });
+    let framing = for_each_message(
+        &[input],
+        MAX_MESSAGE_BYTES,
+        Encoding::Identity,
+        &mut |message| {
+            if result.is_ok() {
+                result = read_txn(message);
+            }
+            Ok(())
+        },
+    );
     result.and(framing.map_err(convert))
 }
 
+/// Handles a transaction in the same steps as the proxy's KV service, without sending it.
 fn read_txn(message: Bytes) -> Result<(), Status> {
     check_message(&message, TxnRequest::DESCRIPTION)?;
     let txn = TxnRequest::decode(message);
@@ -42,12 +48,14 @@ fn read_txn(message: Bytes) -> Result<(), Status> {
     Ok(())
 }
 
+/// Encodes a transaction with the prefix of a gRPC message.
 fn framed(txn: &TxnRequest) -> Vec<u8> {
     let message = txn.encode_to_vec();
     let length = u32::try_from(message.len()).expect("short");
     [&[0][..], &length.to_be_bytes(), &message].concat()
 }
 
+/// Creates the valid transaction from which the mutations start.
 fn example() -> TxnRequest {
     let compare = Compare {
         key: "key".into(),

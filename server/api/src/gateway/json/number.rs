@@ -1,16 +1,18 @@
-//! Integers in JSON: plain, or in any notation with an integer value, such as `1.50e2`.
+//! Parses the integers in a JSON request to the gateway. Like Go's `protojson`, it accepts any
+//! notation whose value is an integer, such as `1.50e2` for 150.
 
 /// Maximum number of digits of a 64-bit integer.
 const MAX_DIGITS: i64 = 20;
 
-/// Returns the number with its sign and plain digits, or None if it is not an integer.
+/// Returns the number in `text` as a sign and plain digits, or `None` if it is not an integer.
 ///
-/// Like protojson, it ignores everything after the end of the number, such as a comma.
+/// Like `protojson`, the function ignores everything after the end of the number, such as a comma.
 pub(super) fn parse_integer(text: &[u8]) -> Option<String> {
     let (sign, rest) = match text.strip_prefix(b"-") {
         Some(rest) => ("-", rest),
         None => ("", text),
     };
+    // An integer part of 0 is represented by no digits.
     let (integer, rest) = match rest.strip_prefix(b"0") {
         Some(rest) => (&b""[..], rest),
         None => Some(digits(rest)).filter(|(digits, _)| !digits.is_empty())?,
@@ -20,41 +22,51 @@ pub(super) fn parse_integer(text: &[u8]) -> Option<String> {
         _ => (&b""[..], rest),
     };
     let (exponent, rest) = exponent(rest)?;
+
+    // The byte after the number must not look like a part of it.
     if rest
         .first()
         .is_some_and(|byte| byte.is_ascii_alphanumeric() || b"-+._".contains(byte))
     {
         return None;
     }
+
+    // Zeros at the end of the fraction do not change the value.
     let zeros = fraction.iter().rev().take_while(|digit| **digit == b'0');
     let fraction = &fraction[..fraction.len() - zeros.count()];
     if integer.is_empty() && fraction.is_empty() {
         return Some("0".to_owned());
     }
+
     let digits = shift_decimal_point(integer, fraction, exponent.parse().ok()?)?;
     Some(format!("{sign}{digits}"))
 }
 
+/// Splits `text` into its leading digits and the rest.
 fn digits(text: &[u8]) -> (&[u8], &[u8]) {
     let count = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
     text.split_at(count)
 }
 
-/// Returns the exponent, which is `0` if there is none, and the rest.
+/// Splits `text` into its leading exponent and the rest. The exponent is `0` if there is none.
 fn exponent(text: &[u8]) -> Option<(&str, &[u8])> {
     let [b'e' | b'E', _, ..] = text else {
         return Some(("0", text));
     };
-    let signed = usize::from(matches!(text[1], b'+' | b'-'));
-    let (number, rest) = digits(&text[1 + signed..]);
-    let signed_number = &text[1..1 + signed + number.len()];
+    let sign_bytes = usize::from(matches!(text[1], b'+' | b'-'));
+    let (number, rest) = digits(&text[1 + sign_bytes..]);
+    let signed_number = &text[1..1 + sign_bytes + number.len()];
     Some((std::str::from_utf8(signed_number).ok()?, rest))
 }
 
+/// Returns the digits of `integer.fraction` times ten to the power of `exponent`. Returns `None` if
+/// a fraction would remain, or if a shift to the right gives too many digits.
 fn shift_decimal_point(integer: &[u8], fraction: &[u8], exponent: i32) -> Option<String> {
     let exponent = i64::from(exponent);
     let length = i64::try_from(integer.len()).ok()?;
+    // This many zeros must be appended. A negative number means that a fraction remains.
     let missing = exponent - i64::try_from(fraction.len()).ok()?;
+
     let digits = if exponent >= 0 {
         if missing < 0 || length + exponent > MAX_DIGITS {
             return None;
@@ -69,6 +81,7 @@ fn shift_decimal_point(integer: &[u8], fraction: &[u8], exponent: i32) -> Option
         }
         retained.to_vec()
     };
+
     String::from_utf8(digits).ok()
 }
 

@@ -1,4 +1,5 @@
-//! Quotes bytes and strings in error messages like Go.
+//! Quotes bytes and strings like Go, for the errors with which the gateway rejects invalid JSON.
+//! These errors must have the same text as etcd's.
 
 /// Quotes an unexpected byte, for example `'x'`.
 pub(super) fn quote_byte(byte: u8) -> String {
@@ -17,6 +18,7 @@ pub(super) fn quote_fragment(bytes: &[u8]) -> String {
     format!("\"{escaped}\"")
 }
 
+/// Returns a character as it appears in a quoted string of Go.
 fn escape(character: char) -> String {
     match character {
         '\\' => r"\\".to_owned(),

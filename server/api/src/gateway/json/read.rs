@@ -1,7 +1,8 @@
-//! Converts a JSON object to an encoded message.
+//! Converts a JSON object to an encoded protobuf message. The gateway calls [`to_wire`] for each
+//! message of a request, after it has checked the syntax of the JSON.
 //!
-//! Accepts and rejects the same input as protojson, with the same error messages. Unknown names are
-//! ignored.
+//! The conversion accepts and rejects the same input as Go's `protojson`, with the same error
+//! messages. Unknown names are ignored.
 
 use std::borrow::Cow;
 
@@ -16,8 +17,8 @@ use super::{number, quote, scan};
 /// Maximum nesting of messages, the same as in prost.
 const MAX_DEPTH: usize = 100;
 
-/// Encodes the `message` in `json`, which must be a single value without syntax errors, as returned
-/// by [`super::JsonSplitter`].
+/// Converts `json` to an encoded message of the type `message`. `json` must be a single value
+/// without syntax errors, as [`super::JsonSplitter`] returns it.
 pub(in crate::gateway) fn to_wire(json: &[u8], message: &Message) -> Result<Vec<u8>, String> {
     let mut reader = JsonDecoder {
         json,
@@ -30,9 +31,12 @@ pub(in crate::gateway) fn to_wire(json: &[u8], message: &Message) -> Result<Vec<
     }
 }
 
+/// Reads JSON token by token, and writes the encoded fields at the same time.
 struct JsonDecoder<'a> {
     json: &'a [u8],
+    /// The position of the next unread byte in `json`.
     at: usize,
+    /// The encoded message so far.
     wire: Vec<u8>,
 }
 
@@ -40,7 +44,7 @@ struct JsonDecoder<'a> {
 struct Token<'a> {
     at: usize,
     raw: &'a [u8],
-    is: TokenKind<'a>,
+    kind: TokenKind<'a>,
 }
 
 enum TokenKind<'a> {
@@ -52,16 +56,21 @@ enum TokenKind<'a> {
 }
 
 impl<'a> JsonDecoder<'a> {
+    /// Converts an object to the fields of `message`. `depth` is the number of levels that may
+    /// still be nested.
     fn message(&mut self, message: &Message, depth: usize) -> Result<(), String> {
         if depth == 0 {
             return Err("exceeded max recursion depth".to_owned());
         }
+
         self.expect(b'{')?;
+        // Both masks have one bit for each field, at its index in the description. `seen` has the
+        // fields that were named, and `set` the members of a oneof that have a value.
         let mut seen = 0_u64;
         let mut set = 0_u64;
         while self.peek() != b'}' {
             let name = self.next()?;
-            let TokenKind::Text(text) = &name.is else {
+            let TokenKind::Text(text) = &name.kind else {
                 return Err(self.unexpected_token_error(&name));
             };
             let has_name = |field: &Field| field.json_name == text || field.name == text;
@@ -69,15 +78,18 @@ impl<'a> JsonDecoder<'a> {
                 self.skip()?;
                 continue;
             };
+
             let field = &message.fields[index];
             if seen & 1 << index != 0 {
                 return Err(self.type_error(&name, format_args!("duplicate field {}", name.raw())));
             }
             seen |= 1 << index;
+            // The value `null` leaves the field unset.
             if self.peek() == b'n' {
                 self.next()?;
                 continue;
             }
+
             if let Some(oneof) = field.oneof {
                 let in_same_oneof =
                     |(at, other): (usize, &Field)| set & 1 << at != 0 && other.oneof == field.oneof;
@@ -88,16 +100,20 @@ impl<'a> JsonDecoder<'a> {
                 }
                 set |= 1 << index;
             }
+
             self.field(field, depth)?;
         }
+
         self.next()?;
         Ok(())
     }
 
+    /// Converts the value of a field, or the array of values of a repeated field.
     fn field(&mut self, field: &Field, depth: usize) -> Result<(), String> {
         if !field.repeated {
             return self.value(field, depth);
         }
+
         self.expect(b'[')?;
         while self.peek() != b']' {
             self.value(field, depth)?;
@@ -106,6 +122,7 @@ impl<'a> JsonDecoder<'a> {
         Ok(())
     }
 
+    /// Converts one value of a field: a nested message or a scalar.
     fn value(&mut self, field: &Field, depth: usize) -> Result<(), String> {
         if let Kind::Message(message) = field.kind {
             encode_key(field.number, WireType::LengthDelimited, &mut self.wire);
@@ -114,10 +131,12 @@ impl<'a> JsonDecoder<'a> {
             self.put_length(start);
             return Ok(());
         }
+
         let token = self.next()?;
         if self.scalar(field, &token).is_some() {
             return Ok(());
         }
+
         let kind = name_of(field.kind);
         let name = field.json_name;
         let raw = token.raw();
@@ -129,7 +148,7 @@ impl<'a> JsonDecoder<'a> {
 
     /// Writes a single value. Returns None if the token does not match the type of the field.
     fn scalar(&mut self, field: &Field, token: &Token<'_>) -> Option<()> {
-        match (field.kind, &token.is) {
+        match (field.kind, &token.kind) {
             (Kind::Bool, TokenKind::Bool(value)) => self.varint(field, u64::from(*value)),
             (Kind::Int32, _) => self.signed(field, i64::from(integer::<i32>(token)?)),
             (Kind::Int64, _) => self.signed(field, integer(token)?),
@@ -170,7 +189,8 @@ impl<'a> JsonDecoder<'a> {
         }
     }
 
-    /// Inserts the length of everything since `start` before it.
+    /// Inserts the length of the bytes from `start` on in front of these bytes. The length of a
+    /// nested message is known only after the message is written.
     fn put_length(&mut self, start: usize) {
         let length = (self.wire.len() - start) as u64;
         encode_varint(length, &mut self.wire);
@@ -181,7 +201,7 @@ impl<'a> JsonDecoder<'a> {
     fn skip(&mut self) -> Result<(), String> {
         let mut open = 0;
         loop {
-            match self.next()?.is {
+            match self.next()?.kind {
                 TokenKind::Bracket(b'{' | b'[') => open += 1,
                 TokenKind::Bracket(_) => open -= 1,
                 _ => {}
@@ -194,7 +214,7 @@ impl<'a> JsonDecoder<'a> {
 
     fn expect(&mut self, bracket: u8) -> Result<(), String> {
         let token = self.next()?;
-        match token.is {
+        match token.kind {
             TokenKind::Bracket(actual) if actual == bracket => Ok(()),
             _ => Err(self.unexpected_token_error(&token)),
         }
@@ -210,11 +230,13 @@ impl<'a> JsonDecoder<'a> {
         self.json.get(self.at).copied().unwrap_or_default()
     }
 
+    /// Reads the next token.
     fn next(&mut self) -> Result<Token<'a>, String> {
         let first = self.peek();
         let at = self.at;
         let rest = &self.json[at..];
-        let (length, is) = match first {
+
+        let (length, kind) = match first {
             b'"' => {
                 let (length, text) = self.text(&rest[1..])?;
                 (length + 2, TokenKind::Text(text))
@@ -226,19 +248,18 @@ impl<'a> JsonDecoder<'a> {
             _ => {
                 let is_end =
                     |byte: &u8| scan::is_space(*byte) || matches!(byte, b',' | b'}' | b']');
-                (
-                    rest.iter().position(is_end).unwrap_or(rest.len()),
-                    TokenKind::Number,
-                )
+                let length = rest.iter().position(is_end).unwrap_or(rest.len());
+                (length, TokenKind::Number)
             }
         };
+
         let raw = rest.get(..length).ok_or("unexpected EOF")?;
         self.at += length;
-        Ok(Token { at, raw, is })
+        Ok(Token { at, raw, kind })
     }
 
-    /// Returns the string that starts here, and its length in JSON without the closing quotation
-    /// mark.
+    /// Reads a string. `json` starts after its opening quotation mark. Returns the length of the
+    /// string in `json` without the closing quotation mark, and its unescaped content.
     fn text(&self, json: &'a [u8]) -> Result<(usize, Cow<'a, str>), String> {
         let plain = json.iter().position(|byte| matches!(byte, b'"' | b'\\'));
         let plain = plain.ok_or("unexpected EOF")?;
@@ -246,9 +267,12 @@ impl<'a> JsonDecoder<'a> {
             let invalid = |_| self.syntax_error(self.at, format_args!("invalid UTF-8 in string"));
             std::str::from_utf8(bytes).map_err(invalid)
         };
+
+        // A string without escape sequences is not copied.
         if json[plain] == b'"' {
             return Ok((plain, Cow::Borrowed(utf8(&json[..plain])?)));
         }
+
         let mut text = String::new();
         let mut at = 0;
         loop {
@@ -260,6 +284,7 @@ impl<'a> JsonDecoder<'a> {
             if json[end] == b'"' {
                 return Ok((end, Cow::Owned(text)));
             }
+
             let (character, length) = unescape(&json[end..]).map_err(|code| {
                 if code.is_empty() {
                     return "unexpected EOF".to_owned();
@@ -293,6 +318,7 @@ impl<'a> JsonDecoder<'a> {
         let lines = preceding.iter().filter(|byte| **byte == b'\n').count();
         let line = preceding.iter().rposition(|byte| *byte == b'\n');
         let line_bytes = preceding[line.map_or(0, |end| end + 1)..].iter();
+        // The continuation bytes of UTF-8 do not begin a character.
         let column = line_bytes.filter(|byte| **byte & 0xc0 != 0x80).count();
         format!("(line {}:{})", lines + 1, column + 1)
     }
@@ -304,13 +330,14 @@ impl Token<'_> {
     }
 }
 
-/// Returns whether a value is encoded even if it is zero.
+/// Returns whether a value of this field is encoded even if it is zero or empty.
 fn has_presence(field: &Field) -> bool {
     field.repeated || field.oneof.is_some()
 }
 
+/// Returns the integer in a number or in a string, if it fits into `T`.
 fn integer<T: std::str::FromStr>(token: &Token<'_>) -> Option<T> {
-    let text = match &token.is {
+    let text = match &token.kind {
         TokenKind::Number => token.raw,
         TokenKind::Text(text) if text.trim().len() == text.len() => text.as_bytes(),
         _ => return None,
@@ -318,8 +345,8 @@ fn integer<T: std::str::FromStr>(token: &Token<'_>) -> Option<T> {
     number::parse_integer(text)?.parse().ok()
 }
 
-/// Returns the character of an escape sequence and the length of the sequence. Returns the invalid
-/// sequence as an error; it is empty if the text ends before it.
+/// Returns the character of the escape sequence at the start of `json`, and the length of the
+/// sequence. The error is the invalid sequence; it is empty if the text ends before that sequence.
 fn unescape(json: &[u8]) -> Result<(char, usize), &[u8]> {
     let character = match json.get(1) {
         Some(b'b') => '\x08',
@@ -334,15 +361,19 @@ fn unescape(json: &[u8]) -> Result<(char, usize), &[u8]> {
     Ok((character, 2))
 }
 
+/// Does the same as [`unescape`] for `\uXXXX`, or for two such sequences that form a surrogate pair
+/// of UTF-16.
 fn unescape_unicode(json: &[u8]) -> Result<(char, usize), &[u8]> {
     let unit = |at: usize| {
         let digits = json.get(at..at + 6)?.strip_prefix(b"\\u")?;
         u16::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
     };
+
     let first = unit(0).ok_or(json)?;
     if let Some(character) = char::from_u32(u32::from(first)) {
         return Ok((character, 6));
     }
+
     let second = json.get(6..12).unwrap_or_default();
     let pair = char::decode_utf16([first, unit(6).ok_or(second)?]).next();
     match pair {
@@ -359,6 +390,7 @@ fn from_base64(text: &str) -> Option<Vec<u8>> {
             .with_decode_padding_mode(padding);
         GeneralPurpose::new(alphabet, config)
     };
+
     let padding = if text.len().is_multiple_of(4) {
         DecodePaddingMode::RequireCanonical
     } else {
@@ -369,6 +401,7 @@ fn from_base64(text: &str) -> Option<Vec<u8>> {
     } else {
         alphabet(&STANDARD, padding)
     };
+
     if text.contains(['\r', '\n']) {
         return engine.decode(text.replace(['\r', '\n'], "")).ok();
     }

@@ -1,4 +1,5 @@
-//! Splits a stream of text into JSON values.
+//! Splits a stream of text into JSON values, and checks their syntax. The gateway adds the body of
+//! a request piece by piece, and converts each complete value to a message.
 //!
 //! Guarantees: each byte is examined once, and syntax errors have the messages of Go's
 //! `encoding/json`.
@@ -10,9 +11,10 @@ use super::quote;
 /// Maximum nesting of objects and arrays.
 const MAX_DEPTH: usize = 10_000;
 
-/// The values of a text in order.
+/// Collects text, and returns its complete JSON values in order.
 #[derive(Default)]
 pub(in crate::gateway) struct JsonSplitter {
+    /// The text after the last complete value.
     text: BytesMut,
     /// Number of bytes of `text` that were examined.
     scanned: usize,
@@ -24,12 +26,12 @@ impl JsonSplitter {
         self.text.extend_from_slice(text);
     }
 
-    /// Allocates room for `bytes` after the last complete value.
+    /// Makes room for `bytes` in total after the last complete value.
     pub(in crate::gateway) fn reserve(&mut self, bytes: usize) {
         self.text.reserve(bytes.saturating_sub(self.text.len()));
     }
 
-    /// Frees the buffer of the earlier values. Copies the bytes after them.
+    /// Frees the buffer that held the earlier values, by copying the remaining text to a new one.
     pub(in crate::gateway) fn shrink(&mut self) {
         self.text = BytesMut::from(&self.text[..]);
     }
@@ -55,8 +57,9 @@ impl JsonSplitter {
         Ok(None)
     }
 
-    /// Returns the last value at the end of the text. Call it after [`JsonSplitter::next`] returned
-    /// none.
+    /// Returns the value that ends with the text, such as a number, whose end no further byte
+    /// shows. The caller must call this at the end of the text, after [`JsonSplitter::next`] has
+    /// returned `None`.
     pub(in crate::gateway) fn last(&mut self) -> Result<Option<Bytes>, String> {
         if self.text.is_empty() {
             return Ok(None);
@@ -67,6 +70,7 @@ impl JsonSplitter {
         }
     }
 
+    /// Drops the whitespace before a value that has not begun yet.
     fn skip_spaces(&mut self) {
         if self.scanned == 0 {
             let spaces = self.text.iter().take_while(|byte| is_space(**byte));
@@ -74,6 +78,7 @@ impl JsonSplitter {
         }
     }
 
+    /// Removes the scanned value from the text, and returns it.
     fn take(&mut self) -> Bytes {
         self.scanner = Scanner::default();
         self.text
@@ -89,21 +94,23 @@ pub(super) fn is_space(byte: u8) -> bool {
 /// The position of a byte relative to the value.
 #[derive(Debug, PartialEq, Eq)]
 enum ByteStep {
-    /// It is a part of the value.
+    /// The byte is a part of the value, which continues.
     Inside,
-    /// It is the last byte of the value.
+    /// The byte is the last one of the value.
     Last,
     /// The value ended before this byte.
     AfterValue,
 }
 
+/// A state machine that checks the syntax of one value, byte by byte.
 #[derive(Default)]
 struct Scanner {
     state: State,
+    /// The objects and arrays that are not closed yet, the innermost last.
     open: Vec<Container>,
 }
 
-/// The container of a value.
+/// An open object or array.
 #[derive(Clone, Copy)]
 enum Container {
     /// An object, before or in a key.
@@ -113,7 +120,7 @@ enum Container {
     List,
 }
 
-/// What can come next.
+/// The place in the syntax that the scanner has reached, which decides what can come next.
 #[derive(Default, Clone, Copy)]
 enum State {
     #[default]
@@ -124,7 +131,7 @@ enum State {
     AfterValue,
     Text,
     Escape,
-    /// This number of hexadecimal digits.
+    /// A `\u` escape, of which this number of hexadecimal digits is missing.
     Unicode(u8),
     Minus,
     Integer,
@@ -134,11 +141,12 @@ enum State {
     Exponent,
     ExponentSign,
     ExponentDigits,
-    /// The rest of `true`, `false` or `null` after this number of characters.
+    /// One of `true`, `false` and `null`, of which this number of characters was read.
     Literal(&'static str, usize),
 }
 
 impl Scanner {
+    /// Examines the next byte.
     fn step(&mut self, byte: u8) -> Result<ByteStep, String> {
         self.state = match (self.state, byte) {
             (State::Value | State::FirstElement | State::FirstKey | State::Key, _)
@@ -180,6 +188,7 @@ impl Scanner {
         Ok(ByteStep::Inside)
     }
 
+    /// Returns the state after the first byte of a value.
     fn begin(&mut self, byte: u8) -> Result<State, String> {
         Ok(match byte {
             b'{' => self.enter(byte, Container::Key, State::FirstKey)?,
@@ -195,6 +204,7 @@ impl Scanner {
         })
     }
 
+    /// Opens an object or an array, and returns `state`.
     fn enter(&mut self, byte: u8, open: Container, state: State) -> Result<State, String> {
         self.open.push(open);
         if self.open.len() > MAX_DEPTH {
@@ -203,17 +213,19 @@ impl Scanner {
         Ok(state)
     }
 
-    /// Continues the innermost object with a key, or with the value after it.
+    /// Records whether the innermost object continues with a key, or with the value of a key.
     fn next_after_key(&mut self, open: Container) {
         if let Some(innermost) = self.open.last_mut() {
             *innermost = open;
         }
     }
 
+    /// Examines a byte that follows a value or a key.
     fn after_value(&mut self, byte: u8) -> Result<ByteStep, String> {
         let Some(open) = self.open.last().copied() else {
             return Ok(ByteStep::AfterValue);
         };
+
         self.state = match (open, byte) {
             _ if is_space(byte) => State::AfterValue,
             (Container::Key, b':') => {
@@ -240,6 +252,7 @@ impl Scanner {
     }
 }
 
+/// Returns the state after a byte of the literal `name`, of which `read` bytes precede it.
 fn literal(name: &'static str, read: usize, byte: u8) -> Result<State, String> {
     let expected = name.as_bytes()[read];
     if byte != expected {

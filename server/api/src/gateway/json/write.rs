@@ -1,4 +1,4 @@
-//! Converts an encoded message to JSON.
+//! Converts an encoded protobuf message to JSON. The gateway uses it for each response.
 //!
 //! Fields are written in the order of their declaration, whatever their order in the message. Empty
 //! fields are omitted.
@@ -12,9 +12,10 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 /// The characters to escape in addition to the required ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::gateway) enum Escape {
+    /// No further characters.
     Plain,
-    /// Also characters with a meaning in HTML, because Go's own encoder writes the elements of a
-    /// stream.
+    /// The characters with a meaning in HTML. In etcd, Go's own encoder writes the elements of a
+    /// stream, and escapes them.
     Html,
 }
 
@@ -39,7 +40,7 @@ impl JsonEncoder {
         self.json.extend_from_slice(json.as_bytes());
     }
 
-    /// Appends a gRPC status without details, because etcd has none.
+    /// Appends a gRPC status. It has no field `details`, because etcd's errors have none.
     pub(in crate::gateway) fn status(&mut self, code: Code, text: &str) {
         self.raw("{\"code\":");
         self.raw(code.digits());
@@ -52,6 +53,7 @@ impl JsonEncoder {
 
     /// Appends an encoded message. Returns None if the bytes are not a valid message.
     pub(in crate::gateway) fn message(&mut self, message: &Message, wire: &[u8]) -> Option<()> {
+        // The mask has one bit for each field that occurs, at its index in the description.
         let mut present = 0_u64;
         for wire_field in WireFields(wire) {
             let (number, _) = wire_field?;
@@ -63,6 +65,8 @@ impl JsonEncoder {
                 present |= 1 << index;
             }
         }
+
+        // The separator stays the opening brace until a field is written.
         let mut separator = '{';
         for (index, field) in message.fields.iter().enumerate() {
             if present & 1 << index != 0 {
@@ -73,7 +77,8 @@ impl JsonEncoder {
         Some(())
     }
 
-    /// Continues an open array with a part of `message` that has only elements of this array.
+    /// Appends more elements to an array that is still open. `wire` is a further part of an encoded
+    /// `message`, and must contain only elements of this array.
     pub(in crate::gateway) fn further_elements(
         &mut self,
         message: &Message,
@@ -88,6 +93,8 @@ impl JsonEncoder {
         Some(())
     }
 
+    /// Appends `separator`, the name of `field`, and all its values in `wire`, unless the field is
+    /// empty. After that, `separator` is a comma.
     fn field(&mut self, field: &Field, wire: &[u8], separator: &mut char) -> Option<()> {
         let mut count = 0;
         for wire_field in WireFields(wire) {
@@ -97,6 +104,7 @@ impl JsonEncoder {
             {
                 continue;
             }
+
             if count > 0 {
                 self.raw(",");
             } else {
@@ -109,6 +117,7 @@ impl JsonEncoder {
             count += 1;
             self.value(field.kind, value)?;
         }
+
         if field.repeated && count > 0 {
             self.raw("]");
         }
@@ -160,8 +169,10 @@ impl JsonEncoder {
         self.raw("\"");
     }
 
+    /// Appends a string with quotation marks and escape sequences.
     fn text(&mut self, text: &str) {
         self.raw("\"");
+
         let mut rest = text;
         while let Some(index) = rest.find(|character| self.must_escape(character)) {
             self.raw(&rest[..index]);
@@ -179,6 +190,7 @@ impl JsonEncoder {
             }
             rest = characters.as_str();
         }
+
         self.raw(rest);
         self.raw("\"");
     }
@@ -201,7 +213,8 @@ enum Value<'a> {
 }
 
 impl Value<'_> {
-    /// Returns whether the value would be encoded if it had a field of its own.
+    /// Returns whether proto3 encodes this value in a field that is neither repeated nor in a
+    /// oneof.
     fn has_presence(&self, kind: Kind) -> bool {
         match self {
             Self::Varint(value) => *value != 0,
@@ -211,7 +224,7 @@ impl Value<'_> {
 }
 
 impl<'a> Iterator for WireFields<'a> {
-    /// None if the bytes are not a valid message.
+    /// The number and the value of a field, or `None` if the bytes are not a valid message.
     type Item = Option<(u32, Value<'a>)>;
 
     fn next(&mut self) -> Option<Self::Item> {

@@ -1,8 +1,9 @@
-//! Hashes and verifies passwords (bcrypt, in the format of `golang.org/x/crypto/bcrypt`).
+//! Hashes and verifies passwords for the Auth service, with bcrypt in the format of
+//! `golang.org/x/crypto/bcrypt`.
 //!
 //! Guarantees: hashing, which intentionally takes milliseconds, does not block other requests. It
-//! has a small number of threads and a bounded queue. Checking the password of an unknown user
-//! takes as long as a wrong password, whatever the cost of each hash.
+//! uses a small number of threads and a bounded queue. Checking the password of an unknown user
+//! takes as long as checking a wrong password, whatever the cost of each stored hash.
 
 use std::sync::{Arc, Weak};
 
@@ -32,19 +33,30 @@ impl Password {
     }
 }
 
-/// The highest cost among the hashes of all users. It is searched once after each change of users
-/// or roles.
+/// Caches the highest bcrypt cost among the hashes of all users. The users are searched once after
+/// each change of users or roles.
 #[derive(Default)]
-pub(crate) struct HighestCost(Mutex<(Weak<Auth>, Option<u32>)>);
+pub(crate) struct HighestCost(Mutex<CachedCost>);
+
+#[derive(Default)]
+struct CachedCost {
+    /// The users and roles that were searched.
+    auth: Weak<Auth>,
+    cost: Option<u32>,
+}
 
 impl HighestCost {
+    /// Returns the highest cost in `auth`, or `None` if no user has a valid hash.
     pub(crate) fn of(&self, auth: &Arc<Auth>) -> Option<u32> {
-        let mut known = self.0.lock();
-        if !std::ptr::eq(known.0.as_ptr(), Arc::as_ptr(auth)) {
+        let mut cached = self.0.lock();
+        if !std::ptr::eq(cached.auth.as_ptr(), Arc::as_ptr(auth)) {
             let costs = auth.users().filter_map(|(_, user)| cost_of(&user.password));
-            *known = (Arc::downgrade(auth), costs.max());
+            *cached = CachedCost {
+                auth: Arc::downgrade(auth),
+                cost: costs.max(),
+            };
         }
-        known.1
+        cached.cost
     }
 }
 
@@ -52,11 +64,13 @@ pub(crate) struct PasswordHasher {
     cost: u32,
     /// Limits the number of passwords that are waiting or being processed.
     queue_permits: Arc<Semaphore>,
+    /// Limits the number of passwords that are being processed.
     running_permits: Arc<Semaphore>,
 }
 
 impl PasswordHasher {
-    /// Each step of the cost doubles the duration (`--bcrypt-cost`).
+    /// Creates a hasher whose new hashes have `cost` (`--bcrypt-cost`). Each step of the cost
+    /// doubles the duration.
     pub(crate) fn new(cost: u32) -> Self {
         let cpus = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
@@ -72,20 +86,21 @@ impl PasswordHasher {
         let cost = self.cost;
         let hashed = self.run_on_pool(move || bcrypt::hash_with_result(password, cost));
         let hashed = hashed.await?.map_err(RpcError::unknown)?;
-        // Go uses this version. The others have the same meaning.
+        // Go writes this version of the format. The other versions have the same meaning.
         Ok(hashed.format_for_version(bcrypt::Version::TwoA).into())
     }
 
-    /// Returns whether `hash` belongs to the password. A negative result always takes as long as
-    /// with a hash of the cost that `highest` returns, even without a hash. Otherwise the duration
-    /// would reveal which users exist.
+    /// Returns whether `hash` belongs to the password.
+    ///
+    /// A negative result always takes as long as a check of a hash with the cost that `highest`
+    /// returns, even if there is no hash. Otherwise the duration would reveal which users exist.
     pub(crate) async fn verify(
         &self,
         Password(password): Password,
         hash: Option<Bytes>,
         highest: impl FnOnce() -> Option<u32> + Send + 'static,
     ) -> Result<bool, RpcError> {
-        let by_flag = self.cost;
+        let configured_cost = self.cost;
         self.run_on_pool(move || {
             let cost = hash.as_deref().and_then(cost_of);
             let hash = hash.as_deref().map(std::str::from_utf8);
@@ -94,7 +109,8 @@ impl PasswordHasher {
             {
                 return true;
             }
-            for cost in missing_costs(cost, highest().unwrap_or(by_flag)) {
+
+            for cost in missing_costs(cost, highest().unwrap_or(configured_cost)) {
                 // Only the duration matters.
                 let _ = bcrypt::hash_with_salt(&password, cost, [0; 16]);
             }
@@ -103,6 +119,7 @@ impl PasswordHasher {
         .await
     }
 
+    /// Runs `work` on a thread for blocking work when one is free. Fails if the queue is full.
     async fn run_on_pool<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -111,6 +128,7 @@ impl PasswordHasher {
         let queue_permit = queue_permit.map_err(|_| error::TOO_MANY_REQUESTS)?;
         let running_permit = self.running_permits.clone().acquire_owned().await;
         let running_permit = running_permit.map_err(|_| error::STOPPED)?;
+
         // If the client cancels the request, the work continues and still counts towards the limit.
         let work = move || {
             let _held = (queue_permit, running_permit);
@@ -121,9 +139,11 @@ impl PasswordHasher {
     }
 }
 
-/// Returns the costs of the hashes that make a check at `cost`, or none at all, as long as one at
-/// `highest`. One step of the cost doubles the work, so one additional hash for each missing step
-/// adds up to the difference.
+/// Returns the costs of the additional hashes that make a failed check take as long as a check at
+/// the cost `highest`. `cost` is that of the hash which was checked, or `None` if there was none.
+///
+/// One step of the cost doubles the work, so one additional hash for each missing step adds up to
+/// the difference.
 fn missing_costs(cost: Option<u32>, highest: u32) -> std::ops::Range<u32> {
     match cost {
         Some(cost) => cost..highest,
@@ -204,7 +224,7 @@ mod tests {
         let highest = HighestCost::default();
         let auth = Arc::<Auth>::default();
         assert_eq!(highest.of(&auth), None);
-        highest.0.lock().1 = Some(9);
+        highest.0.lock().cost = Some(9);
         assert_eq!(highest.of(&auth), Some(9));
         drop(auth);
         assert_eq!(highest.of(&Arc::default()), None);

@@ -1,4 +1,8 @@
-//! Reserves the memory for a response that is built as a whole, before the keys are read.
+//! Reserves the memory for a response of the KV service that is built as a whole.
+//!
+//! Sorted ranges, transactions and deletions with `prev_kv` call this before their keys are read.
+//! The store estimates the size of the result, and the request then waits for that much of the
+//! budget for responses.
 
 use metastore_mvcc::{Query, Store};
 use metastore_proto::commandpb::{Command, command::Request};
@@ -11,15 +15,17 @@ use crate::caller::Credentials;
 use crate::error::RpcError;
 use crate::response_budget::{MAX_UNCOUNTED_BYTES, Reservation};
 
-/// Maximum number of keys that a request visits in the task of its connection.
+/// Maximum number of keys that a request visits in the task of its connection. A request with more
+/// keys continues on another thread.
 pub(super) const MAX_INLINE_KEYS: usize = 2048;
-/// Maximum number of operations in a transaction whose single keys are not measured.
+/// A transaction with at most this many operations, each on a single key, reserves no memory.
 const MAX_UNMEASURED_OPS: usize = 4;
 /// A buffer that grows, or is copied into a response, needs this multiple of its size.
 const BUFFER_FACTOR: u64 = 2;
 
 impl KvService {
-    /// Waits for the memory that the results of these queries need; `None` if that is little.
+    /// Waits for the memory that the results of these queries need. Returns `None` if they are too
+    /// small to be counted.
     pub(super) async fn reserve(
         &self,
         credentials: &Credentials,
@@ -35,14 +41,15 @@ impl KvService {
                     .await?
             }
         };
+
         if bytes <= MAX_UNCOUNTED_BYTES as u64 {
             return Ok(None);
         }
         share.reserve_whole(BUFFER_FACTOR * bytes).await.map(Some)
     }
 
-    /// Like [`Self::reserve`], for a write of `size` encoded bytes. A caller without the permission
-    /// gets no reservation, because the state machine will reject its write.
+    /// Does the same as [`Self::reserve`] for a write of `size` encoded bytes. A caller without the
+    /// permission gets no reservation, because the state machine will reject its write.
     pub(super) async fn reserve_for_write(
         &self,
         credentials: &Credentials,
@@ -63,13 +70,14 @@ impl KvService {
                 return Ok(None);
             }
         }
+
         let _waiting = credentials.connection.responses.count_waiting_write(size)?;
         self.reserve(credentials, queries).await
     }
 }
 
-/// Returns the memory for the results, unless a query visits more than `max_keys`. A query that
-/// fails needs none.
+/// Returns the memory that the results of the queries need, or `None` if a query would visit more
+/// than `max_keys`. A query that fails needs no memory.
 fn memory(store: &Store, queries: &[Query], max_keys: usize) -> Option<u64> {
     let memory = |query| {
         store
@@ -79,15 +87,16 @@ fn memory(store: &Store, queries: &[Query], max_keys: usize) -> Option<u64> {
     queries.iter().map(memory).sum()
 }
 
-/// Returns the query for the key-values in the response of a deletion, if it has any.
+/// Returns the query for the key-values that the response of a deletion contains, or `None` if the
+/// request does not ask for them.
 pub(super) fn deleted_keys(request: &DeleteRangeRequest) -> Option<Query> {
     request
         .prev_kv
         .then(|| Query::range(request.key.clone(), request.range_end.clone()))
 }
 
-/// Returns the queries for the key-values in the response of any branch; none if these are only a
-/// few single keys.
+/// Returns the queries for all key-values that the response of a transaction can contain, in either
+/// branch. Returns no queries if the transaction has only a few operations on single keys.
 pub(super) fn returned_keys(txn: &TxnRequest) -> Vec<Query> {
     let operations = || {
         txn.success
@@ -101,6 +110,7 @@ pub(super) fn returned_keys(txn: &TxnRequest) -> Vec<Query> {
         Operation::RequestPut(_) => true,
         Operation::RequestTxn(_) => false,
     };
+
     let mut queries = Vec::new();
     if operations().count() > MAX_UNMEASURED_OPS || !operations().all(is_single_key) {
         collect_queries(txn, &mut queries);

@@ -1,7 +1,8 @@
-//! Reads of keys: KV.Range and KV.RangeStream.
+//! The handlers of `KV.Range` and `KV.RangeStream`, which read keys from this member's store.
 //!
-//! Guarantees: a small result is read at once. A large one waits for its connection's turn, is read
-//! on another thread, and is sent as it is read unless it must be sorted.
+//! Guarantees: a small result is read at once, in the task of the connection. A large result first
+//! reserves memory in the budget for responses, and is read on another thread when it is the
+//! connection's turn. It is sent while it is read, unless it must be sorted.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -32,15 +33,15 @@ use crate::unary_response::{UnaryResponse, UnreadKeys};
 const MAX_INLINE_BYTES: u64 = 1 << 20;
 /// Size of the parts in which a larger result is read.
 const PART_BYTES: usize = 256 << 10;
-/// Memory of a result that is sent as it is read: the next part, and those in the buffers of the
-/// connection.
+/// The memory that a result reserves if it is sent while it is read: for the next part, and for the
+/// parts in the buffers of the connection.
 const PARTS_MEMORY_BYTES: u64 = 2 << 20;
 /// Size of the first message of a streamed range. It is small, so that the client can start early.
 const FIRST_RESPONSE_BYTES: usize = 2 * 1024;
 /// Maximum size of a message, as in etcd (`maxSendBytes`).
 const MAX_RESPONSE_BYTES: u64 = i32::MAX as u64;
 
-/// Tags of `RangeResponse`, except the header.
+/// The field numbers of `RangeResponse.more` and `RangeResponse.count`.
 const RANGE_MORE: u32 = 3;
 const RANGE_COUNT: u32 = 4;
 
@@ -55,7 +56,10 @@ impl KvService {
             return Err(error::NOT_SUPPORTED_FOR_LEARNER);
         }
         check::range(&request)?;
+
         let since = Instant::now();
+        // A kube-apiserver may read only to learn the revision. The watch of its cache is told of
+        // such a read, so that it sends a progress notification early.
         let revision_reads = credentials.connection.cache.find(&request);
         let result = self.read_range(credentials, request).await;
         if let Some(reads) = revision_reads
@@ -63,6 +67,7 @@ impl KvService {
         {
             reads.report();
         }
+
         self.record_read(credentials, Method::Range, &message, &result, since);
         result
     }
@@ -72,6 +77,8 @@ impl KvService {
             self.read_barrier().await?;
         }
         let query = query_from_request(request);
+
+        // This is the fast path for the most frequent reads.
         if !self.node.view().is_auth_enabled() && has_one_key_at_most(&query) {
             let since = Instant::now();
             let result = self.read_inline(&query);
@@ -82,20 +89,24 @@ impl KvService {
                 self.metrics.record_range(result.is_ok(), since);
                 return result.map(Into::into);
             }
+
             let reserved = self.reserve_value(&credentials.connection, query, result);
             let result = Box::pin(reserved).await;
             self.metrics.record_range(result.is_ok(), since);
             return result;
         }
-        // The future of a frequent read must be small, because it is moved several times.
+
+        // The other cases are boxed. The future of a frequent read must be small, because it is
+        // moved several times.
         Box::pin(self.read_query(credentials, query)).await
     }
 
-    /// Reads a result that can be large, or checks permissions.
+    /// Executes a query whose result can be large, or whose caller needs a permission.
     async fn read_query(&self, credentials: &Credentials, query: Query) -> LargeReply {
         if !self.node.view().is_auth_enabled() {
             return self.timed_range(credentials, query).await;
         }
+
         let key = query.key.clone();
         let end = query.end.clone();
         let check =
@@ -113,6 +124,7 @@ impl KvService {
         result
     }
 
+    /// Estimates the size of a result, and chooses how to read it and which memory to reserve.
     async fn read_by_size(&self, credentials: &Credentials, query: Query) -> LargeReply {
         let store = self.node.store();
         let connection = &credentials.connection;
@@ -120,6 +132,7 @@ impl KvService {
             let result = self.read_inline(&query);
             return self.reserve_value(connection, query, result).await;
         }
+
         match store.range_memory(&query, MAX_INLINE_KEYS)? {
             Some(bytes) if bytes <= MAX_UNCOUNTED_BYTES as u64 => {
                 Ok(self.read_inline(&query)?.into())
@@ -131,6 +144,7 @@ impl KvService {
                     Some(reservation),
                 ))
             }
+            // A large result in the order of the index needs no sorting.
             _ if query.target == SortTarget::Key => {
                 self.read_while_sending(connection, query).await
             }
@@ -149,12 +163,14 @@ impl KvService {
         }
     }
 
+    /// Reads a result in the task of the connection, and encodes it.
     fn read_inline(&self, query: &Query) -> Result<EncodedMessage, RpcError> {
         Ok(self.range_response(self.node.store().range(query)?))
     }
 
-    /// Counts the value of a single key. If the client has not read many earlier ones, it is read
-    /// again after these.
+    /// Reserves memory for the `result` of a query for a single key, if it is large. If the client
+    /// has left too many earlier values unread, the result is dropped, and the key is read again
+    /// when the client has caught up.
     async fn reserve_value(
         &self,
         connection: &ConnectionState,
@@ -165,10 +181,12 @@ impl KvService {
         if message.len() <= MAX_UNCOUNTED_BYTES {
             return Ok(message.into());
         }
+
         let bytes = message.len() as u64;
         if let Some(reservation) = connection.responses.try_reserve_value(bytes) {
             return Ok(UnaryResponse::reserved(message, Some(reservation)));
         }
+
         drop(message);
         let reservation = connection.responses.reserve_value(bytes).await;
         Ok(UnaryResponse::reserved(
@@ -185,8 +203,9 @@ impl KvService {
         writer.finish_with_body(page.kvs)
     }
 
-    /// Reads the first part of a result. The index has the length of the rest, with which the
-    /// message must start.
+    /// Reads the first part of a result, and returns a response that reads the other parts while it
+    /// is sent. A gRPC message starts with its length, so the length of the unread parts is taken
+    /// from the index.
     async fn read_while_sending(
         &self,
         connection: &Arc<ConnectionState>,
@@ -201,12 +220,14 @@ impl KvService {
         });
         let (mut first, rest, cursor) = start.await?;
         first.more |= rest.more;
+
         if rest.bytes == 0 {
             return Ok(UnaryResponse::reserved(
                 self.range_response(first),
                 Some(reservation),
             ));
         }
+
         let bytes = first.kvs.len() as u64 + rest.bytes;
         if bytes > MAX_RESPONSE_BYTES {
             let text = format!(
@@ -214,6 +235,7 @@ impl KvService {
             );
             return Err(RpcError::with_text(Code::ResourceExhausted, text));
         }
+
         let unread = UnreadKeys {
             bytes: rest.bytes as usize,
             count: rest.kv_count,
@@ -229,7 +251,7 @@ impl KvService {
         Ok(UnaryResponse::incomplete(start, unread, reservation))
     }
 
-    /// Sends messages of limited size, all from one revision.
+    /// Sends the result of a range as several messages of limited size, all from one revision.
     pub(in crate::services) async fn range_stream(
         &self,
         credentials: &Credentials,
@@ -251,6 +273,7 @@ impl KvService {
         if !request.serializable {
             self.read_barrier().await?;
         }
+
         let key = request.key.clone();
         let end = request.range_end.clone();
         let check =
@@ -261,6 +284,7 @@ impl KvService {
             .await
     }
 
+    /// Reads the result of `query` in parts, and sends each part as a message.
     async fn stream_range(
         &self,
         credentials: &Credentials,
@@ -269,11 +293,12 @@ impl KvService {
     ) -> Result<(), RpcError> {
         let store = self.node.store();
         let connection = &credentials.connection;
-        // A result in another order is read at once.
+        // A result that must be sorted is read as a whole, and needs memory for all its keys.
         let is_sorted = query.target != SortTarget::Key;
         let is_small = store
             .range_memory(&query, MAX_INLINE_KEYS)?
             .is_some_and(|bytes| bytes <= MAX_UNCOUNTED_BYTES as u64);
+
         let progress = Arc::<Progress>::default();
         let reservation = if is_small {
             None
@@ -285,6 +310,9 @@ impl KvService {
         if let Some(reservation) = &reservation {
             cancel_when(reservation.wait_stalled(&progress));
         }
+
+        // The first part is read here, unless a large result must be sorted for it. The other parts
+        // of a large result are read on another thread.
         let mut cursor = store.range_cursor(query)?;
         let first = (is_small || !is_sorted).then(|| next_part(&mut cursor, FIRST_RESPONSE_BYTES));
         let rest = if is_small || cursor.is_done() {
@@ -293,6 +321,7 @@ impl KvService {
         } else {
             read_parts(connection.clone(), cursor).boxed()
         };
+
         let mut parts = stream::iter(first).chain(rest);
         while let Some((part, is_last)) = parts.try_next().await? {
             // Only the last message has the fields that are not key-values.
@@ -317,8 +346,9 @@ fn next_part(cursor: &mut RangeCursor, bytes: usize) -> Result<(RangeResult, boo
     Ok((cursor.next(bytes)?.unwrap_or_default(), cursor.is_done()))
 }
 
-/// Returns the remaining parts of a result. From the first one on, the next one is read while one
-/// is sent.
+/// Returns the remaining parts of a result, each with whether it is the last one. Nothing is read
+/// until the stream is first polled. From then on, the next part is read while the current one is
+/// sent.
 fn read_parts(
     connection: Arc<ConnectionState>,
     cursor: RangeCursor,
@@ -328,16 +358,15 @@ fn read_parts(
             .responses
             .read(move || Ok((next_part(&mut cursor, PART_BYTES)?, cursor)))
     };
+
     let parts = async move {
         stream::try_unfold((Some(read(cursor)), read), |(reading, read)| async move {
             let Some(reading) = reading else {
                 return Ok(None);
             };
             let ((part, is_last), cursor) = reading.await?;
-            Ok(Some((
-                (part, is_last),
-                ((!is_last).then(|| read(cursor)), read),
-            )))
+            let next_reading = (!is_last).then(|| read(cursor));
+            Ok(Some(((part, is_last), (next_reading, read))))
         })
     };
     stream::once(parts).flatten()

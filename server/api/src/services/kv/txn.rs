@@ -1,4 +1,5 @@
-//! KV.Txn. Read-only transactions are executed here, the others are proposed.
+//! The handler of `KV.Txn`. A read-only transaction is executed here, on this member's store. Any
+//! other transaction is proposed to raft, and the state machine executes it.
 
 use std::time::Instant;
 
@@ -25,7 +26,6 @@ use crate::services::response_writer::ResponseWriter;
 use crate::unary_response::UnaryResponse;
 
 impl KvService {
-    /// A read-only transaction does not use the log.
     pub(in crate::services) async fn txn(
         &self,
         credentials: &Credentials,
@@ -37,10 +37,12 @@ impl KvService {
         if let Err(error) = check::txn(&txn, self.node.limits().max_txn_ops) {
             return Err(self.proposer.reject(Request::Txn(txn), error).await);
         }
+
         if is_read_only(&txn) {
-            // Boxed, because the futures of writes would contain it, too.
+            // The future is boxed, because the future of each write would otherwise contain it.
             return Box::pin(self.timed_read_txn(credentials, &txn, &message)).await;
         }
+
         read_only::check_write(&self.node)?;
         let queries = returned_keys(&txn);
         let request = Request::Txn(txn);
@@ -49,6 +51,7 @@ impl KvService {
         } else {
             Box::pin(self.reserve_for_write(credentials, &request, size, queries)).await?
         };
+
         let applied = self
             .proposer
             .propose_reserved(credentials, request, size, reservation.as_mut())
@@ -62,19 +65,25 @@ impl KvService {
         }
     }
 
-    /// Answers a transaction that the quota of a prefix or group has rejected, if its compares fail
-    /// and it then only reads, as for the loser of an election. Otherwise returns the `rejection`.
+    /// Handles a transaction that has failed with `rejection`.
+    ///
+    /// If the quota of a prefix or group has rejected it, the transaction may not have written
+    /// anything anyway: its compares may fail, and its failure branch may only read, as for the
+    /// loser of an election. In that case it is answered by a read. In all other cases the
+    /// `rejection` is returned.
     async fn read_failure_branch(
         &self,
         credentials: &Credentials,
         message: Bytes,
         rejection: RpcError,
     ) -> LargeReply {
+        // Of the errors with this code, only the three listed ones do not come from such a quota.
         if rejection.code() != Code::ResourceExhausted
             || [NO_SPACE, DISK_FULL, TOO_MANY_REQUESTS].contains(&rejection)
         {
             return Err(rejection);
         }
+
         let txn: TxnRequest = decode(message)?;
         let reads = TxnRequest {
             success: Vec::new(),
@@ -83,6 +92,7 @@ impl KvService {
         if reads.compare.is_empty() || !is_read_only(&reads) || self.read_barrier().await.is_err() {
             return Err(rejection);
         }
+
         let check = |view: &StateView, caller: Option<&Caller>| view.check_txn(caller, &txn);
         let read = self.read_txn_in_turn(credentials, &reads);
         let (applied, reservation) = self
@@ -137,6 +147,8 @@ impl KvService {
         self.txn_response(applied, reservation)
     }
 
+    /// Executes a read-only transaction. A small one is read at once, and any other on another
+    /// thread when it is the connection's turn.
     async fn read_txn_in_turn(
         &self,
         credentials: &Credentials,
@@ -154,13 +166,17 @@ impl KvService {
                 .read(move || Ok(read_txn(&store, &txn)))
                 .await?
         };
+
         Ok((outcome.map_err(internal_error)??, reservation))
     }
 }
 
 /// Returns whether a read-only transaction certainly reads only a few keys.
 fn is_small_read_txn(txn: &TxnRequest) -> bool {
-    let one_key = |operation: &RequestOp| matches!(&operation.request, Some(Operation::RequestRange(range)) if range.range_end.is_empty());
+    let one_key = |operation: &RequestOp| match &operation.request {
+        Some(Operation::RequestRange(range)) => range.range_end.is_empty(),
+        _ => false,
+    };
     let compares = txn
         .compare
         .iter()
@@ -168,9 +184,13 @@ fn is_small_read_txn(txn: &TxnRequest) -> bool {
     compares && txn.success.iter().chain(&txn.failure).all(one_key)
 }
 
-/// Returns whether all ranges of a transaction allow serializable reads (`IsTxnSerializable`).
+/// Returns whether all operations of a transaction are ranges that allow serializable reads (etcd:
+/// `IsTxnSerializable`).
 fn is_serializable(txn: &TxnRequest) -> bool {
-    let serializable = |operation: &RequestOp| matches!(&operation.request, Some(Operation::RequestRange(range)) if range.serializable);
+    let serializable = |operation: &RequestOp| match &operation.request {
+        Some(Operation::RequestRange(range)) => range.serializable,
+        _ => false,
+    };
     txn.success.iter().chain(&txn.failure).all(serializable)
 }
 

@@ -1,8 +1,12 @@
-//! Maintenance.Snapshot: sends the data of this member as a snapshot file for etcd's tools.
+//! The handler of `Maintenance.Snapshot`, which sends the data of this member as a snapshot file
+//! for etcd's tools.
 //!
-//! A separate thread reads the data and waits for the client. It uses no disk space and only a
-//! little memory. The engine retains all data that is replaced during the snapshot. Guarantees: the
-//! thread ends with the request, and the response budget limits their number.
+//! A separate thread reads the data, and waits whenever the client is slower. The thread uses no
+//! disk space and only a little memory, but the engine retains all data that is replaced during the
+//! snapshot.
+//!
+//! Guarantees: the thread ends with the request, and the budget for responses limits the number of
+//! such threads.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -44,14 +48,17 @@ impl MaintenanceService {
         let reservation = credentials.connection.responses.reserve_snapshot().await;
         let progress = Arc::<Progress>::default();
         cancel_when(reservation.wait_stalled(&progress));
+
         let since = Instant::now();
-        // etcd sends a header from 3.8 on. The file may have later revisions too.
+        // etcd sends a header from 3.8 on. The file may also contain later revisions than the
+        // header.
         let header = current_header(&self.node);
+
         let (announce, announced) = oneshot::channel();
         let (sender, mut receiver) = mpsc::channel(MAX_QUEUED_CHUNKS);
         let node = self.node.clone();
         let writing = metastore_blocking::spawn_blocking(move || {
-            // Released together with the data.
+            // The thread holds the reservation, so that it is released together with the data.
             let _reservation = reservation;
             let result = write(&node, announce, sender);
             node.record_client_snapshot(since.elapsed());
@@ -59,8 +66,9 @@ impl MaintenanceService {
                 tracing::warn!(%error, "failed to send a database snapshot");
             })
         });
-        // If the data cannot be read, nothing is sent here. The result of the thread contains the
-        // error.
+
+        // If the data cannot be read, the thread announces no file, and nothing is sent. The result
+        // of the thread then contains the error.
         if let Ok(file) = announced.await {
             tracing::info!(
                 total_bytes = file.bytes,
@@ -81,6 +89,7 @@ impl MaintenanceService {
                 sink.send(EncodedMessage::encode(&response)).await;
             }
         }
+
         let result = writing.await.map_err(io::Error::other);
         result.map_err(Error::from).flatten().map_err(|error| {
             // As in etcd, errors of the store have no specific code.
@@ -94,8 +103,9 @@ impl MaintenanceService {
     }
 }
 
-/// Reads the data twice: first to determine the properties of the file, then to write it. The
-/// checksum is a separate chunk. Ends soon after the client has disconnected.
+/// Writes the snapshot file to `pieces`, followed by its checksum as a separate chunk. The data is
+/// read twice: first to determine the properties of the file, which are sent to `announce`, and
+/// then to write it. The function ends soon after the client has disconnected.
 fn write(
     node: &Node,
     announce: oneshot::Sender<SnapshotInfo>,
@@ -108,6 +118,7 @@ fn write(
     };
     // If there is no receiver, sending the first chunk fails too.
     let _ = announce.send(snapshot_info);
+
     let mut pieces = ChunkWriter {
         sender: pieces,
         piece: Vec::new(),
@@ -118,7 +129,7 @@ fn write(
     Ok(pieces.flush()?)
 }
 
-/// Collects pages into chunks and sends them.
+/// Collects the pages of the file into chunks, and sends these to the task of the request.
 struct ChunkWriter {
     sender: mpsc::Sender<Bytes>,
     piece: Vec<u8>,

@@ -1,6 +1,7 @@
-//! Checks whether the user of a stream is allowed to read the watched keys.
+//! Checks whether the user of a stream is allowed to read the watched keys. Each stream of `Watch`
+//! and of `Election.Observe` uses a [`WatchAuthorizer`] for this.
 //!
-//! Guarantees that a watch delivers an event only if its user may read the key at that time. etcd
+//! Guarantees: a watch delivers an event only if its user may read the key at that time. etcd
 //! checks this only when a watch is created.
 
 use std::sync::Arc;
@@ -17,12 +18,14 @@ use crate::error::{self, RpcError};
 /// The cancel reason of a watch whose user has lost its permission.
 pub(super) const PERMISSION_DENIED_REASON: RpcError = error::PERMISSION_DENIED;
 
-/// The client of a stream.
+/// Follows the permissions of the client of one stream.
 pub(crate) struct WatchAuthorizer<'a> {
     authorizer: &'a Authorizer,
     credentials: &'a Credentials,
-    /// Its user, after it has authenticated. The token may expire while a watch continues.
+    /// The client's user, once it has authenticated. The name is kept, because the token may expire
+    /// while a watch continues.
     user: Option<String>,
+    /// Reports each change of users, roles or permissions.
     changes: watch::Receiver<u64>,
 }
 
@@ -36,7 +39,7 @@ impl<'a> WatchAuthorizer<'a> {
         }
     }
 
-    /// Identifies the client of a new stream.
+    /// Creates the authorizer of a new stream, and identifies the client at once.
     pub(crate) async fn begin(
         authorizer: &'a Authorizer,
         credentials: &'a Credentials,
@@ -52,24 +55,26 @@ impl<'a> WatchAuthorizer<'a> {
     /// Rejects a range that the client is no longer allowed to read.
     pub(crate) async fn check_read(
         &mut self,
-        (key, range_end): (&[u8], &[u8]),
+        key: &[u8],
+        range_end: &[u8],
     ) -> Result<(), RpcError> {
         let (auth, caller) = self.current_permissions().await;
         let allowed = auth.check_read(caller.as_ref(), key, range_end);
         allowed.map_err(|_| PERMISSION_DENIED_REASON)
     }
 
-    /// Runs `future`, which sends changes of keys, until the client is no longer allowed to read
-    /// the range.
+    /// Runs `future`, which sends changes of the keys in a range, until the client is no longer
+    /// allowed to read that range.
     pub(crate) async fn run_while_authorized(
         mut self,
-        range: (&[u8], &[u8]),
+        key: &[u8],
+        range_end: &[u8],
         future: impl Future<Output = Result<(), RpcError>>,
     ) -> Result<(), RpcError> {
         let forbidden = async {
             loop {
                 self.wait_permissions_changed().await;
-                self.check_read(range).await?;
+                self.check_read(key, range_end).await?;
             }
         };
         tokio::select! {
@@ -84,7 +89,9 @@ impl<'a> WatchAuthorizer<'a> {
         if !self.authorizer.node.view().is_auth_enabled() {
             return Ok(());
         }
+
         let caller = self.authorizer.caller(self.credentials).await?;
+        // A watch of the empty key begins at the first possible key.
         let key: &[u8] = if request.key.is_empty() {
             &[0]
         } else {
@@ -92,10 +99,13 @@ impl<'a> WatchAuthorizer<'a> {
         };
         let auth = self.authorizer.node.view().auth();
         auth.check_read(caller.as_ref(), key, &request.range_end)?;
+
         self.user = caller.map(|caller| caller.user);
         Ok(())
     }
 
+    /// Waits for a change of users, roles or permissions. The change stays marked, so that the next
+    /// check still sees it.
     pub(super) async fn wait_permissions_changed(&mut self) {
         if self.changes.changed().await.is_ok() {
             self.changes.mark_changed();
@@ -108,11 +118,14 @@ impl<'a> WatchAuthorizer<'a> {
         if !self.changes.has_changed().unwrap_or_default() {
             return Vec::new();
         }
-        // Permissions rarely change, and each stream has memory for this future.
+        // The future is boxed, because permissions rarely change, and each stream would otherwise
+        // need memory for it.
         let (auth, caller) = Box::pin(self.current_permissions()).await;
         stream.retain(|key, end| auth.check_read(caller.as_ref(), key, end).is_ok())
     }
 
+    /// Returns the current users and roles, and the client as their caller. All changes so far then
+    /// count as seen.
     async fn current_permissions(&mut self) -> (Arc<Auth>, Option<Caller>) {
         self.changes.mark_unchanged();
         if self.user.is_none() {
@@ -120,6 +133,7 @@ impl<'a> WatchAuthorizer<'a> {
             let caller = self.authorizer.caller(self.credentials).await;
             self.user = caller.ok().flatten().map(|caller| caller.user);
         }
+
         let auth = self.authorizer.node.view().auth();
         let caller = self.user.as_ref().map(|user| Caller {
             user: user.clone(),

@@ -1,5 +1,9 @@
-//! Takes memory away when delays are not enough: resets incomplete messages, refuses waiting ones,
-//! and closes connections.
+//! The part of the ledger that takes memory away from clients when delays are not enough. It resets
+//! incomplete messages, refuses waiting ones, and closes connections.
+//!
+//! There is no background task: the requests that wait for admission, and the connections that are
+//! paused, call these checks themselves. A connection on which no request for keys has succeeded is
+//! called unserved, and loses its memory sooner.
 //!
 //! Guarantees: nothing is taken from a client, however slow it is, while no request needs that
 //! memory.
@@ -11,17 +15,19 @@ use tokio::time::Instant;
 
 use super::{Account, Claim, ClaimId, ClaimState, ClientId, Ledger, Standing};
 
-/// Interval at which stalled clients are searched while messages wait or connections are paused.
+/// Interval of the search for stalled clients while messages wait or connections are paused.
 pub(in crate::request_budget) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// A longer time between two checks means that this process did not run. Its clients could not make
 /// progress meanwhile.
 const MAX_CHECK_GAP: Duration = Duration::from_secs(1);
-/// Time without progress after which a connection is stalled.
+/// Time without progress after which a served connection counts as stalled.
 pub(super) const SERVED_STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time without progress after which an unserved connection counts as stalled.
 pub(super) const UNSERVED_STALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum time for sending a message while other connections wait.
+/// Maximum time that a client may take to send a message while other connections wait.
 pub(super) const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum wait while complete messages use the budget and none of them ends, as without a quorum.
+/// Maximum time that a message waits while complete messages use the budget and none of their
+/// requests ends. That happens without a quorum, for example.
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum time for executing a message while other connections wait. A write can wait 30 s for a
 /// quota and 7 s for the log.
@@ -36,18 +42,18 @@ impl Standing {
     }
 }
 
-/// The connections that wait for admission.
+/// The connections that have messages waiting for admission.
 struct Demand {
     all: Vec<ClientId>,
-    /// Those whose next message does not fit into the free memory. The others wait because of their
-    /// share.
+    /// The connections whose next message does not fit into the free memory. The other ones wait
+    /// because they have used up their share.
     without_room: Vec<ClientId>,
-    /// The size of all their messages.
+    /// The total size of the waiting messages.
     bytes: usize,
 }
 
 impl Demand {
-    /// Returns whether another connection would profit from the memory of this one.
+    /// Returns whether another connection would profit from the memory of `account`.
     fn needs_memory_of(&self, account: &Account) -> bool {
         let waiting = match account.standing {
             Standing::Served => &self.without_room,
@@ -58,7 +64,8 @@ impl Demand {
 }
 
 impl Ledger {
-    /// Makes room for the messages that wait. Their requests call this at each [`CHECK_INTERVAL`].
+    /// Makes room for the messages that wait. The requests of these messages call this at each
+    /// [`CHECK_INTERVAL`].
     pub(in crate::request_budget) fn check_messages(&mut self, now: Instant) {
         if now < self.next_message_check || self.queued.is_empty() {
             return;
@@ -68,7 +75,8 @@ impl Ledger {
             self.resumed_at = now;
         }
 
-        // A connection may have been served since it began to wait.
+        // A connection may have been served since it began to wait. An update refreshes its
+        // standing.
         for client in self.queued.clone() {
             self.update(client, |_| ());
         }
@@ -100,8 +108,8 @@ impl Ledger {
         claims.filter(move |(_, claim)| claim.state == state)
     }
 
-    /// Resets the stalled messages that have been incomplete the longest, until the demand is met.
-    /// Returns their size.
+    /// Resets stalled messages until the demand is met, beginning with the one that has been
+    /// incomplete the longest. Returns the total size of the messages that were reset.
     fn reset_stalled(&mut self, demand: &Demand, now: Instant) -> usize {
         let mut stalled: Vec<_> = self
             .claims_in(ClaimState::Receiving)
@@ -124,6 +132,8 @@ impl Ledger {
         freed
     }
 
+    /// Returns whether an incomplete message must be reset. If no other connection needs its
+    /// memory, it is reset only for the sake of waiting messages of its own connection.
     fn is_stalled(&self, claim: &Claim, demand: &Demand, now: Instant) -> bool {
         let account = &self.accounts[&claim.client];
         let idle = now - claim.since.max(account.received_at).max(self.resumed_at);
@@ -134,8 +144,12 @@ impl Ledger {
         }
     }
 
-    /// Refuses waiting messages until their windows fit: the newest ones of the connections with
-    /// the most, unserved first. `newest` is the connection that has just added one.
+    /// Refuses waiting messages until their windows fit into the limits. `newest` is the connection
+    /// that has just added a message.
+    ///
+    /// That connection first loses its newest messages while it exceeds its own limit. While the
+    /// total is too high, the connection with the most waiting messages loses its newest one;
+    /// unserved connections come first.
     pub(super) fn refuse_excess(&mut self, newest: ClientId, now: Instant) {
         while let Some(account) = self.accounts.get(&newest)
             && account.usage.waiting > self.max_connection_waiting
@@ -143,6 +157,7 @@ impl Ledger {
         {
             self.refuse(*id, now);
         }
+
         while self.waiting() > self.part_bytes {
             let accounts = self.queued.iter().map(|client| &self.accounts[client]);
             let largest = accounts.max_by_key(|account| {
@@ -156,11 +171,14 @@ impl Ledger {
         }
     }
 
+    /// Refuses the messages that have waited for [`WAIT_TIMEOUT`], if no message was admitted in
+    /// that time and none is being received.
     fn refuse_overdue(&mut self, now: Instant) {
         let is_receiving = self.claims_in(ClaimState::Receiving).next().is_some();
         if is_receiving || now - self.admitted_at < WAIT_TIMEOUT {
             return;
         }
+
         let overdue: Vec<_> = self
             .claims_in(ClaimState::Waiting)
             .filter(|(_, claim)| now - claim.since >= WAIT_TIMEOUT)
@@ -177,6 +195,7 @@ impl Ledger {
         };
         claim.enter(ClaimState::Refused, now);
         self.counters.refused += 1;
+
         let Claim { client, window, .. } = *claim;
         self.update(client, |account| {
             account.usage.waiting -= window;
@@ -185,7 +204,7 @@ impl Ledger {
     }
 
     /// Closes the connection with the most admitted bytes among those whose requests do not end,
-    /// for example because the client reads no responses.
+    /// for example because the client reads no responses. Unserved connections come first.
     fn close_largest_holder(&mut self, demand: &Demand, now: Instant) {
         let holders = self.claims.values().filter_map(|claim| {
             let timeout = match claim.state {
@@ -195,6 +214,7 @@ impl Ledger {
             };
             (now - claim.since >= timeout).then(|| &self.accounts[&claim.client])
         });
+
         let largest = holders
             .filter(|account| !account.client.must_close() && demand.needs_memory_of(account))
             .max_by_key(|account| (account.standing, account.usage.admitted));
@@ -204,13 +224,14 @@ impl Ledger {
         }
     }
 
-    /// Closes the stalled connections with the most buffered bytes, until the others can be read
-    /// again.
+    /// Closes the stalled connections with the most buffered bytes, until the other connections can
+    /// be read again.
     pub(super) fn check_buffers(&mut self, now: Instant) {
         if now < self.next_buffer_check {
             return;
         }
         self.next_buffer_check = now + CHECK_INTERVAL;
+
         for standing in [Standing::Unserved, Standing::Served] {
             let mut open: Vec<_> = self
                 .accounts
