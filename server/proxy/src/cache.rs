@@ -1,8 +1,11 @@
-//! A cache of the responses to reads, for serializable ones.
+//! The proxy's cache of the responses to ranges.
 //!
-//! Guarantees: after a write through this proxy, no response from before it is returned. Writes
-//! elsewhere are seen after [`MAX_AGE`] at the latest. A user gets only responses to requests with
-//! the same token. Number and size of the entries are limited.
+//! The KV service of the proxy adds the response of each range, answers serializable ranges from
+//! the cache, and invalidates entries after each write that it has forwarded.
+//!
+//! Guarantees: after a write through this proxy, no response from before that write is returned.
+//! Writes elsewhere are seen after [`MAX_AGE`] at the latest. A client gets only responses to
+//! requests with the same token. The number and the size of the entries are limited.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -18,12 +21,13 @@ use tonic::Status;
 
 use crate::caller::Caller;
 
-/// The number of entries in etcd's proxy. Each write compares its keys with all of them.
+/// Maximum number of entries, the same as in etcd's proxy. Each write compares its keys with all
+/// entries.
 const MAX_ENTRIES: usize = 2048;
 const MAX_BYTES: usize = 64 << 20;
 const MAX_ENTRY_BYTES: usize = 1 << 20;
 /// Maximum number of ranges of a write that are compared with all entries. A longer comparison
-/// would block other requests.
+/// would block other requests, so a write with more ranges counts as changing all keys.
 const MAX_COMPARED_RANGES: usize = 1024;
 /// After this time a response is no longer used, because other clients may have changed the keys.
 const MAX_AGE: Duration = Duration::from_secs(5);
@@ -42,7 +46,8 @@ pub(crate) struct CacheKey {
 struct CacheContent {
     entries: HashMap<CacheKey, CachedResponse>,
     bytes: usize,
-    /// The number of the last use of an entry.
+    /// Counts the uses of the cache. Each entry has the count of its last use, which shows the
+    /// least recently used one.
     uses: u64,
     /// The revision of the last write through this proxy.
     last_write: i64,
@@ -58,7 +63,8 @@ struct CachedResponse {
 }
 
 impl CacheKey {
-    /// Linearizable responses are also used for serializable requests.
+    /// Creates the key of a request. It is the same for a linearizable and a serializable request,
+    /// so that the response to the first can answer the second.
     pub(crate) fn new(caller: Caller, request: &RangeRequest) -> Self {
         let mut request = request.clone();
         request.serializable = true;
@@ -78,6 +84,7 @@ impl Cache {
             let text = "etcdserver: mvcc: required revision has been compacted";
             return Err(Status::out_of_range(text));
         }
+
         state.uses += 1;
         let uses = state.uses;
         let Some(entry) = state.entries.get_mut(key) else {
@@ -96,17 +103,21 @@ impl Cache {
         let record_bytes = response.kvs.len() * size_of::<KeyValue>();
         let bytes = response.encoded_len() + record_bytes + key.request.encoded_len();
         let revision = response.header.map_or(0, |header| header.revision);
+
         let mut state = self.0.lock();
         if bytes > MAX_ENTRY_BYTES || revision < state.last_write {
             return;
         }
+
         state.remove(&key);
-        // A part of a received message would keep all of it in memory.
+        // The keys are copied, because a slice of a received message would keep all of it in
+        // memory.
         key.request.key = Bytes::copy_from_slice(&key.request.key);
         key.request.range_end = Bytes::copy_from_slice(&key.request.range_end);
         while state.entries.len() >= MAX_ENTRIES || state.bytes + bytes > MAX_BYTES {
             state.remove_least_recently_used();
         }
+
         state.uses += 1;
         let entry = CachedResponse {
             response: response.clone(),
@@ -118,19 +129,20 @@ impl Cache {
         state.entries.insert(key, entry);
     }
 
-    /// Removes responses with keys that a write may have changed. `revision` is the write's, or 0
-    /// if it is unknown.
+    /// Removes the responses with keys that a write may have changed. `revision` is the revision of
+    /// the write, or 0 if it is unknown.
     pub(crate) fn invalidate(&self, ranges: &[KeyRange], revision: i64) {
         let is_comparable = ranges.len() <= MAX_COMPARED_RANGES;
         let mut state = self.0.lock();
         state.last_write = state.last_write.max(revision);
+
         let mut removed = 0;
         state.entries.retain(|key, entry| {
-            // A response at a given revision never changes.
             let request = &key.request;
             let range = KeyRange::new(&request.key, &request.range_end);
             let is_written =
                 || !is_comparable || ranges.iter().any(|written| written.overlaps(&range));
+            // A response at a given revision never changes.
             let is_valid = request.revision > 0 || !is_written();
             if !is_valid {
                 removed += entry.bytes;
@@ -140,7 +152,7 @@ impl Cache {
         state.bytes -= removed;
     }
 
-    /// Rejects reads before `revision` from now on.
+    /// Records a compaction. From now on, reads before `revision` are rejected.
     pub(crate) fn compact(&self, revision: i64) {
         let mut state = self.0.lock();
         state.compacted = state.compacted.max(revision);

@@ -1,6 +1,7 @@
-//! Counts the requests of clients and their messages, with the names of grpc-go's metrics.
+//! Counts the gRPC calls of the proxy's clients and their messages, with the names of grpc-go's
+//! metrics. [`count_call`] is a middleware around all routes of the port for clients.
 //!
-//! Guarantees that only methods that exist get a label, so that clients cannot create metrics.
+//! Guarantees: only methods that exist get a label, so clients cannot create metrics.
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use http_body_util::BodyExt;
 use metastore_proto::description::Method;
 use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
 
-/// The names of the status codes in Go, at their numbers.
+/// The names of the status codes in Go, indexed by their numbers.
 const CODES: [&str; 17] = [
     "OK",
     "Canceled",
@@ -53,9 +54,10 @@ struct Call {
     is_handled: bool,
 }
 
-/// Counts the messages in a body, however it is cut.
+/// Counts the gRPC messages in a body, wherever the borders of its chunks are.
 struct MessageCounter {
     counter: IntCounter,
+    /// The bytes of the next message's prefix that have passed so far.
     prefix: Vec<u8>,
     /// Remaining bytes of the current message.
     remaining: usize,
@@ -69,6 +71,7 @@ impl CallMetrics {
             registry.register(Box::new(counter.clone()))?;
             Ok::<_, prometheus::Error>(counter)
         };
+
         let [method, service, kind] = LABELS;
         Ok(Self {
             started: counter(
@@ -111,6 +114,7 @@ pub(crate) async fn count_call(
     let Some(method) = called.and_then(|(service, name)| Method::find(service, name)) else {
         return next.run(request).await;
     };
+
     let labels = [method.name, method.service, kind(method.name)];
     metrics.started.with_label_values(&labels).inc();
     let mut received = MessageCounter::new(metrics.received.with_label_values(&labels));
@@ -120,6 +124,7 @@ pub(crate) async fn count_call(
         labels,
         is_handled: false,
     };
+
     let request = request.map(|body| {
         Body::new(body.map_frame(move |frame| {
             if let Some(data) = frame.data_ref() {
@@ -128,6 +133,7 @@ pub(crate) async fn count_call(
             frame
         }))
     });
+
     let response = next.run(request).await;
     call.find_status(response.headers());
     response.map(|body| {
@@ -153,6 +159,7 @@ fn kind(method: &str) -> &'static str {
 }
 
 impl Call {
+    /// Finishes the call if these headers or trailers have its status.
     fn find_status(&mut self, headers: &HeaderMap) {
         if let Some(status) = headers.get("grpc-status") {
             let code = status.to_str().ok().and_then(|status| status.parse().ok());
@@ -160,6 +167,7 @@ impl Call {
         }
     }
 
+    /// Counts the call as handled with `code`, unless it is already counted.
     fn finish(&mut self, code: usize) {
         if !std::mem::replace(&mut self.is_handled, true) {
             let code = code_name(code);
@@ -196,8 +204,10 @@ impl MessageCounter {
                 data = &data[passed..];
                 continue;
             }
+
             self.prefix.push(*first);
             data = rest;
+            // A complete prefix has a flag, and four bytes with the length of the message.
             if let [_, a, b, c, d] = self.prefix[..] {
                 self.remaining = u32::from_be_bytes([a, b, c, d]) as usize;
                 self.prefix.clear();

@@ -1,4 +1,8 @@
-//! The metadata of a client that is forwarded to the members.
+//! Carries a client's identity and options from the proxy to the members.
+//!
+//! The proxy authenticates no client itself. A service that passes one request on uses
+//! [`forwarded`]. Watches, renewals and the cache work for several clients at once, and use a
+//! [`Caller`] to keep apart the clients with different tokens.
 
 use tonic::Request;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
@@ -19,7 +23,8 @@ pub(crate) fn forwarded<T>(metadata: &MetadataMap, message: T) -> Request<T> {
     request
 }
 
-/// The user for whom the proxy itself sends requests.
+/// The user on whose behalf the proxy sends requests of its own, identified by its token. The
+/// default has no token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Caller {
     token: Option<MetadataValue<Ascii>>,
@@ -40,7 +45,8 @@ impl Caller {
         }
     }
 
-    /// Creates a request that fails at a member without a leader, so that another one is used.
+    /// Creates a request with the token that fails at a member without a leader, so that the proxy
+    /// switches to another member.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = self.local_request(message);
         let metadata = request.metadata_mut();
@@ -48,7 +54,7 @@ impl Caller {
         request
     }
 
-    /// Creates a request that a member also executes without a leader.
+    /// Creates a request with the token that a member also executes without a leader.
     pub(crate) fn local_request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         if let Some(token) = &self.token {

@@ -1,5 +1,8 @@
-//! The service Cluster. Clients learn the addresses of the proxies instead of those of the members
-//! (`server/proxy/grpcproxy/cluster.go`).
+//! The Cluster service of the proxy (`server/proxy/grpcproxy/cluster.go`).
+//!
+//! Changes of the membership are forwarded to a member. If the proxy advertises an address,
+//! `MemberList` returns the proxies instead of the members, so that clients which update their
+//! endpoints from that list keep using proxies.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,20 +23,22 @@ use crate::kv::plain;
 use crate::member_channel::MemberChannel;
 use crate::registry::Registry;
 
-/// How long the list of the proxies waits for the header of a member.
+/// How long `MemberList` waits for a member, from whose response it takes the header.
 const HEADER_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(crate) struct ClusterProxy {
     pub(crate) members: ClusterClient<MemberChannel>,
     pub(crate) host_name: String,
-    /// The address that clients use; if it is empty, they learn those of the members.
+    /// The address at which clients reach this proxy. If it is empty, clients learn the addresses
+    /// of the members.
     pub(crate) address: String,
+    /// The list of all proxies, if this proxy registers in one.
     pub(crate) registry: Option<Arc<Registry>>,
 }
 
 impl ClusterProxy {
-    /// Returns the header of a member's list. It is empty if the member fails, because clients need
-    /// the addresses of the proxies then, too.
+    /// Returns the header of a member's response to `MemberList`. If the member fails, the header
+    /// is empty, because clients need the addresses of the proxies in that case, too.
     async fn member_header(&self, metadata: &MetadataMap) -> ResponseHeader {
         let request = forwarded(metadata, MemberListRequest::default());
         let mut members = self.members.clone();
@@ -44,6 +49,7 @@ impl ClusterProxy {
     }
 }
 
+/// Sends a request to a member with the client's metadata, and returns the member's response.
 macro_rules! forward {
     ($self:ident, $request:ident, $method:ident) => {{
         let (metadata, _, request) = $request.into_parts();
@@ -90,6 +96,7 @@ impl Cluster for ClusterProxy {
         if self.address.is_empty() {
             return forward!(self, request, member_list);
         }
+
         let registered = self.registry.as_ref().map(|registry| registry.proxies());
         let mut members = registered.unwrap_or_default();
         if members.is_empty() {
@@ -99,6 +106,7 @@ impl Cluster for ClusterProxy {
                 ..Member::default()
             });
         }
+
         Ok(Response::new(MemberListResponse {
             header: Some(self.member_header(request.metadata()).await),
             members,

@@ -1,5 +1,6 @@
-//! Forwards requests to a member without decoding them: `Auth`, `Maintenance`, `Lock` and
-//! `Election`.
+//! Forwards requests from the proxy to a member without decoding them. The proxy routes the
+//! services `Auth`, `Maintenance`, `Lock` and `Election` to [`forward`], because it changes nothing
+//! in their messages.
 
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
@@ -22,18 +23,20 @@ const ENCODING_HEADERS: [&str; 2] = ["grpc-encoding", "grpc-accept-encoding"];
 
 /// Sends a request to a member, and returns its response as it arrives.
 pub(crate) async fn forward(State(members): State<MemberChannel>, request: Request) -> Response {
-    // A client that reads a stream slowly must not fill the window of the connection that all
-    // requests share.
+    // The two streaming methods use other connections. A client that reads a stream slowly must not
+    // fill the window of the connection that all requests share.
     let mut members = match request.uri().path() {
         "/etcdserverpb.Maintenance/Snapshot" => members.with_traffic(Traffic::Snapshots),
         "/v3electionpb.Election/Observe" => members.with_traffic(Traffic::Observers),
         _ => members,
     };
+
     let (received, body) = request.into_parts();
     let mut request = http::Request::new(Body::new(body));
     *request.method_mut() = Method::POST;
     *request.version_mut() = Version::HTTP_2;
     *request.uri_mut() = received.uri;
+
     let headers = request.headers_mut();
     let names = FORWARDED_METADATA.iter().chain(&ENCODING_HEADERS);
     for name in names
@@ -45,6 +48,7 @@ pub(crate) async fn forward(State(members): State<MemberChannel>, request: Reque
             headers.insert(name, value.clone());
         }
     }
+
     match members.call(request).await {
         Ok(response) => response.map(axum::body::Body::new).into_response(),
         Err(status) => status.into_http::<Body>().map(axum::body::Body::new),

@@ -1,5 +1,8 @@
-//! The service KV: reads and writes in the namespace, with a cache for serializable reads
-//! (`server/proxy/grpcproxy/kv.go`).
+//! The KV service of the proxy (`server/proxy/grpcproxy/kv.go`).
+//!
+//! It adds the prefix of the namespace to the keys of a request, sends the request to a member, and
+//! removes the prefix from the response. Serializable reads may be answered from a cache, whose
+//! entries the writes invalidate.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -22,7 +25,7 @@ use crate::member_channel::MemberChannel;
 use crate::metrics::Metrics;
 use crate::namespace::{Namespace, ranges_of_txn};
 
-/// The service. A clone is another handle.
+/// The service. Clones share the same cache.
 #[derive(Clone)]
 pub(crate) struct KvProxy(Arc<KvProxyInner>);
 
@@ -33,7 +36,8 @@ struct KvProxyInner {
     metrics: Arc<Metrics>,
     /// Maximum size of a request to a member.
     max_send_bytes: usize,
-    /// The highest revision that a read has returned, if revisions must not decrease.
+    /// The highest revision that a read has returned. It is kept only if the revisions of reads
+    /// must not decrease.
     last_read: Option<AtomicI64>,
 }
 
@@ -55,7 +59,7 @@ impl KvProxy {
         }))
     }
 
-    /// Reads keys in the namespace from a member.
+    /// Reads keys in the namespace from a member, without the cache.
     pub(crate) async fn read(
         &self,
         metadata: &MetadataMap,
@@ -64,15 +68,18 @@ impl KvProxy {
         let KvProxyInner { namespace, .. } = &*self.0;
         namespace.add_to_range(&mut request.key, &mut request.range_end)?;
         self.check_size(&request)?;
+
         let last_read = self.last_read();
         let mut members = self.0.members.clone();
         let result = members.range(forwarded(metadata, request.clone())).await;
         let mut response = result.map_err(plain)?.into_inner();
+        // The member is behind an earlier read. A linearizable read cannot be.
         if revision(&response) < last_read {
             request.serializable = false;
             let result = members.range(forwarded(metadata, request)).await;
             response = result.map_err(plain)?.into_inner();
         }
+
         if let Some(last_read) = &self.0.last_read {
             last_read.fetch_max(revision(&response), Ordering::Relaxed);
         }
@@ -89,22 +96,25 @@ impl KvProxy {
         let range = KeyRange::single(&request.key);
         self.0.namespace.add_to_key(&mut request.key)?;
         self.check_size(&request)?;
+
         let mut members = self.0.members.clone();
         let result = members.put(forwarded(metadata, request)).await;
         let result = result.map(Response::into_inner);
         self.invalidate(&[range], result.as_ref().map(|response| response.header));
+
         let mut response = result.map_err(plain)?;
         self.0.namespace.remove_from_put(&mut response);
         Ok(response)
     }
 
-    /// Returns the revision that the next read must have at least; 0 if revisions may decrease.
+    /// Returns the lowest revision that the next read may have, or 0 if revisions may decrease.
     fn last_read(&self) -> i64 {
         let last_read = self.0.last_read.as_ref();
         last_read.map_or(0, |last_read| last_read.load(Ordering::Relaxed))
     }
 
-    /// Removes cached responses after a write. A write that has failed may still be executed.
+    /// Removes the cached responses for `ranges` after a write. This is also done if the write has
+    /// failed, because a member may still execute it.
     fn invalidate(&self, ranges: &[KeyRange], header: Result<Option<ResponseHeader>, &Status>) {
         let header = header.ok().flatten().unwrap_or_default();
         self.0.cache.invalidate(ranges, header.revision);
@@ -149,7 +159,9 @@ impl Kv for KvProxy {
         let (metadata, _, request) = request.into_parts();
         let KvProxyInner { cache, metrics, .. } = &*self.0;
         let key = CacheKey::new(Caller::new(&metadata), &request);
+
         if request.serializable {
+            // An error from the cache also counts as a hit.
             let cached = cache.get(&key).inspect_err(|_| metrics.cache_hits.inc())?;
             if let Some(response) = cached.filter(|cached| revision(cached) >= self.last_read()) {
                 metrics.cache_hits.inc();
@@ -157,6 +169,7 @@ impl Kv for KvProxy {
             }
             metrics.cache_misses.inc();
         }
+
         let response = self.read(&metadata, request).await?;
         cache.add(key, &response);
         self.count_cached_keys();
@@ -185,10 +198,12 @@ impl Kv for KvProxy {
         let KvProxyInner { namespace, .. } = &*self.0;
         namespace.add_to_range(&mut request.key, &mut request.range_end)?;
         self.check_size(&request)?;
+
         let mut members = self.0.members.clone();
         let result = members.delete_range(forwarded(&metadata, request)).await;
         let result = result.map(Response::into_inner);
         self.invalidate(&[range], result.as_ref().map(|response| response.header));
+
         let mut response = result.map_err(plain)?;
         namespace.remove_from_delete(&mut response);
         Ok(Response::new(response))
@@ -196,16 +211,18 @@ impl Kv for KvProxy {
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let (metadata, _, mut request) = request.into_parts();
-        // A comparison may have failed because of a cached response, so the next read must not
-        // return it again.
+        // The compared keys are invalidated, too. A comparison may have failed because the client
+        // had a cached response, so the next read must not return that response again.
         let mut ranges = Vec::new();
         ranges_of_txn(&request, &mut ranges);
         self.0.namespace.add_to_txn(&mut request)?;
         self.check_size(&request)?;
+
         let mut members = self.0.members.clone();
         let result = members.txn(forwarded(&metadata, request)).await;
         let result = result.map(Response::into_inner);
         self.invalidate(&ranges, result.as_ref().map(|response| response.header));
+
         let mut response = result.map_err(plain)?;
         self.0.namespace.remove_from_txn(&mut response);
         Ok(Response::new(response))

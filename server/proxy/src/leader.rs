@@ -1,5 +1,8 @@
-//! Ends the streams of clients that require a leader (`hasleader`) when the cluster has none
-//! (`server/proxy/grpcproxy/leader.go`).
+//! Ends the proxy's streams of clients that require a leader (`hasleader`) when the cluster has
+//! none (`server/proxy/grpcproxy/leader.go`).
+//!
+//! The monitor of the members sets the [`LeaderState`]. The services Watch and Lease pass the
+//! responses of each stream through [`LeaderState::guard`].
 //!
 //! Guarantees: the streams of other clients are not affected.
 
@@ -14,7 +17,7 @@ use crate::caller::REQUIRE_LEADER;
 /// The text of etcd's error.
 pub(crate) const NO_LEADER: &str = "etcdserver: no leader";
 
-/// Whether the cluster has lost its leader. A clone is another handle.
+/// Whether the cluster has lost its leader. Clones share the same state.
 #[derive(Clone, Default)]
 pub(crate) struct LeaderState {
     is_lost: watch::Sender<bool>,
@@ -28,11 +31,11 @@ impl LeaderState {
         }
     }
 
-    /// Returns the responses for a client's stream. If it requires a leader, they end with an error
-    /// when there is none.
+    /// Wraps the responses for a client's stream. If the client requires a leader, the responses
+    /// end with an error when the leader is lost.
     ///
     /// # Errors
-    /// It requires a leader, and there is none now.
+    /// The client requires a leader, and there is none now.
     pub(crate) fn guard<T: Send + 'static>(
         &self,
         metadata: &MetadataMap,
@@ -44,11 +47,14 @@ impl LeaderState {
         {
             return Ok(responses);
         }
+
         let mut is_lost = self.is_lost.subscribe();
         if *is_lost.borrow_and_update() {
             return Err(Status::unavailable(NO_LEADER));
         }
-        // Any change is a loss, even if there is a leader again when the client reads.
+
+        // The state is "not lost" now, so any change is a loss, even if there is a leader again by
+        // the time that the client reads.
         let lost = Box::pin(async move { is_lost.changed().await });
         let guarded = stream::unfold(Some(responses.take_until(lost)), |responses| async move {
             let mut responses = responses?;

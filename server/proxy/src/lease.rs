@@ -1,5 +1,7 @@
-//! The service Lease. Renewals are combined; everything else is forwarded
-//! (`server/proxy/grpcproxy/lease.go`).
+//! The Lease service of the proxy (`server/proxy/grpcproxy/lease.go`).
+//!
+//! The renewals of all clients go through [`Renewals`], which combines those of the same lease.
+//! Every other request is forwarded to a member.
 
 use std::sync::Arc;
 
@@ -31,6 +33,7 @@ pub(crate) struct LeaseProxy {
     pub(crate) namespace: Namespace,
     pub(crate) renewals: Arc<Renewals>,
     pub(crate) leader: LeaderState,
+    /// The token that is cancelled when the proxy stops. It ends the streams of renewals.
     pub(crate) stopping: CancellationToken,
 }
 
@@ -64,9 +67,11 @@ impl Lease for LeaseProxy {
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let (metadata, extensions, _) = request.into_parts();
+        // The check of requests has taken the messages out of the body that tonic sees.
         let requests = take_requests::<LeaseKeepAliveRequest>(&extensions);
         let caller = Caller::new(&metadata);
         let renewals = self.renewals.clone();
+
         let responses = requests
             .map(move |request| {
                 let renewals = renewals.clone();
@@ -75,6 +80,7 @@ impl Lease for LeaseProxy {
             })
             .buffer_unordered(MAX_CONCURRENT_RENEWALS)
             .take_until(self.stopping.clone().cancelled_owned());
+
         let responses = self.leader.guard(&metadata, responses.boxed())?;
         Ok(Response::new(responses))
     }

@@ -1,4 +1,7 @@
-//! Sends requests to the members: all to the same one, until it fails.
+//! The channel through which all services of the proxy send their requests to the members.
+//!
+//! All requests go to the same member, the current one. A background task checks that member, and
+//! switches to another one when it fails.
 //!
 //! Guarantees: if the member is unreachable, does not respond or has no leader, requests go to
 //! another one. A request that may have reached a member is never repeated.
@@ -35,11 +38,12 @@ use pool::{ReservedStream, SendError};
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
+/// How the proxy reaches the members.
 #[derive(Clone, Default)]
 pub struct MemberAccess {
-    /// Their client endpoints: URLs, or `host:port`.
+    /// The client endpoints of the members, as URLs or as `host:port`.
     pub endpoints: Vec<String>,
-    /// TLS for connections to them, if it is configured.
+    /// TLS for the connections to the members, if it is configured.
     pub tls: Option<PeerClientTls>,
     /// Idle time after which a ping is sent; `None` for the default.
     pub keepalive_time: Option<Duration>,
@@ -47,11 +51,11 @@ pub struct MemberAccess {
     /// Whether pings are sent while no request is in progress.
     pub pings_while_idle: bool,
     /// Whether members must refuse all calls while authentication is disabled. etcd and earlier
-    /// versions ignore this.
+    /// versions of this server ignore that demand.
     pub requires_auth: bool,
 }
 
-/// A channel to the members. A clone is another handle.
+/// A channel to the members for one kind of requests. Clones share the same connections.
 #[derive(Clone)]
 pub(crate) struct MemberChannel {
     members: Arc<Members>,
@@ -66,13 +70,14 @@ struct Members {
 }
 
 impl MemberChannel {
-    /// Begins with the first endpoint.
+    /// Creates a channel whose current member is the first endpoint. It does not connect yet.
     ///
     /// # Errors
     /// An endpoint is invalid, or there is none.
     pub(crate) fn new(access: MemberAccess) -> anyhow::Result<Self> {
         let urls = member_urls(&access.endpoints, access.tls.is_some())?;
         anyhow::ensure!(!urls.is_empty(), "no available endpoints");
+
         let members = Members {
             current: Mutex::new(Member::new(&urls[0], &access)),
             urls: Mutex::new(urls),
@@ -92,8 +97,8 @@ impl MemberChannel {
         }
     }
 
-    /// Replaces the current member whenever it fails, and reports whether the cluster has a leader.
-    /// Never returns.
+    /// Replaces the current member whenever it fails, and reports to `leader` whether the cluster
+    /// has a leader. This function never returns.
     pub(crate) async fn monitor(self, leader: LeaderState) {
         Monitor::new(self.members, leader).run().await;
     }
@@ -122,11 +127,14 @@ impl MemberChannel {
         self.members.current().dial().await
     }
 
+    /// Sends a request to the current member. A request that has certainly not left the proxy is
+    /// tried again until [`WAIT_TIMEOUT`].
     async fn send(self, mut request: http::Request<Body>) -> Result<http::Response<Body>, Status> {
         if self.members.access.requires_auth {
             let value = http::HeaderValue::from_static("true");
             request.headers_mut().insert(REQUIRE_AUTH_KEY, value);
         }
+
         let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             let (member, stream) = self.reserve_stream(deadline).await?;
@@ -144,7 +152,8 @@ impl MemberChannel {
         }
     }
 
-    /// Waits until the current member has a connection with a free stream.
+    /// Waits until the current member has a connection with a free stream. If the member is
+    /// replaced meanwhile, the wait continues at the new one.
     async fn reserve_stream(
         &self,
         deadline: Instant,
@@ -162,10 +171,12 @@ impl MemberChannel {
                     Ok(stream) => return (member, stream),
                     Err(status) => failure = Some(status),
                 }
+
                 member.report_failure();
                 let _ = timeout(RETRY_INTERVAL, member.wait_replaced()).await;
             }
         };
+
         let reserved = timeout_at(deadline, attempts).await;
         reserved.map_err(|_| failure.unwrap_or_else(no_response))
     }
@@ -191,14 +202,16 @@ impl Members {
         self.current.lock().clone()
     }
 
-    /// Returns the members at the other endpoints, which are not connected yet.
+    /// Returns a new `Member` for each endpoint other than that of `member`. They are not connected
+    /// yet.
     fn others(&self, member: &Member) -> Vec<Arc<Member>> {
         let urls = self.urls.lock();
         let others = urls.iter().filter(|url| *url != member.url());
         others.map(|url| Member::new(url, &self.access)).collect()
     }
 
-    /// Sends new requests to `member`. Calls in progress stay at the previous one while it serves.
+    /// Sends new requests to `member`. Calls in progress stay at the previous member as long as it
+    /// serves.
     fn switch_to(&self, member: Arc<Member>) {
         tracing::info!(endpoint = member.url(), "switched to another member");
         let previous = std::mem::replace(&mut *self.current.lock(), member);
@@ -206,14 +219,14 @@ impl Members {
     }
 }
 
-/// Returns whether the member has rejected the request because it has no leader, or is about to
-/// stop.
+/// Returns whether the member has rejected the request with `Unavailable` (14), because it has no
+/// leader or is about to stop.
 fn is_unavailable(response: &http::Response<Body>) -> bool {
     let status = response.headers().get("grpc-status");
     status.is_some_and(|status| status == "14")
 }
 
-/// Returns whether another member would respond with the same code.
+/// Returns whether another member would respond with the same code, so that a retry is useless.
 pub(crate) fn is_permanent(code: Code) -> bool {
     matches!(
         code,
@@ -230,7 +243,8 @@ fn no_response() -> Status {
     Status::unavailable("the member does not respond")
 }
 
-/// Returns the status for a request without a response.
+/// Returns the status for a request that has failed without a response. Its text has all causes of
+/// the error.
 fn status_of(error: &(dyn Error + 'static)) -> Status {
     let mut text = error.to_string();
     for cause in std::iter::successors(error.source(), |error| (*error).source()) {

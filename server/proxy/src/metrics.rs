@@ -1,4 +1,5 @@
-//! The metrics of the proxy, with etcd's names (`server/proxy/grpcproxy/metrics.go`).
+//! The metrics of the proxy itself, with etcd's names (`server/proxy/grpcproxy/metrics.go`). The
+//! services update them, and the endpoint `/proxy/metrics` shows them.
 
 use std::sync::Arc;
 
@@ -9,7 +10,11 @@ use crate::call_metrics::CallMetrics;
 /// The metrics of one proxy.
 pub(crate) struct Metrics {
     registry: Registry,
+    /// The number of clients' watches that share a watch at a member, without the first client of
+    /// each.
     /// The requests of clients.
+    /// The number of responses that clients have got from a shared watch, without the first client
+    /// of each.
     pub(crate) calls: Arc<CallMetrics>,
     pub(crate) coalesced_watchers: IntGauge,
     pub(crate) coalesced_events: IntCounter,
@@ -26,11 +31,13 @@ impl Metrics {
             registry.register(Box::new(gauge.clone()))?;
             Ok::<_, prometheus::Error>(gauge)
         };
+
         let coalesced_events = IntCounter::new(
             "etcd_grpc_proxy_events_coalescing_total",
             "Total number of events coalescing",
         )?;
         registry.register(Box::new(coalesced_events.clone()))?;
+
         Ok(Self {
             coalesced_watchers: gauge(
                 "watchers_coalescing_total",
@@ -45,6 +52,7 @@ impl Metrics {
         })
     }
 
+    /// Returns all metrics in the text format of Prometheus.
     pub(crate) fn page(&self) -> Result<String, prometheus::Error> {
         TextEncoder::new().encode_to_string(&self.registry.gather())
     }

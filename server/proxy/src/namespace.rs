@@ -1,5 +1,6 @@
-//! `--namespace`: a prefix that all keys have at the members, and that clients do not see; follows
-//! `client/v3/namespace`.
+//! Implements the proxy's `--namespace`: a prefix that all keys have at the members, and that
+//! clients do not see. The services of the proxy add it to each request, and remove it from each
+//! response, like etcd's `client/v3/namespace`.
 //!
 //! Guarantees: a request reaches only keys with the prefix.
 
@@ -14,7 +15,7 @@ use metastore_proto::mvccpb::KeyValue;
 use metastore_proto::requests::prefix_end;
 use tonic::Status;
 
-/// The prefix; empty if there is no namespace.
+/// The prefix, which is empty if there is no namespace.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Namespace(Bytes);
 
@@ -26,7 +27,7 @@ impl Namespace {
     /// Adds the prefix to a key.
     ///
     /// # Errors
-    /// The key is empty. The members could no longer detect that.
+    /// The key is empty. With the prefix, the members could no longer detect that error.
     pub(crate) fn add_to_key(&self, key: &mut Bytes) -> Result<(), Status> {
         if self.0.is_empty() {
             return Ok(());
@@ -38,7 +39,7 @@ impl Namespace {
         Ok(())
     }
 
-    /// Adds the prefix to a range. If the range has no end, it ends with the namespace.
+    /// Adds the prefix to a range. A range without an upper bound ends where the namespace ends.
     ///
     /// # Errors
     /// As for [`Self::add_to_key`].
@@ -47,6 +48,7 @@ impl Namespace {
         if self.0.is_empty() || end.is_empty() {
             return Ok(());
         }
+
         *end = match end.as_ref() {
             b"\0" => prefix_end(&self.0),
             _ => self.prefixed(end),
@@ -54,7 +56,7 @@ impl Namespace {
         Ok(())
     }
 
-    /// Returns the range of a watch at the members.
+    /// Returns the range that a client's watch has at the members.
     pub(crate) fn range(&self, range: &KeyRange) -> Result<KeyRange, Status> {
         let mut key = range.from.clone();
         let mut end = range.range_end();
@@ -70,6 +72,7 @@ impl Namespace {
         if self.0.is_empty() {
             return Ok(());
         }
+
         for compare in &mut txn.compare {
             self.add_to_range(&mut compare.key, &mut compare.range_end)?;
         }
@@ -141,7 +144,8 @@ impl Namespace {
     }
 }
 
-/// Adds all ranges that a transaction reads for its comparisons, or may write, to `ranges`.
+/// Adds each range that a transaction compares, or may write, to `ranges`. The cache drops its
+/// responses for these ranges.
 pub(crate) fn ranges_of_txn(txn: &TxnRequest, ranges: &mut Vec<KeyRange>) {
     let compared = txn.compare.iter();
     ranges.extend(compared.map(|compare| KeyRange::new(&compare.key, &compare.range_end)));

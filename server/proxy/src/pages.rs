@@ -1,5 +1,7 @@
-//! The HTTP endpoints: health and metrics of a member, and of the proxy itself
-//! (`server/proxy/grpcproxy/{health,metrics}.go`).
+//! The HTTP endpoints of the proxy (`server/proxy/grpcproxy/{health,metrics}.go`).
+//!
+//! `/health` and `/metrics` describe the member that the proxy currently uses. `/proxy/health` and
+//! `/proxy/metrics` describe the proxy itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +30,7 @@ use crate::member_channel::MemberChannel;
 use crate::metrics::Metrics;
 use crate::watch::Watches;
 
+/// The key that the health checks read and watch. It need not exist.
 const HEALTH_KEY: Bytes = Bytes::from_static(b"a");
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -35,6 +38,7 @@ const METRICS_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_METRICS_BYTES: usize = 16 << 20;
 const METRICS_TYPE: &str = "text/plain; version=0.0.4";
 
+/// What the handlers of the endpoints need.
 pub(crate) struct Pages {
     pub(crate) members: MemberChannel,
     pub(crate) kv: KvProxy,
@@ -73,6 +77,8 @@ async fn proxy_health(State(pages): State<Arc<Pages>>) -> Response {
 }
 
 impl Pages {
+    /// Reads a key through a member. A denied permission counts as healthy, because the check has
+    /// no token.
     async fn check_read(&self) -> Result<(), String> {
         let request = RangeRequest {
             key: HEALTH_KEY,
@@ -82,6 +88,7 @@ impl Pages {
         let read = timeout(READ_TIMEOUT, self.kv.read(&metadata, request)).await;
         let read =
             read.unwrap_or_else(|_| Err(Status::deadline_exceeded("context deadline exceeded")));
+
         match read {
             Err(status) if status.code() != Code::PermissionDenied => {
                 Err(format!("GET ERROR:{}", status.message()))
@@ -90,11 +97,12 @@ impl Pages {
         }
     }
 
+    /// Checks that a member responds to the creation of a watch.
     async fn check_watch(&self) -> Result<(), String> {
         let range = KeyRange::single(&HEALTH_KEY);
         let watch = self.watches.open(&range, 0, &Caller::default());
         let mut watch = watch.map_err(|status| status.message().to_owned())?;
-        // As in etcd, a rejection is a response, too.
+        // As in etcd, a rejection also counts as healthy, because the member has responded.
         let created = timeout(WATCH_TIMEOUT, watch.wait_created()).await;
         created.map(drop).map_err(|_| "WATCH TIMEOUT".to_owned())
     }
@@ -135,7 +143,9 @@ async fn read_metrics(members: &MemberChannel) -> anyhow::Result<Bytes> {
     let stream = members.dial().await?;
     let is_secure = matches!(stream, Stream::TcpTls(_) | Stream::UnixTls(_));
     let stream = TokioIo::new(stream);
+
     let request = |uri| Request::get(uri).body(Empty::<Bytes>::new());
+    // The task of the connection must run until the body is read.
     let _connection;
     let response = if is_secure {
         let (mut sender, connection) =
@@ -151,6 +161,7 @@ async fn read_metrics(members: &MemberChannel) -> anyhow::Result<Bytes> {
         request.headers_mut().insert(HOST, host);
         sender.send_request(request).await?
     };
+
     let body = Limited::new(response.into_body(), MAX_METRICS_BYTES)
         .collect()
         .await;

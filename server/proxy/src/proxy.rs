@@ -1,4 +1,7 @@
-//! Starts and stops the proxy, and returns the routes of its port.
+//! Assembles the proxy from its services and background tasks, and stops it.
+//!
+//! The subcommand `grpc-proxy` calls [`Proxy::start`], serves the returned routes on its ports, and
+//! calls [`Proxy::stop`] when the process is told to end.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,10 +55,11 @@ pub struct Options {
     pub sync_interval: Option<Duration>,
     /// The prefix of all keys; empty for none.
     pub namespace: String,
-    /// The address that clients use; empty if they may learn those of the members.
+    /// The address at which clients reach this proxy. If it is empty, clients learn the addresses
+    /// of the members.
     pub address: String,
     pub host_name: String,
-    /// The list in which the proxy is registered.
+    /// The list of proxies in which this proxy registers, if any.
     pub registration: Option<Registration>,
     /// Whether the revisions of reads must not decrease.
     pub orders_reads: bool,
@@ -75,7 +79,7 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Starts the proxy. To be called within a tokio runtime. It does not wait for a member.
+    /// Starts the proxy without waiting for a member. The caller must be in a tokio runtime.
     ///
     /// # Errors
     /// An endpoint is invalid.
@@ -111,9 +115,11 @@ impl Proxy {
                 state: Mutex::default(),
             })
         });
+
         let mut tasks = registry.as_ref().map_or_else(Vec::new, keep_registered);
         let sync = |interval| spawn(sync_endpoints(members.clone(), interval));
         tasks.extend(options.sync_interval.map(sync));
+
         let pages = pages::router(Pages {
             members: members.clone(),
             kv: kv.clone(),
@@ -121,6 +127,7 @@ impl Proxy {
             metrics: metrics.clone(),
             is_advertised: !options.address.is_empty(),
         });
+
         let services = Routes::new(KvServer::new(kv))
             .add_service(WatchServer::new(WatchProxy {
                 watches,
@@ -140,6 +147,7 @@ impl Proxy {
                 address: options.address,
                 registry: registry.clone(),
             }));
+
         Ok(Self {
             router: client_routes(services, members.clone(), pages.clone(), &metrics),
             _monitor: spawn(members.monitor(leader)),
@@ -150,8 +158,8 @@ impl Proxy {
         })
     }
 
-    /// Returns the routes of the port for clients. Each request needs the budget of its connection
-    /// as an extension.
+    /// Returns the routes of the port for clients. The caller must add the `ConnectionBudget` of
+    /// its connection to each request, as an extension.
     pub fn router(&self) -> Router {
         self.router.clone()
     }
@@ -164,7 +172,7 @@ impl Proxy {
     /// Ends all streams, and removes the proxy from the list of proxies.
     pub async fn stop(mut self) {
         self.stopping.cancel();
-        // Otherwise the proxy would register again.
+        // The tasks are stopped first, because the proxy would otherwise register again.
         self.tasks.clear();
         if let Some(registry) = &self.registry {
             let unregistered = timeout(UNREGISTER_TIMEOUT, registry.unregister()).await;
@@ -227,6 +235,7 @@ async fn unknown(request: Request) -> Response {
     if !is_grpc {
         return pages::not_found();
     }
+
     let service = request.uri().path().trim_start_matches('/');
     let service = service
         .rsplit_once('/')

@@ -1,8 +1,11 @@
-//! `--resolver-prefix`: a list of proxies that is stored in the cluster
+//! Implements the proxy's `--resolver-prefix`: a list of all proxies that is stored in the cluster
 //! (`server/proxy/grpcproxy/register.go`).
 //!
-//! Guarantees: a proxy is listed while it runs; its key has a lease, so that it disappears with the
-//! proxy. Keys and values are those of etcd, so that both kinds of proxies can be in one list.
+//! One background task keeps this proxy's key in the list, and another one watches the list. The
+//! Cluster service of the proxy returns the list to clients in place of the members.
+//!
+//! Guarantees: a proxy is listed while it runs. Its key has a lease, so the key disappears with the
+//! proxy. Keys and values are those of etcd, so etcd's proxies can be in the same list.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -41,7 +44,7 @@ pub struct Registration {
     pub ttl: i64,
 }
 
-/// The list, and this proxy's entry.
+/// Maintains this proxy's entry in the list, and a copy of the whole list.
 pub(crate) struct Registry {
     pub(crate) registration: Registration,
     pub(crate) host_name: String,
@@ -65,10 +68,10 @@ pub(crate) struct RegistryState {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Endpoint {
-    /// 0 adds the endpoint.
+    /// The operation, which is 0 for adding the endpoint.
     op: u8,
     addr: String,
-    /// JSON with the name of the host.
+    /// A [`Host`], encoded as JSON.
     #[serde(default)]
     metadata: Option<String>,
 }
@@ -79,7 +82,8 @@ struct Host {
 }
 
 impl Registry {
-    /// Registers this proxy, and again whenever its lease expires. Never returns.
+    /// Registers this proxy, and registers it again whenever its lease has expired. This function
+    /// never returns.
     pub(crate) async fn register(&self) {
         loop {
             match self.register_once().await {
@@ -116,6 +120,7 @@ impl Registry {
         }
     }
 
+    /// Grants a lease, puts this proxy's key with it, and returns the lease.
     async fn register_once(&self) -> Result<i64, Status> {
         let request = LeaseGrantRequest {
             ttl: self.registration.ttl,
@@ -130,6 +135,7 @@ impl Registry {
             .into_inner()
             .id;
         self.state.lock().lease = Some(lease);
+
         let request = PutRequest {
             key: format!("{}/{}", self.registration.prefix, self.address).into(),
             value: encode(&self.address, &self.host_name).into(),
@@ -138,13 +144,13 @@ impl Registry {
         };
         let result = self.kv.write(&MetadataMap::new(), request).await;
         if result.is_err() {
-            // Otherwise each attempt would leave a lease.
+            // The lease is revoked, because each failed attempt would otherwise leave one behind.
             self.unregister().await;
         }
         result.map(|_| lease)
     }
 
-    /// Renews the lease until it has expired.
+    /// Renews the lease until it has expired, or until a member rejects the renewal.
     async fn keep_alive(&self, lease: i64) {
         let ttl = u64::try_from(self.registration.ttl).unwrap_or_default();
         loop {
@@ -156,7 +162,7 @@ impl Registry {
         }
     }
 
-    /// Keeps the list of proxies current. Never returns.
+    /// Keeps the copy of the list current. This function never returns.
     pub(crate) async fn watch(&self) {
         loop {
             if let Err(status) = self.watch_once().await {
@@ -169,8 +175,10 @@ impl Registry {
         }
     }
 
+    /// Reads the list, and then applies its changes until the watch ends.
     async fn watch_once(&self) -> Result<(), Status> {
-        // The keys begin with the prefix and a slash, after which `0` is the next character.
+        // The keys begin with the prefix and a slash. The range ends at `0`, which is the character
+        // after the slash.
         let [key, end] =
             ["/", "0"].map(|end| Bytes::from(format!("{}{end}", self.registration.prefix)));
         let range = KeyRange::new(&key, &end);
@@ -179,10 +187,12 @@ impl Registry {
             range_end: end,
             ..RangeRequest::default()
         };
+
         let response = self.kv.read(&MetadataMap::new(), request).await?;
         let revision = response.header.unwrap_or_default().revision;
         let proxies = response.kvs.iter().filter_map(decode).collect();
         self.state.lock().proxies = proxies;
+
         let next_revision = revision.saturating_add(1);
         let mut watch = self
             .watches
@@ -209,7 +219,7 @@ impl RegistryState {
         let Some(record) = &event.kv else {
             return;
         };
-        // A deleted key has no value.
+        // A deleted key has no value, so it cannot be decoded, and its proxy is removed.
         match decode(record) {
             Some((key, proxy)) => self.proxies.insert(key, proxy),
             None => self.proxies.remove(&record.key),

@@ -1,8 +1,10 @@
-//! Renewals of leases, combined for all clients of the proxy.
+//! Combines the lease renewals of all clients of the proxy. The Lease service calls
+//! [`Renewals::renew`] for each request of a client, and the proxy renews its own lease with it.
 //!
-//! Guarantees: concurrent renewals of a lease with the same token are one request to a member, and
-//! so are those that follow soon. A client gets no response that a member has given for another
-//! token. The TTL in a response is never longer than the remaining TTL of the lease.
+//! Guarantees: concurrent renewals of a lease with the same token become one request to a member,
+//! and renewals that follow soon reuse its response. A client gets no response that a member has
+//! given for another token. The TTL in a response is never longer than the remaining TTL of the
+//! lease.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,11 +21,11 @@ use crate::caller::Caller;
 use crate::kv::plain;
 use crate::member_channel::{MemberChannel, is_permanent};
 
-/// Part of the TTL for which a renewal counts. Clients renew after a third of it, so that each of
-/// their renewals reaches a member if there is only one client.
+/// A response is reused until the TTL divided by this number has passed. Clients renew after a
+/// third of the TTL, so each renewal of a single client still reaches a member.
 const REUSED_PART: u32 = 4;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Minimum number of leases at which expired ones are removed.
+/// The entries of expired leases are not removed while there are fewer entries than this.
 const MIN_CLEANUP: usize = 1024;
 
 /// The last renewal of each lease.
@@ -33,16 +35,18 @@ pub(crate) struct Renewals {
 }
 
 struct Leases {
-    /// A renewal in progress locks the entry of its lease, so that others wait for its result.
+    /// The last renewal of each lease. A renewal in progress locks the entry of its lease, so that
+    /// other renewals wait for its result.
     last: HashMap<i64, Arc<AsyncMutex<Option<Renewal>>>>,
-    /// Number of entries at which expired ones are removed.
+    /// The number of entries at which those of expired leases are next removed.
     next_cleanup: usize,
 }
 
 struct Renewal {
-    /// The member has checked the permission of this caller only.
+    /// The client that has renewed. The member has checked the permission of this caller only.
     caller: Caller,
     response: LeaseKeepAliveResponse,
+    /// The time at which the request was sent.
     at: Instant,
 }
 
@@ -57,7 +61,7 @@ impl Renewals {
         }
     }
 
-    /// Renews a lease. While no member is available, it tries again.
+    /// Renews a lease. While no member is available, the renewal is tried again.
     ///
     /// # Errors
     /// The member has rejected the request.
@@ -71,6 +75,7 @@ impl Renewals {
         if let Some(response) = last.as_ref().and_then(|renewal| renewal.reuse(caller)) {
             return Ok(response);
         }
+
         loop {
             // The lease exists at least for its TTL after the request was sent.
             let at = Instant::now();
@@ -97,13 +102,15 @@ impl Renewals {
         self.leases.lock().last.remove(&id);
     }
 
+    /// Sends one renewal to a member, on a stream of its own.
     async fn request(&self, id: i64, caller: &Caller) -> Result<LeaseKeepAliveResponse, Status> {
         let requests = tokio_stream::once(LeaseKeepAliveRequest { id });
         let mut members = self.members.clone();
         let response = members.lease_keep_alive(caller.request(requests)).await?;
         let mut responses = response.into_inner();
         let response = responses.message().await?;
-        // A stream that is dropped before its end is reset, and the member counts it as cancelled.
+        // The stream is read to its end. Otherwise it would be reset, and the member would count it
+        // as cancelled.
         let _ = responses.message().await;
         response.ok_or_else(|| Status::unavailable("the member has closed the stream"))
     }
@@ -119,7 +126,8 @@ impl Leases {
     }
 }
 
-/// Returns whether a renewal is in progress, or its lease can still exist.
+/// Returns whether an entry is still needed: a renewal is in progress, or the lease can still
+/// exist.
 fn is_in_use(lease: &Arc<AsyncMutex<Option<Renewal>>>) -> bool {
     let is_alive = |last: &Option<Renewal>| {
         last.as_ref()
@@ -138,6 +146,7 @@ impl Renewal {
         if self.caller != *caller {
             return None;
         }
+
         let age = self.at.elapsed();
         (age < self.ttl() / REUSED_PART).then(|| {
             let remaining = (self.ttl() - age).as_secs_f64().ceil();

@@ -1,9 +1,10 @@
-//! Checks the messages of requests before they are decoded.
+//! Checks the messages that clients send to the proxy, before tonic decodes them or they are
+//! forwarded. [`check_request`] is a middleware in front of all gRPC services of the proxy.
 //!
-//! Guarantees: a nested message cannot overflow the stack of a thread, and a transaction with far
-//! too many operations cannot exhaust the memory. Messages are received within the budget for
-//! requests, and only complete ones are passed on. Decompresses messages, so that these limits
-//! count for their content.
+//! Guarantees: a deeply nested message cannot overflow the stack of a thread, and a transaction
+//! with far too many operations cannot exhaust the memory. Messages are received within the budget
+//! for requests, and only complete ones are passed on. Messages are decompressed first, so that
+//! these limits apply to their content.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -28,26 +29,29 @@ use metastore_proto::nesting::{check_described, count_described};
 use parking_lot::Mutex;
 use tonic::{Code, Status};
 
-/// The limit of grpc-go, which etcd's proxy does not change.
+/// Maximum size of a message: the default of grpc-go, which etcd's proxy does not change.
 const MAX_MESSAGE_BYTES: usize = 4 << 20;
-/// Maximum number of messages within a request; an operation of a transaction consists of two. The
-/// members have a lower limit, `--max-txn-ops`, which the proxy does not know. An encoded operation
-/// can have two bytes, and needs a hundred times as much when it is decoded.
+/// Maximum number of protobuf messages within a request; an operation of a transaction consists of
+/// two. An encoded operation can be as short as two bytes, and needs a hundred times as much memory
+/// when it is decoded. The members have a lower limit, `--max-txn-ops`, which the proxy does not
+/// know.
 const MAX_NESTED_MESSAGES: usize = 100_000;
 const GRPC_ENCODING: &str = "grpc-encoding";
 
 /// What the routes behind the check do with a message.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Handling {
-    /// tonic copies it, and the copies exist until the response.
+    /// tonic copies the message to decode it, and the copies exist until the response. So the
+    /// message must stay counted in the budget until then.
     Decode,
-    /// It is freed when it has been sent to a member. The response can take any time, as for a
-    /// lock.
+    /// The message is freed when it has been sent to a member. It must not stay counted, because
+    /// the response can take any time, as for a lock.
     Forward,
 }
 
-/// The messages of a client's stream, in the extensions of its request. They bypass tonic, which
-/// would keep a buffer of the size of the largest one as long as the stream.
+/// The messages of a client's stream, which travel in the extensions of its request. They bypass
+/// tonic, which would keep a buffer of the size of the largest message as long as the stream
+/// exists.
 #[derive(Clone)]
 struct ClientMessages(Arc<Mutex<Option<MessageReader<Body>>>>);
 
@@ -63,16 +67,21 @@ pub(crate) async fn check_request(
     let Some(method) = called.and_then(|(service, name)| Method::find(service, name)) else {
         return next.run(request).await;
     };
+
     let result = run_checked(method, handling, connection.clone(), request, next).await;
     let response =
         result.unwrap_or_else(|status| status.into_http::<tonic::body::Body>().map(Body::new));
-    // The status of a success follows its message.
+
+    // A successful request for keys gives the connection priority in the budget. The status of a
+    // success follows its message, so it is not in the headers.
     if method.service == "etcdserverpb.KV" && !response.headers().contains_key("grpc-status") {
         connection.mark_served();
     }
     response
 }
 
+/// Reads and checks the message of a request, and runs the route with it. The messages of a
+/// client's stream are checked later, by [`take_requests`].
 async fn run_checked(
     method: &Method,
     handling: Handling,
@@ -86,6 +95,7 @@ async fn run_checked(
     if handling == Handling::Decode {
         head.headers.remove(GRPC_ENCODING);
     }
+
     let mut reader = MessageReader::new(body, MAX_MESSAGE_BYTES, encoding, connection);
     if matches!(method.name, "Watch" | "LeaseKeepAlive") {
         let messages = ClientMessages(Arc::new(Mutex::new(Some(reader))));
@@ -99,7 +109,8 @@ async fn run_checked(
     Ok(next.run(Request::from_parts(head, framed(message))).await)
 }
 
-/// Returns the requests of a client's stream. Their `bytes` fields keep a message counted.
+/// Returns the checked and decoded requests of a client's stream. A large message stays counted in
+/// the budget as long as one of its `bytes` fields exists.
 pub(crate) fn take_requests<T: prost::Message + Described + Default + 'static>(
     extensions: &Extensions,
 ) -> BoxStream<'static, Result<T, Status>> {
@@ -107,6 +118,7 @@ pub(crate) fn take_requests<T: prost::Message + Described + Default + 'static>(
     let Some(mut reader) = messages.and_then(|messages| messages.0.lock().take()) else {
         return stream::empty().boxed();
     };
+
     let messages = stream::poll_fn(move |context| reader.poll_next(context).map(Result::transpose));
     let decode = |message: Result<Bytes, grpc::Status>| {
         let message = message.map_err(convert)?;
@@ -119,7 +131,7 @@ pub(crate) fn take_requests<T: prost::Message + Described + Default + 'static>(
 fn check_message(message: &[u8], description: &'static Message) -> Result<(), Status> {
     check_described(message, description)
         .map_err(|error| Status::internal(format!("grpc: error unmarshalling request: {error}")))?;
-    // Each message has two bytes at least.
+    // Each message has at least two bytes, so those of a short request need not be counted.
     if message.len() / 2 > MAX_NESTED_MESSAGES
         && count_described(message, description) > MAX_NESTED_MESSAGES
     {
@@ -129,7 +141,8 @@ fn check_message(message: &[u8], description: &'static Message) -> Result<(), St
     Ok(())
 }
 
-/// Returns a body with one message. A large one is not copied, so that it stays counted.
+/// Returns a body with one message. A large message is not copied, so that it stays counted in the
+/// budget.
 fn framed(message: Bytes) -> Body {
     if message.len() <= MAX_SMALL_BYTES {
         let mut bytes = message_buffer(message.len(), message.len());
@@ -140,6 +153,7 @@ fn framed(message: Bytes) -> Body {
     Body::from_stream(stream::iter(chunks.map(Ok::<Bytes, Infallible>)))
 }
 
+/// Converts a status of the crate `grpc` to one of tonic.
 fn convert(status: grpc::Status) -> Status {
     if status == grpc::Status::OVER_BUDGET {
         return Status::resource_exhausted(status.text());

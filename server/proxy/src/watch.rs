@@ -1,8 +1,12 @@
-//! The service Watch. Clients that watch the same keys with the same token share one watch at a
-//! member.
+//! The Watch service of the proxy. Clients that watch the same keys with the same token share one
+//! watch at a member.
+//!
+//! Each stream of a client is a `ClientStream`, which spawns a `ClientWatch` for each watch that
+//! the client creates. That task reads from a `SharedWatch`, or from a watch of its own while it is
+//! behind. Both kinds are a [`ResumingWatch`], which continues at another member after a failure.
 //!
 //! Guarantees: each client receives each event once, in order and with its whole transaction,
-//! however slow it or another client is, and only while its user may read the keys. Memory for
+//! however slow it or another client is, and only while its user may read the keys. The memory for
 //! events that a client has not taken yet is limited.
 
 mod client_stream;
@@ -38,7 +42,8 @@ use recent::TotalBytes;
 pub(crate) use resuming::ResumingWatch;
 use shared::SharedWatch;
 
-/// All watches at the members. A clone is another handle.
+/// Opens the proxy's watches at the members, and keeps track of the shared ones. Clones share the
+/// same state.
 #[derive(Clone)]
 pub(crate) struct Watches(Arc<WatchesInner>);
 
@@ -47,9 +52,11 @@ struct WatchesInner {
     kv: KvClient<MemberChannel>,
     namespace: Namespace,
     metrics: Arc<Metrics>,
-    /// The watches that clients share. Each exists while a client uses it. A member cancels a watch
-    /// when its user loses the permission, so clients with different tokens do not share one.
+    /// The watches that clients share. Each exists as long as a client uses it. A member cancels a
+    /// watch when its user loses the permission, so clients with different tokens do not share a
+    /// watch.
     shared: Mutex<HashMap<(Caller, KeyRange), Weak<SharedWatch>>>,
+    /// The size of the recent responses that all shared watches keep.
     total_bytes: Arc<TotalBytes>,
 }
 
@@ -70,7 +77,7 @@ impl Watches {
         }))
     }
 
-    /// Opens a watch at a member for the events from `revision`.
+    /// Opens a watch of a client's `range` at a member, for the events from `revision` on.
     ///
     /// # Errors
     /// The key is empty.
@@ -95,7 +102,8 @@ impl Watches {
         ))
     }
 
-    /// Returns the shared watch of a range for the client's token. A new one starts at `revision`.
+    /// Returns the shared watch of a range for the client's token. If there is none, a new one is
+    /// started at `revision`.
     fn shared(
         &self,
         range: &KeyRange,
@@ -108,10 +116,12 @@ impl Watches {
         if let Some(shared) = existing.filter(|shared| !shared.recent.has_ended()) {
             return Ok(shared);
         }
-        // Ended watches make space before the map grows.
+
+        // The entries of ended watches are removed before the map has to grow.
         if watches.len() == watches.capacity() {
             watches.retain(|_, shared| shared.strong_count() > 0);
         }
+
         let watch = self.open(range, revision, caller)?;
         let total_bytes = self.0.total_bytes.clone();
         let metrics = self.0.metrics.clone();
@@ -120,8 +130,8 @@ impl Watches {
         Ok(shared)
     }
 
-    /// Checks that a user may read a range. Returns the header of the member's response, with its
-    /// current revision.
+    /// Checks that a user may read a range, by reading it at a member. Returns the header of the
+    /// member's response, which has the current revision.
     async fn check_permission(
         &self,
         range: &KeyRange,
@@ -136,12 +146,15 @@ impl Watches {
             limit: 1,
             ..RangeRequest::default()
         };
+
         let mut kv = self.0.kv.clone();
         let mut result = kv.range(caller.local_request(request.clone())).await;
         if matches!(&result, Err(status) if status.code() == Code::Unavailable) {
-            // Otherwise a change of the member would end all watches of the client's stream.
+            // The read is tried once more. Otherwise a change of the current member would end all
+            // watches of the client's stream.
             result = kv.range(caller.local_request(request)).await;
         }
+
         let response = result.map_err(plain)?.into_inner();
         Ok(response.header.unwrap_or_default())
     }
@@ -163,6 +176,7 @@ impl Watch for WatchProxy {
     ) -> Result<Response<Self::WatchStream>, Status> {
         let (queue, responses) = ResponseQueue::new();
         let responses = self.leader.guard(request.metadata(), responses)?;
+
         let caller = Caller::new(request.metadata());
         let stream = ClientStream::new(self.watches.clone(), caller, queue);
         let requests = take_requests(request.extensions());

@@ -1,6 +1,9 @@
-//! One endpoint with its connections.
+//! The proxy's view of one member: its endpoint, its connections and its health.
 //!
-//! Guarantees: calls at a member that was replaced do not hang if it freezes.
+//! The channel to the members sends all requests to one [`Member`]. The monitor checks the health
+//! of that member, and replaces it when it fails. The replaced member is then drained.
+//!
+//! Guarantees: if a member freezes after it was replaced, the calls that remain there do not hang.
 
 use std::io;
 use std::sync::Arc;
@@ -23,6 +26,7 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time that the calls at an unreachable member have to finish.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The result of a health check.
 pub(super) enum Health {
     Serving,
     NoLeader,
@@ -31,12 +35,15 @@ pub(super) enum Health {
     Unreachable(Status),
 }
 
-/// A member. It is used once: after it was replaced, the same endpoint gets a new one.
+/// A member with its connections. This value is used only once: if the proxy returns to an endpoint
+/// that it has replaced, it creates a new `Member`.
 pub(super) struct Member {
     url: String,
-    /// In the order of [`Traffic`].
+    /// One pool for each kind of [`Traffic`], in the order of the variants.
     pools: [Arc<Pool>; 5],
+    /// Tells the monitor that a request has failed.
     failure: Notify,
+    /// The token that is cancelled when another member takes over.
     replaced: CancellationToken,
 }
 
@@ -86,7 +93,8 @@ impl Member {
         let responded = timeout(RESPONSE_TIMEOUT, self.request_health()).await;
         match responded.unwrap_or_else(|_| Err(no_response())) {
             Ok(Some(status)) if status.message() == NO_LEADER => Health::NoLeader,
-            // The endpoint can be another proxy, which does not have this service.
+            // The endpoint can be another proxy, which answers the health service with
+            // `Unimplemented`.
             Ok(Some(status)) if !matches!(status.code(), Code::Ok | Code::Unimplemented) => {
                 Health::Rejecting(status)
             }
@@ -95,6 +103,8 @@ impl Member {
         }
     }
 
+    /// Sends a health check, and returns the status in the response. An error means that there was
+    /// no response.
     async fn request_health(&self) -> Result<Option<Status>, Status> {
         loop {
             let stream = self.pool(Traffic::HealthChecks).reserve().await?;
@@ -115,10 +125,12 @@ impl Member {
         self.pool(Traffic::Repeatable).close();
     }
 
-    /// Checks a member that was replaced until its last call has ended.
+    /// Marks the member as replaced, and keeps checking it until its last call has ended. If the
+    /// member fails meanwhile, its calls are ended.
     pub(super) async fn drain(self: Arc<Self>) {
         self.replaced.cancel();
-        // A request that has a reference may still open a stream.
+
+        // A request that still has a reference to the member may yet open a stream.
         while Arc::strong_count(&self) > 1 || self.pools.iter().any(|pool| pool.has_streams()) {
             match self.check_health().await {
                 Health::Serving => {}

@@ -1,6 +1,8 @@
-//! Checks the current member, and replaces it when another one is better.
+//! The background task of the proxy that checks the current member, which receives all new
+//! requests, and replaces it when another member is better. It also finds out whether the cluster
+//! has lost its leader.
 //!
-//! Guarantees: a member is only replaced by one that responds, so a slow member stays in use if no
+//! Guarantees: a member is replaced only by one that responds, so a slow member stays in use if no
 //! other is faster. The checks also run while no client sends requests.
 
 use std::sync::Arc;
@@ -19,8 +21,8 @@ use crate::leader::LeaderState;
 const SLOW_RESPONSE_TIME: Duration = Duration::from_secs(1);
 /// Minimum time between two checks of a member.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The leader is lost if no member has had one for this time. A member waits for three election
-/// timeouts, which is as long by default.
+/// The leader counts as lost if no member has had one for this time. A member waits for three
+/// election timeouts before it ends such streams, which by default is the same time.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Minimum time between two warnings about an endpoint.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
@@ -30,6 +32,7 @@ pub(super) struct Monitor {
     leader: LeaderState,
     /// The time of the first response without a leader since the last one with a leader.
     leaderless_since: Option<Instant>,
+    /// The endpoints that were warned about recently, with the time of each warning.
     warnings: Vec<(String, Instant)>,
 }
 
@@ -43,7 +46,7 @@ impl Monitor {
         }
     }
 
-    /// Never returns.
+    /// Checks the current member again and again. This function never returns.
     pub(super) async fn run(mut self) {
         loop {
             let current = self.members.current();
@@ -65,8 +68,8 @@ impl Monitor {
         }
     }
 
-    /// Switches to another member that serves, if one responds soon. A member whose disk hangs
-    /// passes health checks.
+    /// Switches to another member that serves, if one responds soon. This is done after a request
+    /// has failed at a member that passes its health checks, as a member with a hanging disk does.
     async fn prefer_other_member(&self, current: &Member) {
         let mut checks = check_all(self.members.others(current));
         let found = timeout(SLOW_RESPONSE_TIME, async {
@@ -76,18 +79,23 @@ impl Monitor {
                 }
             }
         });
+
         let _ = found.await;
         sleep(RETRY_INTERVAL).await;
     }
 
-    /// Checks all members until one serves, or one responds while the current one does not.
-    /// Switches to that one.
+    /// Checks all members after the `current` one has failed a check with the result `health`.
+    ///
+    /// The search ends when a member serves, or when another member responds without a leader while
+    /// the current one does not respond. If that member is not the current one, it replaces it.
     async fn search(&mut self, current: &Arc<Member>, health: &Health) {
         let has_responded = !matches!(health, Health::Unreachable(_));
         let mut last_response = has_responded.then(Instant::now);
+
         let mut members = vec![current.clone()];
         members.extend(self.members.others(current));
         let mut checks = check_all(members);
+
         while let Some((member, health)) = checks.next().await {
             self.record(&member, &health);
             let is_current = Arc::ptr_eq(&member, current);
@@ -105,11 +113,12 @@ impl Monitor {
                 Health::Rejecting(_) | Health::Unreachable(_) => {}
             }
         }
+
         drop(checks);
         sleep(RETRY_INTERVAL).await;
     }
 
-    /// Updates the state of the leader, and logs a failure.
+    /// Records the result of a check: updates whether the leader is lost, or logs the failure.
     fn record(&mut self, member: &Member, health: &Health) {
         match health {
             Health::Serving => {
@@ -137,7 +146,8 @@ impl Monitor {
     }
 }
 
-/// Checks each member repeatedly, independently of the others.
+/// Checks each member repeatedly and independently of the others, and returns the results as they
+/// arrive.
 fn check_all(members: Vec<Arc<Member>>) -> impl Stream<Item = (Arc<Member>, Health)> + Unpin {
     select_all(members.into_iter().map(|member| {
         let checks = unfold((member, Duration::ZERO), |(member, pause)| async move {

@@ -1,7 +1,10 @@
-//! The connections to one member for one kind of requests.
+//! The proxy's HTTP/2 connections to one member, for one kind of requests.
 //!
-//! Guarantees: a request does not wait for the end of another one, up to [`MAX_CONNECTIONS`] times
-//! the member's `--max-concurrent-streams`.
+//! Each request first reserves a stream in a [`Pool`], and then sends itself on that stream. The
+//! pool opens a further connection when the existing ones have no free stream.
+//!
+//! Guarantees: a request does not wait for the end of another one, as long as there are at most
+//! [`MAX_CONNECTIONS`] times the member's `--max-concurrent-streams`.
 
 use std::io;
 use std::sync::Arc;
@@ -33,22 +36,23 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long sent data may stay unacknowledged before the connection counts as lost.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Without pings, a watch would never notice that its connection is broken. Go uses TCP keepalives
-/// for this.
+/// The default idle time before a ping. Without pings, a watch would never notice that its
+/// connection is broken. Go uses TCP keepalives for this.
 const DEFAULT_KEEPALIVE_TIME: Duration = Duration::from_secs(30);
 const MAX_CONNECTIONS: usize = 128;
-/// h2 ends a connection if its unread small frames count for more than half of this, at 256 bytes
-/// each.
+/// The flow-control window of a connection. It is large, because h2 ends a connection if its unread
+/// small frames, counted as 256 bytes each, exceed half of this window.
 const CONNECTION_WINDOW: u32 = 64 << 20;
 const STREAM_WINDOW: u32 = 2 << 20;
-/// With this window and this number of streams, the unread responses of all of them stay below that
-/// limit of h2.
+/// The window of each stream of [`Traffic::Observers`]. With this window and [`MAX_OBSERVERS`]
+/// streams on a connection, their unread responses stay below that limit of h2.
 const OBSERVER_WINDOW: u32 = 32 << 10;
 const MAX_OBSERVERS: usize = 100;
-/// The dialer chooses the address; requests only need a valid authority.
+/// The authority in the URI of each request. Any valid name will do, because the dialer chooses the
+/// address.
 const AUTHORITY: &str = "members.metastore";
 
-/// The kinds of requests that do not share a connection.
+/// The kinds of requests. Requests of different kinds never share a connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Traffic {
     /// Requests that the proxy cannot repeat.
@@ -71,11 +75,12 @@ pub(super) struct Pool {
     builder: Builder<ConnectionTasks>,
     tasks: ConnectionTasks,
     connections: Mutex<Vec<Arc<Connection>>>,
-    /// Locked while a connection is opened.
+    /// The lock that is held while a connection is opened, so that only one is opened at a time.
     connecting: Arc<AsyncMutex<()>>,
 }
 
-/// Each reference besides that of the pool is a stream.
+/// A connection of the pool. Each reference to it besides that of the pool is a [`ReservedStream`],
+/// so the reference count gives the number of streams.
 struct Connection {
     sender: SendRequest<Body>,
     max_streams: usize,
@@ -86,7 +91,7 @@ pub(super) struct ReservedStream(Arc<Connection>);
 
 /// Why a request has no response.
 pub(super) enum SendError {
-    /// The connection was closed before.
+    /// The connection was closed before the request was sent, so the request can be sent again.
     NotSent(Box<http::Request<Body>>),
     /// The member may have received the request.
     Failed(Status),
@@ -102,10 +107,12 @@ impl Pool {
             connect: CONNECT_TIMEOUT,
             write: WRITE_TIMEOUT,
         };
+
         let stream_window = match traffic {
             Traffic::Observers => OBSERVER_WINDOW,
             _ => STREAM_WINDOW,
         };
+
         let tasks = ConnectionTasks::default();
         let mut builder = Builder::new(tasks.clone());
         builder
@@ -115,8 +122,10 @@ impl Pool {
             .keep_alive_while_idle(access.pings_while_idle)
             .initial_stream_window_size(stream_window)
             .initial_connection_window_size(CONNECTION_WINDOW)
-            // A late response to a call that its client has cancelled counts as such an error.
+            // The number of such resets is not limited, because h2 also counts a late response to a
+            // call that its client has cancelled.
             .max_local_error_reset_streams(None);
+
         Arc::new(Self {
             url: url.to_owned(),
             traffic,
@@ -128,7 +137,8 @@ impl Pool {
         })
     }
 
-    /// Reserves a stream. Opens another connection if all have as many as the member allows.
+    /// Reserves a stream. Opens another connection if each existing one has as many streams as it
+    /// may.
     ///
     /// # Errors
     /// The member is unreachable, or does not respond.
@@ -136,11 +146,15 @@ impl Pool {
         if let Some(stream) = self.reserve_existing() {
             return Ok(stream);
         }
+
+        // Another request may have opened a connection while this one has waited for the lock.
         let connecting = self.connecting.clone().lock_owned().await;
         if let Some(stream) = self.reserve_existing() {
             return Ok(stream);
         }
-        // If this request is cancelled, the next one uses the connection.
+
+        // A separate task connects, so that the next request can use the connection if this one is
+        // cancelled.
         let pool = self.clone();
         let connected = tokio::spawn(async move {
             let _connecting = connecting;
@@ -155,6 +169,7 @@ impl Pool {
     fn reserve_existing(&self) -> Option<ReservedStream> {
         let mut connections = self.connections.lock();
         connections.retain(|connection| !connection.sender.is_closed());
+
         let has_space =
             |connection: &&Arc<Connection>| streams(connection) < connection.max_streams;
         let mut chosen = connections.iter().find(has_space);
@@ -171,13 +186,16 @@ impl Pool {
         let stream = self.dial().await.map_err(|error| status_of(&error))?;
         let handshake = self.builder.handshake(TokioIo::new(stream)).await;
         let (mut sender, mut connection) = handshake.map_err(|error| status_of(&error))?;
-        // The kernel also accepts connections for a frozen process. The member's settings precede
-        // its first response.
+
+        // A health check shows that the member runs, because the kernel also accepts connections
+        // for a frozen process. The member's settings precede its first response, so its limit of
+        // streams is known afterwards.
         let response = tokio::select! {
             response = sender.send_request(health_check()) => response,
             _ = &mut connection => return Err(Status::unavailable("connection closed")),
         };
         response.map_err(|error| status_of(&error))?;
+
         let max_streams = match self.traffic {
             Traffic::Observers => MAX_OBSERVERS,
             Traffic::Snapshots => 1,
@@ -226,11 +244,14 @@ impl ReservedStream {
     ) -> Result<http::Response<Body>, SendError> {
         let path = request.uri().path_and_query().cloned();
         *request.uri_mut() = member_uri(path.unwrap_or_else(|| PathAndQuery::from_static("/")));
+
         let sent = self.0.sender.clone().try_send_request(request).await;
         let response = sent.map_err(|mut error| match error.take_message() {
             Some(request) => SendError::NotSent(Box::new(request)),
             None => SendError::Failed(status_of(error.error())),
         })?;
+
+        // The body of the response keeps the stream reserved.
         Ok(response.map(|body| {
             Body::new(body.map_frame(move |frame| {
                 let _reserved = &self;
@@ -252,7 +273,7 @@ fn member_uri(path: PathAndQuery) -> Uri {
 }
 
 /// Returns a request that needs no permission, and that a member without a leader rejects. Pings
-/// cannot replace it: etcd disconnects a client that sends more than one in five seconds.
+/// cannot replace this request: etcd disconnects a client that sends more than one in five seconds.
 pub(super) fn health_check() -> http::Request<Body> {
     let empty_message = Bytes::from_static(&[0; 5]);
     let mut request = http::Request::new(Body::new(Full::new(empty_message)));

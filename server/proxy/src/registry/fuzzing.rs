@@ -1,4 +1,5 @@
-//! The decoder of the values of registered proxies, for mutated input.
+//! The entry point through which the fuzzer and the tests feed mutated input to the decoder of the
+//! entries in the list of proxies. A running proxy does not use this module.
 
 use metastore_fuzzing::Decoder;
 use metastore_proto::mvccpb::KeyValue;

@@ -1,4 +1,8 @@
-//! One stream of a client: creates and cancels its watches.
+//! Executes the requests on one Watch stream of a client of the proxy.
+//!
+//! The Watch service spawns a [`ClientStream`] for each stream. It checks each request to create a
+//! watch, confirms it to the client, and spawns a task that sends the events. A request to cancel
+//! the watch stops that task.
 
 use std::collections::HashMap;
 
@@ -28,9 +32,9 @@ type Requests = BoxStream<'static, Result<WatchRequest, Status>>;
 
 /// Why a watch is not created.
 enum Rejection {
-    /// The reason for the client, whose stream continues.
+    /// Only this watch is rejected, with this reason. The client's stream continues.
     Watch(String),
-    /// The error that ends the stream.
+    /// The whole stream ends with this error.
     Stream(Status),
 }
 
@@ -44,7 +48,9 @@ pub(super) struct ClientStream {
 }
 
 struct CreatedWatch {
+    /// The header with which the watch was confirmed. The response to its cancellation repeats it.
     header: ResponseHeader,
+    /// The task that sends the events.
     task: AbortOnDropHandle<()>,
 }
 
@@ -72,13 +78,15 @@ impl ClientStream {
         tokio::select! {
             () = responses.closed() => {}
             () = stopping.cancelled() => {
-                // A client that does not read its responses is disconnected later.
+                // This fails if the client does not read its responses. Such a client is
+                // disconnected later.
                 responses.try_fail(Status::unavailable("etcdserver: server stopped"));
             }
             Closed = self.execute_all(&mut requests) => {}
         }
     }
 
+    /// Executes requests until the client has disconnected or its stream has failed.
     async fn execute_all(&mut self, requests: &mut Requests) -> Closed {
         loop {
             let request = match requests.try_next().await {
@@ -86,6 +94,7 @@ impl ClientStream {
                 Ok(None) => break,
                 Err(status) => return self.responses.fail(status).await,
             };
+
             let executed = match request.request_union {
                 Some(RequestUnion::CreateRequest(create)) => self.create(create).await,
                 Some(RequestUnion::CancelRequest(cancel)) => self.cancel(cancel.watch_id).await,
@@ -98,6 +107,7 @@ impl ClientStream {
                 return closed;
             }
         }
+
         // The client sends no more requests, but still receives events.
         self.responses.closed().await;
         Closed
@@ -105,21 +115,26 @@ impl ClientStream {
 
     async fn create(&mut self, mut request: WatchCreateRequest) -> Result<(), Closed> {
         if request.key.is_empty() {
-            // The first possible key, as for a member.
+            // As at a member, an empty key stands for the first possible key.
             request.key = Bytes::from_static(b"\0");
         }
+
         let (id, header) = match self.check(&request).await {
             Ok(checked) => checked,
             Err(rejection) => {
-                // The response can wait for a client that does not read.
+                // The request is freed first, because the response can wait for a client that does
+                // not read.
                 drop(request);
                 return self.reject(rejection).await;
             }
         };
-        // A part of a received message would keep all of it in memory while the watch exists.
+
+        // The keys are copied, because a slice of the received message would keep all of it in
+        // memory while the watch exists.
         request.key = Bytes::copy_from_slice(&request.key);
         request.range_end = Bytes::copy_from_slice(&request.range_end);
         let range = KeyRange::new(&request.key, &request.range_end);
+
         let response = WatchResponse {
             header: Some(header),
             watch_id: id,
@@ -127,6 +142,7 @@ impl ClientStream {
             ..WatchResponse::default()
         };
         self.responses.send(response).await?;
+
         let next_revision = header.revision.saturating_add(1);
         let client_watch = ClientWatch {
             watches: self.watches.clone(),
@@ -142,7 +158,8 @@ impl ClientStream {
             responses: self.responses.clone(),
         };
         let task = AbortOnDropHandle::new(tokio::spawn(client_watch.run()));
-        // Ended watches make space before the map grows.
+
+        // The entries of ended watches are removed before the map has to grow.
         if self.created.len() == self.created.capacity() {
             self.created.retain(|_, watch| !watch.has_ended());
         }
@@ -150,8 +167,8 @@ impl ClientStream {
         Ok(())
     }
 
-    /// Returns the id of a watch that can be created, and the header of the member that has allowed
-    /// it.
+    /// Checks a request to create a watch. Returns the id of the new watch, and the header of the
+    /// response with which a member has confirmed the client's permission.
     async fn check(
         &mut self,
         request: &WatchCreateRequest,
@@ -168,6 +185,7 @@ impl ClientStream {
             let reason = "mvcc: duplicate watch ID provided on the WatchStream";
             return Err(Rejection::Watch(reason.to_owned()));
         };
+
         match self.watches.check_permission(&range, &self.caller).await {
             Ok(header) => Ok((id, header)),
             Err(status) if is_permanent(status.code()) => Err(Rejection::Watch(go_text(&status))),
@@ -176,13 +194,15 @@ impl ClientStream {
         }
     }
 
-    /// Returns the requested id, or the next one if none is requested; `None` if it is in use.
+    /// Returns the `requested` id, or the next free one if `requested` is 0. Returns `None` if the
+    /// requested id is in use.
     fn choose_id(&mut self, requested: i64) -> Option<i64> {
         let is_in_use = |id: i64| {
             self.created
                 .get(&id)
                 .is_some_and(|watch| !watch.has_ended())
         };
+
         if requested != 0 {
             return (!is_in_use(requested)).then_some(requested);
         }
@@ -198,7 +218,8 @@ impl ClientStream {
         let Some(CreatedWatch { header, task }) = watch else {
             return Ok(());
         };
-        // No event may follow the response.
+
+        // The task must have ended before the response is sent, because no event may follow it.
         task.abort();
         let _ = task.await;
         let response = WatchResponse {

@@ -1,4 +1,9 @@
-//! One watch of a client: selects its events from a shared watch.
+//! The task that sends the events of one watch to a client of the proxy. The client's stream spawns
+//! it when the watch is created.
+//!
+//! The task normally selects its events from the watch that all clients of this range share. If the
+//! shared watch no longer has the events that the client needs next, the task opens a watch of its
+//! own at a member until it has caught up.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -18,12 +23,12 @@ use super::resuming::next_revision;
 use super::shared::SharedWatch;
 use crate::caller::Caller;
 
-/// A new shared watch starts at most this far in the past, so that clients that join it are not
-/// delayed.
+/// A new shared watch starts at most this many revisions in the past, so that clients that join it
+/// are not delayed.
 const MAX_REPLAYED_REVISIONS: i64 = 1000;
 /// If a client has not taken a response after this time, its own watch at the member is closed
-/// until it has. Otherwise the unread events of slow clients would use up the memory for the queues
-/// of all watches.
+/// until the client has taken it. Otherwise the unread events of slow clients would use up the
+/// memory for the queues of all watches.
 const STALL_TIMEOUT: Duration = Duration::from_millis(100);
 
 pub(super) struct ClientWatch {
@@ -32,7 +37,7 @@ pub(super) struct ClientWatch {
     pub(super) range: KeyRange,
     pub(super) request: WatchCreateRequest,
     pub(super) id: i64,
-    /// The revision of the next event at the earliest.
+    /// The client has received all its events before this revision.
     pub(super) revision: i64,
     /// The lowest revision that the members may not have reached yet.
     pub(super) next_revision: i64,
@@ -54,6 +59,7 @@ impl ClientWatch {
         let Err(Ended) = self.follow().await;
     }
 
+    /// Alternates between the shared watch and a watch of its own, until the watch ends.
     async fn follow(&mut self) -> Result<Infallible, Ended> {
         loop {
             let oldest = self.next_revision.saturating_sub(MAX_REPLAYED_REVISIONS);
@@ -63,12 +69,14 @@ impl ClientWatch {
                 Ok(shared) => shared,
                 Err(status) => return self.fail(status).await,
             };
+
             self.read(&shared).await?;
             self.catch_up(&shared).await?;
         }
     }
 
-    /// Sends responses of the shared watch until some of them were missed.
+    /// Sends the responses of the shared watch. Returns when that watch cannot provide the next
+    /// one, because it has dropped it or has ended.
     async fn read(&mut self, shared: &SharedWatch) -> Result<(), Ended> {
         let Some(mut number) = shared.recent.position_of(self.revision) else {
             return Ok(());
@@ -81,18 +89,21 @@ impl ClientWatch {
         Ok(())
     }
 
-    /// Sends responses of a separate watch until the shared one has all following events.
+    /// Sends the responses of a separate watch, until the shared watch has all following events or
+    /// has ended.
     async fn catch_up(&mut self, shared: &SharedWatch) -> Result<(), Ended> {
         let watch = self.watches.open(&self.range, self.revision, &self.caller);
         let mut watch = match watch {
             Ok(watch) => watch,
             Err(status) => return self.fail(status).await,
         };
+
         loop {
             let response = match watch.next().await {
                 Ok(response) => response,
                 Err(status) => return self.fail(status).await,
             };
+
             {
                 let mut sending = pin!(self.send(&response));
                 match timeout(STALL_TIMEOUT, sending.as_mut()).await {
@@ -103,13 +114,15 @@ impl ClientWatch {
                     }
                 }
             }
+
             if shared.recent.has_ended() || shared.recent.position_of(self.revision).is_some() {
                 return Ok(());
             }
         }
     }
 
-    /// Sends the events that the client has requested and not received yet.
+    /// Sends those events of `response` that the client has requested and not received yet. Passes
+    /// on a cancellation, which ends the watch.
     async fn send(&mut self, response: &WatchResponse) -> Result<(), Ended> {
         if response.canceled {
             let response = WatchResponse {
@@ -120,6 +133,7 @@ impl ClientWatch {
             self.responses.send(response).await?;
             return Err(Ended);
         }
+
         let events = selected(&response.events, &self.request, self.revision);
         self.revision = self.revision.max(next_revision(response));
         self.next_revision = self.next_revision.max(next_revision(response));
@@ -127,6 +141,7 @@ impl ClientWatch {
         if events.is_empty() && !reports_progress {
             return Ok(());
         }
+
         let response = WatchResponse {
             header: response.header,
             watch_id: self.id,
@@ -136,8 +151,8 @@ impl ClientWatch {
         Ok(self.responses.send(response).await?)
     }
 
-    /// Ends the client's stream with a status. etcd's client requests a new token and resumes its
-    /// watches after `Unavailable`, but not after `Unauthenticated`.
+    /// Ends the client's stream with a status. `Unauthenticated` becomes `Unavailable`, because
+    /// etcd's client requests a new token and resumes its watches only after the latter.
     async fn fail<T>(&self, status: Status) -> Result<T, Ended> {
         let status = match status.code() {
             Code::Unauthenticated => Status::unavailable(status.message()),
@@ -147,7 +162,8 @@ impl ClientWatch {
     }
 }
 
-/// Returns the requested events from `revision` on.
+/// Returns the events from `revision` on that pass the filters of `request`. They keep their
+/// previous key-value only if it was requested.
 fn selected(events: &[Event], request: &WatchCreateRequest, revision: i64) -> Vec<Event> {
     let is_filtered = |event: &Event| {
         let filter = match event.r#type() {
@@ -160,6 +176,7 @@ fn selected(events: &[Event], request: &WatchCreateRequest, revision: i64) -> Ve
         let record = event.kv.as_ref();
         record.is_some_and(|record| record.mod_revision >= revision)
     };
+
     let selected = events
         .iter()
         .filter(|event| is_new(event) && !is_filtered(event));

@@ -1,7 +1,11 @@
-//! The watch streams to the members: one for each token, with all its watches.
+//! The proxy's Watch streams to the members. There is one stream for each token, which carries all
+//! watches with that token.
+//!
+//! [`MemberStreams::watch`] creates a watch on such a stream. A task for each stream, the
+//! `Dispatcher`, reads the member's responses, and puts each into the queue of its watch.
 //!
 //! Guarantees: a stream is always read, so a watch whose responses are not taken delays no other
-//! one. Such a watch ends when its queue is full, after the responses in it.
+//! watch. When the queue of such a watch is full, the watch ends after the responses in that queue.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -34,18 +38,21 @@ const MAX_TOTAL_BYTES: usize = 128 << 20;
 /// Maximum number of watches of a stream that wait for the member to create them.
 const MAX_CREATIONS: usize = 256;
 
-/// All streams. A clone is another handle.
+/// The streams of all tokens. Clones share the same streams.
 #[derive(Clone)]
 pub(super) struct MemberStreams {
     members: MemberChannel,
     /// Maximum size of a response (`--max-recv-bytes`).
     max_response_bytes: usize,
-    /// Each stream exists while it has a watch.
+    /// The stream of each token. A stream exists as long as it has a watch.
     streams: Arc<Mutex<HashMap<Caller, Weak<MemberStream>>>>,
+    /// The size of the waiting responses of all watches.
     total_bytes: Arc<AtomicUsize>,
 }
 
+/// A handle of one stream. Dropping it stops the dispatcher.
 struct MemberStream {
+    /// Passes each new watch, with the queue for its responses, to the dispatcher.
     creations: mpsc::Sender<(WatchCreateRequest, Queue)>,
     _task: AbortOnDropHandle<()>,
 }
@@ -56,11 +63,13 @@ pub(super) struct MemberWatch {
     _stream: Arc<MemberStream>,
 }
 
+/// The writing end of the responses of one watch.
 struct Queue {
     responses: mpsc::UnboundedSender<Box<Queued>>,
     size: QueueSize,
 }
 
+/// The size of the waiting responses of one watch, and the total of all watches.
 #[derive(Clone)]
 struct QueueSize {
     bytes: Arc<AtomicUsize>,
@@ -72,20 +81,21 @@ struct Queued {
     _memory: Option<Reservation>,
 }
 
-/// The part of the limits that a response uses while it waits.
+/// The bytes that a response counts towards the limits while it waits.
 struct Reservation(QueueSize, usize);
 
 /// Passes the responses of one stream to its watches.
 struct Dispatcher {
-    /// Holds at most [`MAX_CREATIONS`] creations, and one cancellation for each watch that the
-    /// member has created.
+    /// The requests to the member. The channel is unbounded, but holds at most [`MAX_CREATIONS`]
+    /// creations, and one cancellation for each watch that the member has created.
     requests: mpsc::UnboundedSender<WatchRequest>,
     max_response_bytes: usize,
-    /// The watches without an id. The member responds in the order of the requests; a rejection has
+    /// The watches that the member has not confirmed yet, the oldest first. They are matched by
+    /// their order, because the member responds in the order of the requests, and a rejection has
     /// no id.
     creating: VecDeque<Queue>,
     created: HashMap<i64, Queue>,
-    /// Returns the id of each watch that is dropped.
+    /// One future for each created watch, which returns the id of the watch when it is dropped.
     dropped: FuturesUnordered<BoxFuture<'static, i64>>,
 }
 
@@ -103,7 +113,7 @@ impl MemberStreams {
     pub(super) async fn watch(&self, request: WatchCreateRequest, caller: &Caller) -> MemberWatch {
         let stream = self.stream(caller);
         let (queue, responses) = Queue::new(self.total_bytes.clone());
-        // If the stream has just ended, so does the watch.
+        // If the stream has just ended, the queue is dropped, and so the watch ends, too.
         let _ = stream.creations.send((request, queue)).await;
         MemberWatch {
             responses,
@@ -117,7 +127,8 @@ impl MemberStreams {
         if let Some(stream) = existing.filter(|stream| !stream.creations.is_closed()) {
             return stream;
         }
-        // Ended streams make space before the map grows.
+
+        // The entries of ended streams are removed before the map has to grow.
         if streams.len() == streams.capacity() {
             streams.retain(|_, stream| stream.strong_count() > 0);
         }
@@ -129,12 +140,16 @@ impl MemberStreams {
     fn open(&self, caller: &Caller) -> MemberStream {
         let (dispatcher, requests) = Dispatcher::new(self.max_response_bytes);
         let request = caller.local_request(UnboundedReceiverStream::new(requests));
-        // The dispatcher checks the size, so that a large response ends only its own watch.
+
+        // tonic gets no limit. The dispatcher checks the size itself, so that a large response ends
+        // only its own watch.
         let members = WatchClient::new(self.members.clone());
         let mut members = members.max_decoding_message_size(usize::MAX);
-        // etcd sends the headers with its first response, so requests cannot wait for them.
+        // etcd sends the headers only with its first response, so the requests cannot wait for
+        // them. The call is therefore awaited as a part of the responses.
         let opened = once(async move { members.watch(request).await });
         let responses = opened.map_ok(Response::into_inner).try_flatten().boxed();
+
         let (creations, receiver) = mpsc::channel(1);
         MemberStream {
             creations,
@@ -144,7 +159,7 @@ impl MemberStreams {
 }
 
 impl MemberWatch {
-    /// Returns the next response; `None` if the watch has to be created again.
+    /// Returns the next response, or `None` if the watch has to be created again.
     ///
     /// # Errors
     /// The stream has failed, or the response is too large.
@@ -155,7 +170,7 @@ impl MemberWatch {
 }
 
 impl Dispatcher {
-    /// Also returns the requests for the member.
+    /// Creates a dispatcher, and returns it with the receiver of its requests to the member.
     fn new(max_response_bytes: usize) -> (Self, mpsc::UnboundedReceiver<WatchRequest>) {
         let (requests, receiver) = mpsc::unbounded_channel();
         let dispatcher = Self {
@@ -168,6 +183,7 @@ impl Dispatcher {
         (dispatcher, receiver)
     }
 
+    /// Runs until the stream ends. If the stream fails, each of its watches gets the error.
     async fn run(
         mut self,
         mut creations: mpsc::Receiver<(WatchCreateRequest, Queue)>,
@@ -185,6 +201,7 @@ impl Dispatcher {
                 Some(id) = self.dropped.next() => self.cancel(id),
             }
         };
+
         creations.close();
         for queue in self.creating.iter().chain(self.created.values()) {
             queue.send(Err(status.clone()), None);
@@ -196,6 +213,7 @@ impl Dispatcher {
         self.send(RequestUnion::CreateRequest(request));
     }
 
+    /// Passes a response to its watch. A watch whose queue does not accept it is cancelled.
     fn dispatch(&mut self, response: WatchResponse) {
         let id = response.watch_id;
         if response.created {
@@ -203,7 +221,8 @@ impl Dispatcher {
                 return;
             };
             let is_rejected = response.canceled;
-            // This response is outside the limits, so that the queue is empty for the first events.
+            // This response does not count towards the limits, so that the queue is empty for the
+            // first events.
             queue.send(Ok(response), None);
             if !is_rejected {
                 let responses = queue.responses.clone();
@@ -229,7 +248,7 @@ impl Dispatcher {
 
     fn send(&self, request: RequestUnion) {
         let request_union = Some(request);
-        // If the stream has ended, its responses have the reason.
+        // This fails if the stream has ended. Its responses then have the reason.
         let _ = self.requests.send(WatchRequest { request_union });
     }
 }
@@ -247,16 +266,19 @@ impl Queue {
     /// Adds a response.
     ///
     /// # Errors
-    /// It is larger than `max`, or the queue is full.
+    /// The response is larger than `max`, or the queue is full.
     fn push(&self, mut response: WatchResponse, max: usize) -> Result<(), Status> {
         let length = response.encoded_len();
         if length > max {
             let text = format!("grpc: received message larger than max ({length} vs. {max})");
             return Err(Status::out_of_range(text));
         }
+
         let memory = self.size.reserve(length + ENTRY_BYTES);
         let memory = memory.ok_or_else(|| Status::aborted("the queue of the watch is full"))?;
-        // A part of the stream's buffer would keep the responses of other watches in memory, too.
+
+        // Keys and values are copied, because a slice of the stream's buffer would keep the
+        // responses of other watches in memory, too.
         let events = response.events.iter_mut();
         for record in events.flat_map(|event| event.kv.iter_mut().chain(&mut event.prev_kv)) {
             record.key = Bytes::copy_from_slice(&record.key);
@@ -267,7 +289,7 @@ impl Queue {
     }
 
     fn send(&self, response: Result<WatchResponse, Status>, memory: Option<Reservation>) {
-        // A watch that was dropped is cancelled soon.
+        // This fails if the watch was dropped. The dispatcher then cancels it soon.
         let _ = self.responses.send(Box::new(Queued {
             response,
             _memory: memory,
@@ -276,6 +298,8 @@ impl Queue {
 }
 
 impl QueueSize {
+    /// Counts a response of `bytes`. Returns `None` if it exceeds a limit and the queue is not
+    /// empty.
     fn reserve(&self, bytes: usize) -> Option<Reservation> {
         let own = self.bytes.fetch_add(bytes, Ordering::Relaxed);
         let total = self.total_bytes.fetch_add(bytes, Ordering::Relaxed);

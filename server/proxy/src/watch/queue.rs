@@ -1,6 +1,7 @@
-//! The responses that wait for a client's connection.
+//! The queue of the responses on one Watch stream of a client of the proxy. The tasks of the stream
+//! and of all its watches write to it, and the client's connection reads from it.
 //!
-//! Guarantees limited memory: a client that does not read applies backpressure to the senders.
+//! Guarantees: the memory is limited. If the client does not read, the writers wait.
 
 use std::sync::Arc;
 
@@ -13,13 +14,13 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 const MAX_RESPONSES: usize = 16;
-/// Maximum size of all waiting responses. A larger one waits alone.
+/// Maximum size of all waiting responses. A larger response is accepted only into an empty queue.
 const MAX_BYTES: usize = 1 << 20;
 
 /// The responses as the client receives them.
 pub(crate) type Responses = BoxStream<'static, Result<WatchResponse, Status>>;
 
-/// The writing end of the queue. A clone is another handle.
+/// The writing end of the queue. Clones write to the same queue.
 #[derive(Clone)]
 pub(super) struct ResponseQueue {
     responses: mpsc::Sender<Waiting>,
@@ -66,7 +67,7 @@ impl ResponseQueue {
         Closed
     }
 
-    /// Ends the client's stream with a status if the client reads its responses.
+    /// Ends the client's stream with a status if the queue has room for it. Never waits.
     pub(super) fn try_fail(&self, status: Status) {
         let _ = self.responses.try_send(Waiting::failure(status));
     }

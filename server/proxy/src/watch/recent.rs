@@ -1,7 +1,11 @@
-//! The latest responses of a shared watch, from which each client reads at its own pace.
+//! The latest responses of a watch that several clients of the proxy share.
 //!
-//! Guarantees limited memory: a response is dropped when there is no space for it, whether or not
-//! all clients have read it. A client that has missed responses is notified.
+//! The task of the shared watch pushes each response from the member. The responses are numbered,
+//! and each client reads them at its own pace: it finds its first number with
+//! [`RecentResponses::position_of`], and then calls [`RecentResponses::wait`] for each.
+//!
+//! Guarantees: the memory is limited. A response is dropped when there is no space for it, whether
+//! or not all clients have read it. A client that has missed responses learns that.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,8 +22,8 @@ use tokio::time::Instant;
 const MAX_BYTES: usize = 4 << 20;
 /// Maximum size of the responses of all shared watches.
 const MAX_TOTAL_BYTES: usize = 128 << 20;
-/// After this time a response is dropped. Otherwise watches without events could use all the
-/// memory.
+/// After this time a response is dropped. Otherwise watches that get no more events could keep all
+/// the memory.
 pub(super) const MAX_AGE: Duration = Duration::from_secs(10);
 /// Memory for a response besides its encoded size.
 pub(super) const ENTRY_BYTES: usize = 256;
@@ -30,6 +34,7 @@ pub(super) struct TotalBytes(AtomicUsize);
 
 pub(super) struct RecentResponses {
     state: Mutex<ResponseBuffer>,
+    /// Wakes the clients when a response is added or the watch ends.
     changes: watch::Sender<()>,
     total: Arc<TotalBytes>,
 }
@@ -46,15 +51,18 @@ struct ResponseBuffer {
 
 struct BufferedResponse {
     response: Arc<WatchResponse>,
-    /// The revision after the response.
+    /// The first revision that the response does not cover.
     next_revision: i64,
     bytes: usize,
     added: Instant,
 }
 
 impl BufferedResponse {
-    /// A response that exceeds [`MAX_BYTES`] alone does not count towards it. Otherwise even the
-    /// fastest client would have to ask the member again, which may have compacted the events.
+    /// Returns the size of the response if it exceeds [`MAX_BYTES`] alone, and otherwise 0.
+    ///
+    /// Such a response does not count towards that limit while it is the oldest one. Otherwise it
+    /// would be dropped at once, and even the fastest client would have to ask the member again,
+    /// which may have compacted the events.
     fn oversized_bytes(&self) -> usize {
         if self.bytes > MAX_BYTES {
             self.bytes
@@ -65,7 +73,7 @@ impl BufferedResponse {
 }
 
 impl RecentResponses {
-    /// Responses from `start` on will be added.
+    /// Creates an empty buffer for a watch that begins at the revision `start`.
     pub(super) fn new(start: i64, total: Arc<TotalBytes>) -> Self {
         Self {
             state: Mutex::new(ResponseBuffer {
@@ -92,6 +100,7 @@ impl RecentResponses {
             bytes,
             added: Instant::now(),
         });
+
         self.trim(&mut state);
         drop(state);
         self.changes.send_replace(());
@@ -117,7 +126,7 @@ impl RecentResponses {
         }
     }
 
-    /// No response will be added any more.
+    /// Records that the watch has ended, so that no response will be added any more.
     pub(super) fn end(&self) {
         self.state.lock().has_ended = true;
         self.changes.send_replace(());
@@ -128,7 +137,8 @@ impl RecentResponses {
     }
 
     /// Returns the number of the first entry for a client that has received all events before
-    /// `revision`; `None` if events that it needs were dropped.
+    /// `revision`. Returns `None` if events that the client needs were dropped, or if the watch has
+    /// ended.
     pub(super) fn position_of(&self, revision: i64) -> Option<u64> {
         let state = self.state.lock();
         if state.has_ended || revision < state.start {
@@ -138,8 +148,8 @@ impl RecentResponses {
         Some(state.first + state.entries.partition_point(received) as u64)
     }
 
-    /// Waits for the entry with a number. Returns `None` if it was dropped, or if the watch has
-    /// ended.
+    /// Waits for the entry with this number. Returns `None` if the entry was dropped, or if the
+    /// watch has ended before it.
     pub(super) async fn wait(&self, number: u64) -> Option<Arc<WatchResponse>> {
         let mut changes = self.changes.subscribe();
         loop {

@@ -1,6 +1,7 @@
-//! A watch at a member that continues at another one if the first one fails.
+//! A watch of the proxy at a member, which is created again if it fails, at whichever member the
+//! proxy uses then. Shared watches, clients that catch up, and the list of proxies read from one.
 //!
-//! Guarantees each event once and in order.
+//! Guarantees: each event is returned once and in order.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use crate::member_channel::is_permanent;
 use crate::namespace::Namespace;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Why a member rejects a watch with a token that has expired.
+/// The reasons with which a member rejects a watch whose token has expired.
 const INVALID_TOKEN_REASONS: [&str; 2] = [
     "etcdserver: invalid auth token",
     "etcdserver: revision of auth store is old",
@@ -26,9 +27,10 @@ pub(crate) struct ResumingWatch {
     namespace: Namespace,
     /// The range with the namespace's prefix.
     range: KeyRange,
-    /// The revision of the next event at the earliest.
+    /// The first revision whose events were not returned yet. A new watch at a member starts here.
     revision: i64,
     caller: Caller,
+    /// The current watch at a member. If there is none, the next read creates one.
     watch: Option<MemberWatch>,
 }
 
@@ -50,7 +52,7 @@ impl ResumingWatch {
         }
     }
 
-    /// Returns the revision after the last response.
+    /// Returns the first revision that the responses so far do not cover.
     pub(crate) fn revision(&self) -> i64 {
         self.revision
     }
@@ -102,6 +104,8 @@ impl ResumingWatch {
         watch.next().await
     }
 
+    /// Creates the watch at a member. It asks for previous key-values and for progress, because any
+    /// of the clients behind it may want them.
     async fn open(&self) -> MemberWatch {
         let request = WatchCreateRequest {
             key: self.range.from.clone(),
@@ -114,12 +118,13 @@ impl ResumingWatch {
         self.streams.watch(request, &self.caller).await
     }
 
+    /// Drops the failed watch, and waits before the next attempt.
     async fn pause(&mut self) {
         self.watch = None;
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
 
-    /// Removes the namespace's prefix, and moves on to the next revision.
+    /// Removes the namespace's prefix from a response, and advances the revision past it.
     fn accept(&mut self, mut response: WatchResponse) -> WatchResponse {
         let records = response.events.iter_mut();
         for record in records.flat_map(|event| event.kv.iter_mut().chain(&mut event.prev_kv)) {
@@ -131,7 +136,7 @@ impl ResumingWatch {
 }
 
 /// Returns the first revision that the response does not cover. A response without events reports
-/// progress.
+/// progress up to the revision in its header.
 pub(super) fn next_revision(response: &WatchResponse) -> i64 {
     let last = match response.events.last() {
         Some(event) => event.kv.as_ref().map(|kv| kv.mod_revision),

@@ -1,4 +1,8 @@
-//! A watch at a member that several clients use.
+//! A watch at a member that several clients of the proxy use, because they watch the same range
+//! with the same token.
+//!
+//! A task receives the responses of the member, and keeps the latest ones in [`RecentResponses`].
+//! The task of each client's watch reads them from there.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,12 +20,13 @@ use crate::metrics::Metrics;
 /// The shared watch. It ends when the last client drops it.
 pub(super) struct SharedWatch {
     pub(super) recent: Arc<RecentResponses>,
+    /// The number of clients that currently read from this watch, for the metrics.
     clients: Arc<AtomicUsize>,
     metrics: Arc<Metrics>,
     _task: AbortOnDropHandle<()>,
 }
 
-/// A client that reads the responses of a shared watch.
+/// Counts a client as a reader of a shared watch, until it is dropped.
 pub(super) struct Reader<'a>(&'a SharedWatch);
 
 impl SharedWatch {
@@ -34,13 +39,14 @@ impl SharedWatch {
     ) -> Arc<Self> {
         let recent = Arc::new(RecentResponses::new(revision, total));
         let clients = Arc::new(AtomicUsize::new(0));
+
         let task = {
             let recent = recent.clone();
             let clients = clients.clone();
             let metrics = metrics.clone();
             async move {
-                // If the watch is cancelled, each client opens its own one, and receives the
-                // reason.
+                // If the watch fails or is cancelled, each client opens a watch of its own, and
+                // learns the reason from that one.
                 while let Ok(response) = receive(&mut watch, &recent).await
                     && !response.canceled
                 {
@@ -51,6 +57,7 @@ impl SharedWatch {
                 recent.end();
             }
         };
+
         Arc::new(Self {
             recent,
             clients,
@@ -68,7 +75,8 @@ impl SharedWatch {
     }
 }
 
-/// Returns the next response. If there is none for some time, the recent ones are dropped.
+/// Returns the next response. If none arrives for [`MAX_AGE`], the recent responses have become too
+/// old, and are dropped.
 async fn receive(
     watch: &mut ResumingWatch,
     recent: &RecentResponses,
