@@ -1,5 +1,6 @@
-//! Why members do not run: the first cause that Kubernetes or a member reports, and what the user
-//! can do about it. A cause changes the reason and the message of a wait, never a step.
+//! Finds out why members do not run: the first cause that Kubernetes or a member reports, and what
+//! the user can do about it. The cause appears in the cluster's conditions. It also replaces the
+//! reason of a plan that waits for members, but it never changes a step.
 
 use crate::members::needed::held_restart;
 use crate::members::recovery::{is_quorum_lost, is_quorum_possibly_lost};
@@ -9,14 +10,15 @@ use crate::rollout::was_removed;
 use crate::volumes::terminating::terminating_volume_message;
 use crate::{ObservedCluster, Ordinal, Plan, Pod, PodProblem, Reason, Step};
 
-/// Seconds after the creation of a pod in which an error of the kubelet is not reported. Some pass
-/// by themselves, for example while the kubelet fills its cache of Secrets.
+/// Seconds after the creation of a pod in which an error of the kubelet is not reported. Some
+/// errors pass by themselves, for example while the kubelet fills its cache of Secrets.
 const KUBELET_RETRY_SECONDS: i64 = 60;
 
 /// The scheduler's words for nodes that would fit, but have no free volume of the claim's class.
 const NO_FREE_VOLUME: &str = "didn't find available persistent volumes to bind";
 
 impl PodProblem {
+    /// Returns the reason and the message for this problem of the pod with the name `pod`.
     fn describe(&self, pod: &str) -> (Reason, String) {
         match self {
             Self::Unschedulable(text) if text.contains(NO_FREE_VOLUME) => (
@@ -81,6 +83,7 @@ pub(crate) fn first_cause(observed: &ObservedCluster) -> Option<(Reason, String)
         !pod.is_terminating && !pod.has_corrupt_data && !is_removed
     };
     let mut pods = observed.pods.iter().filter(is_needed);
+
     let describe = |(ordinal, pod): (&Ordinal, &Pod)| {
         let problem = pod.problem.as_ref()?;
         let is_new = observed.maintenance.now - pod.created < KUBELET_RETRY_SECONDS;
@@ -90,6 +93,8 @@ pub(crate) fn first_cause(observed: &ObservedCluster) -> Option<(Reason, String)
         possibly_stranded(observed, *ordinal, problem)
             .or_else(|| Some(problem.describe(&observed.name_of(*ordinal))))
     };
+
+    // A misplaced member still serves, so it is no cause.
     let mut stranded = stranded_members(observed).filter(|stranded| !stranded.is_misplaced());
     let (reason, message) = wrong_domain(observed)
         .or_else(|| held_restart(observed))
@@ -98,7 +103,8 @@ pub(crate) fn first_cause(observed: &ObservedCluster) -> Option<(Reason, String)
     Some((reason, format!("{}{message}", quorum_advice(observed))))
 }
 
-/// Returns the text that precedes a cause whose remedy may not bring the cluster back.
+/// Returns the text that precedes the message of a cause if the quorum is or may be lost. The
+/// remedy for the cause alone may then not bring the cluster back.
 fn quorum_advice(observed: &ObservedCluster) -> &'static str {
     if observed.task.is_some() {
         ""
@@ -113,8 +119,8 @@ fn quorum_advice(observed: &ObservedCluster) -> &'static str {
     }
 }
 
-/// Describes a pending member that has a volume. Another node does not help if that is bound to a
-/// node or zone.
+/// Describes an unschedulable pod that already has a volume. If that volume is bound to a node or a
+/// zone, adding another node does not help, so the message offers to rebuild the member.
 fn possibly_stranded(
     observed: &ObservedCluster,
     ordinal: Ordinal,
@@ -124,11 +130,17 @@ fn possibly_stranded(
         return None;
     };
     let has_volume = observed.claims.get(&ordinal)?.capacity > 0;
+    if !has_volume {
+        return None;
+    }
+
     // After a restore or a recovery, the volume of a former member remains.
     let has_no_member = observed.members.is_some() && observed.member(ordinal).is_none();
-    let command = replace_command(observed, ordinal)
-        .or_else(|| has_no_member.then(|| delete_command(observed, ordinal)))
-        .filter(|_| has_volume)?;
+    let command = match replace_command(observed, ordinal) {
+        Some(command) => command,
+        None if has_no_member => delete_command(observed, ordinal),
+        None => return None,
+    };
     let message = format!(
         "no node can run {} with its volume ({text}): if the volume is bound to a node or zone that will not run it again, \
          `{command}` rebuilds the member elsewhere; otherwise correct `scheduling` or `resources`, or provide a node",
@@ -137,9 +149,12 @@ fn possibly_stranded(
     Some((Reason::Unschedulable, message))
 }
 
+/// Returns the cause if the members' names cannot be resolved, because `clusterDomain` in the spec
+/// is not the domain of this Kubernetes.
 fn wrong_domain(observed: &ObservedCluster) -> Option<(Reason, String)> {
     let actual = observed.actual_domain.as_ref()?;
     let record = &observed.record;
+
     let solution = if !record.is_bootstrapped() {
         format!("set `clusterDomain` to {actual}")
     } else if record.cluster_id.is_none() {
@@ -150,6 +165,7 @@ fn wrong_domain(observed: &ObservedCluster) -> Option<(Reason, String)> {
         "the members know each other by these names, so let its DNS server resolve them again"
             .into()
     };
+
     let message = format!(
         "names in the domain {} cannot be resolved, and this Kubernetes uses {actual}: {solution}",
         observed.cluster.spec.cluster_domain,
@@ -165,12 +181,13 @@ pub(crate) fn append_cause(observed: &ObservedCluster, message: String) -> Strin
     }
 }
 
-/// Gives a plan that waits for members the reason why they do not run.
+/// If a plan waits for members, replaces its reason with the reason why they do not run.
 pub(crate) fn with_cause(observed: &ObservedCluster, plan: Plan) -> Plan {
     if plan == Plan::idle() {
         let reason = idle_reason(observed);
         return Plan { reason, ..plan };
     }
+
     let waits_for_members = matches!(
         plan.reason,
         Reason::WaitingForPods
@@ -187,6 +204,7 @@ pub(crate) fn with_cause(observed: &ObservedCluster, plan: Plan) -> Plan {
     if plan.step != Step::NoOp || !waits_for_members {
         return plan;
     }
+
     let is_first_start = plan.reason == Reason::NoQuorum && observed.record.cluster_id.is_none();
     let may_be_starting = is_first_start || plan.reason == Reason::Starting;
     let reason = match first_cause(observed) {
@@ -198,7 +216,8 @@ pub(crate) fn with_cause(observed: &ObservedCluster, plan: Plan) -> Plan {
     Plan { reason, ..plan }
 }
 
-/// Returns the reason to report if no step is due: a fault may exist that no step can mend.
+/// Returns the reason to report if no step is due. That is not always `AsWanted`, because a fault
+/// may exist that no step can mend.
 fn idle_reason(observed: &ObservedCluster) -> Reason {
     if terminating_volume_message(observed).is_some() {
         return Reason::VolumeLeaving;

@@ -1,4 +1,6 @@
-//! Cron schedules in UTC, with the syntax of a CronJob.
+//! Evaluates cron schedules, which have the syntax of a CronJob and are in UTC by default. The
+//! operator uses them for the schedules of backups and for scheduled defragmentations. All times
+//! are Unix times.
 
 use cronexpr::{FallbackTimezoneOption, MakeTimestamp, ParseOptions};
 use k8s_openapi::jiff::SignedDuration;
@@ -8,7 +10,8 @@ use k8s_openapi::jiff::SignedDuration;
 const STARTING_DEADLINE_SECONDS: i64 = 3600;
 /// Expected maximum duration of a scheduled job, in seconds.
 const RUN_ALLOWANCE_SECONDS: i64 = 3600;
-/// Shortest interval of `@every`, in seconds: backups are named after their minute.
+/// Shortest interval of `@every`, in seconds. A shorter one is impossible, because backups are
+/// named after their minute.
 const MIN_INTERVAL_SECONDS: i64 = 60;
 /// The descriptors that stand for an expression.
 const DESCRIPTORS: [(&str, &str); 7] = [
@@ -21,8 +24,8 @@ const DESCRIPTORS: [(&str, &str); 7] = [
     ("@annually", "0 0 1 1 *"),
 ];
 
-/// Returns whether a scheduled time has passed since `last`, but not long ago. Times are Unix
-/// times. An invalid schedule is never due ([`schedule_error`]).
+/// Returns whether a scheduled time has passed since `last`, and is not too long ago to be made up
+/// for. An invalid schedule is never due (see [`schedule_error`]).
 pub fn is_due(schedule: &str, last: Option<i64>, now: i64) -> bool {
     let since = last.unwrap_or(0).max(now - STARTING_DEADLINE_SECONDS);
     next(schedule, since).is_ok_and(|next| next <= now)
@@ -38,6 +41,7 @@ pub fn next(schedule: &str, after: i64) -> Result<i64, String> {
     if let Some(interval) = schedule.strip_prefix("@every ") {
         return next_multiple(interval.trim(), after);
     }
+
     next_time(&expression(schedule)?, after).map_err(|error| {
         // The library's message includes an arrow that points into the schedule, which only helps
         // in a terminal.
@@ -60,7 +64,8 @@ pub fn schedule_error(schedule: &str) -> Option<String> {
     next(schedule, 0).err()
 }
 
-/// Intervals are counted from the Unix epoch, so that the times do not depend on when a job ran.
+/// Returns the next time of an `@every` schedule. Intervals are counted from the Unix epoch, so
+/// that the times do not depend on when a job ran.
 fn next_multiple(interval: &str, after: i64) -> Result<i64, String> {
     let duration = interval.parse::<SignedDuration>().ok();
     let seconds = duration.map(|duration| duration.as_secs());
@@ -80,8 +85,9 @@ fn expression(schedule: &str) -> Result<String, String> {
         return expression
             .ok_or_else(|| format!("the descriptors are {names} and @every <duration>"));
     }
+
     let mut fields: Vec<_> = schedule.split_whitespace().map(str::to_owned).collect();
-    // A time zone may follow.
+    // Only the first five fields are changed, because a time zone may follow them.
     for field in fields.iter_mut().take(5) {
         *field = field.to_ascii_uppercase().replace('?', "*");
     }

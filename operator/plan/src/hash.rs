@@ -1,4 +1,6 @@
-//! Hashes that are stored in Kubernetes objects, and therefore must never change.
+//! Computes the hashes of pod templates, of the inputs of Jobs and of tasks. They are stored in
+//! Kubernetes objects and compared by later operator versions, so the hash of a value must never
+//! change.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +14,15 @@ pub fn hash_of(value: &Value) -> String {
     short_hash(hash)
 }
 
+/// Returns the first 8 bytes of a hash in hexadecimal.
 pub(crate) fn short_hash(hash: Sha256) -> String {
     let digest = hash.finalize();
     let first = digest.iter().take(8);
     first.map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Hashes fields in the order of their names: the order in a map depends on features that other
-/// crates enable.
+/// Adds a value to a hash. The fields of an object are sorted by name, because the order in a JSON
+/// map depends on the features that other crates enable.
 fn hash_value(hash: &mut Sha256, value: &Value) {
     match value {
         Value::Object(fields) => {

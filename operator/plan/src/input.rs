@@ -1,5 +1,6 @@
-//! The input of the plan and of the status: what was observed, and what the API server has rejected
-//! since.
+//! The input from which a reconcile pass computes its plan and the cluster's status. It consists of
+//! the observation, and of the requests that the API server has rejected since the observation was
+//! made.
 
 use crate::{ObjectConflict, ObservedCluster};
 
@@ -8,10 +9,12 @@ use crate::{ObjectConflict, ObservedCluster};
 pub struct Rejections {
     /// Objects that a write or the step could not create or update.
     pub conflicts: Vec<ObjectConflict>,
-    /// Why the claim that is next to grow ([`crate::volumes::next_to_expand`]) cannot be expanded.
+    /// Why the API server refuses to expand the claim that is next to grow (see
+    /// [`crate::volumes::next_to_expand`]).
     pub expansion: Option<String>,
 }
 
+/// An observation, together with the requests of the same pass that were rejected.
 #[derive(Clone, Copy, Debug)]
 pub struct PlanInput<'a> {
     pub observed: &'a ObservedCluster,

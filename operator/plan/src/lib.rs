@@ -1,5 +1,7 @@
-//! Decides what the operator does next for a cluster, from the observed state only: without
-//! clients, clock or randomness, and without errors.
+//! Decides what the operator does next for a cluster. In each reconcile pass the operator observes
+//! the cluster, calls [`plan`], and carries out the step that it returns. The decision follows from
+//! the observed state alone: this crate has no clients, no clock and no randomness, and planning
+//! cannot fail.
 //!
 //! ```text
 //! Observed ─► stages, in order ─► a proposed step ─► safety rules ─► Plan { step, reason }
@@ -8,7 +10,7 @@
 //! Each [stage](stage::STAGES) proposes steps for one kind of work, the best first. The [safety
 //! rules](rules) are independent of the stages: they reject every step that could cost the quorum,
 //! the data or a member's identity, whichever stage proposed it. The first step that all rules
-//! allow is the plan. A new stage therefore cannot do harm that the rules know.
+//! allow is the plan. So a new stage cannot do any harm for which there is a rule.
 //!
 //! Besides its step, a reconcile pass maintains objects and certificates: [`writes`] decides which
 //! of them are written, under rules of its own.
@@ -68,37 +70,48 @@ pub fn plan<'a>(input: impl Into<PlanInput<'a>>) -> Plan {
     plan_without_rules(&[], input.into())
 }
 
-/// Returns the next step without some safety rules. The simulation removes them one by one and
-/// checks that it then fails.
+/// Returns the next step as if the `ignored` safety rules did not exist. The simulation ignores the
+/// rules one by one, and checks that it fails without each of them.
 pub fn plan_without_rules(ignored: &[Rule], input: PlanInput<'_>) -> Plan {
     let plan = first_allowed(ignored, input);
     let plan = with_replacement_reason(input.observed, plan);
     cause::with_cause(input.observed, plan)
 }
 
+/// Returns the first proposal that no rule rejects. If there is none, the plan says what the
+/// cluster waits for.
 fn first_allowed(ignored: &[Rule], input: PlanInput<'_>) -> Plan {
     let observed = input.observed;
-    let mut rejection = None;
+    let is_ignored = |rule: &Rule| ignored.iter().any(|other| other.name == rule.name);
+
+    let mut first_rejection = None;
     for proposal in stage::proposals(input) {
         let step = &proposal.step;
         let mut rules = costs(step).iter().map(Cost::rule);
-        let is_ignored = |rule: &Rule| ignored.iter().any(|other| other.name == rule.name);
         let broken = rules.find(|rule| !is_ignored(rule) && !(rule.allows)(observed, step));
-        let reason = broken.map(|rule| rule.reason);
-        match reason.or_else(|| rules::preconditions::first_unmet(input, step)) {
-            None => return proposal,
-            reason => rejection = rejection.or(reason),
+        let rejection = match broken {
+            Some(rule) => Some(rule.reason),
+            None => rules::preconditions::first_unmet(input, step),
+        };
+        if rejection.is_none() {
+            return proposal;
         }
+        first_rejection = first_rejection.or(rejection);
     }
+
     if observed.members.is_none() {
         return Plan::wait(Reason::NoQuorum);
     }
+    if let Some(reason) = first_rejection {
+        return Plan::wait(reason);
+    }
     let mut members = observed.known_members();
-    let is_unreachable = members.any(|member| member.health == Health::Unreachable);
+    if members.any(|member| member.health == Health::Unreachable) {
+        return Plan::wait(Reason::MemberAway);
+    }
     // A member that has not joined yet is not in the list, so it cannot be unreachable.
-    let lacks_voters = i32::try_from(observed.voters().count()) != Ok(observed.desired_members());
-    rejection
-        .or(is_unreachable.then_some(Reason::MemberAway))
-        .or(lacks_voters.then_some(Reason::WaitingForPods))
-        .map_or_else(Plan::idle, Plan::wait)
+    if i32::try_from(observed.voters().count()) != Ok(observed.desired_members()) {
+        return Plan::wait(Reason::WaitingForPods);
+    }
+    Plan::idle()
 }

@@ -1,5 +1,6 @@
-//! What the state of the members permits: their quorum, disruptions, alarms, compactions and
-//! recovery.
+//! Interprets the observed state of the members: whether they have a quorum, which of them is
+//! damaged, stranded or lost, on which nodes they can run, and what their alarms mean. The stages,
+//! the safety rules and the conditions all build on these answers.
 
 pub(crate) mod alarm;
 pub mod countdown;

@@ -1,4 +1,5 @@
-//! Names that both the builders of objects and the readers of a cluster's state need.
+//! The names of labels, containers, hosts and Secrets that are needed in two places: where a
+//! cluster's objects are built, and where its state is read from them.
 
 use crate::user_annotations::FINISH_MIGRATION;
 use crate::{ClusterObject, Ordinal};
@@ -23,9 +24,11 @@ pub const SWITCH_OVER_ANNOTATION: &str = FINISH_MIGRATION.former_name;
 /// the operator.
 pub const OPERATOR_USER: &str = "metastore-operator";
 
-/// End of the common names with which the members of each cluster recognize each other.
+/// Suffix of the name of a cluster's headless service. That name is also the common name by which
+/// the members recognize each other's certificates.
 pub(crate) const PEER_SUFFIX: &str = "-peer";
 
+/// Returns the name of the headless service that gives the members their DNS names.
 pub(crate) fn peer_service(cluster: &ClusterObject) -> String {
     format!("{}{PEER_SUFFIX}", cluster.name)
 }
@@ -70,8 +73,8 @@ pub fn secrets(cluster: &ClusterObject) -> Secrets {
     }
 }
 
-/// Returns the name of a Secret that the current issuer fills. Those of different issuers exist
-/// side by side.
+/// Returns the name of a Secret that the current issuer fills. The name contains the number of the
+/// issuer, because the Secrets of different issuers exist side by side.
 pub(crate) fn issuer_secret(cluster: &ClusterObject, content: &str) -> String {
     match cluster.issuer_change.number {
         0 => format!("{}-{content}", cluster.name),

@@ -1,7 +1,10 @@
-//! Objects that the operator could not create or update, because their names are taken or the API
-//! server rejected them. A running cluster is managed anyway. A new cluster waits: its data must
-//! not be mixed with that of other clusters, nor be deleted together with a former cluster of the
-//! same name.
+//! Decides what follows from conflicts. A conflict is an object that the operator could not create
+//! or update, because its name is taken or the API server has rejected it. The stages, the safety
+//! rules and the conditions ask this module.
+//!
+//! A running cluster is managed despite most conflicts. A new cluster waits: its data must not be
+//! mixed with that of other clusters, nor be deleted together with a former cluster of the same
+//! name.
 
 use crate::names::{CLUSTER_LABEL, peer_service};
 use crate::{ConflictCause, ObjectConflict, ObservedCluster, Ordinal, PlanInput, Reason, Step};
@@ -31,8 +34,8 @@ pub(crate) fn messages<'a>(conflicts: impl IntoIterator<Item = &'a ObjectConflic
     all.join("; ").chars().take(MAX_MESSAGE_CHARS).collect()
 }
 
-/// Returns the missing pods that the API server refuses to create from the StatefulSet's current
-/// template, with its response.
+/// Returns the ordinals of the missing pods that the API server refuses to create from the
+/// StatefulSet's current template, each with the API server's response.
 pub(crate) fn refused_pods(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &str)> {
     let cluster = observed.cluster.name.as_str();
     let conflicts = observed.conflicts.iter();
@@ -70,7 +73,9 @@ pub fn blocking_reason<'a>(input: impl Into<PlanInput<'a>>) -> Option<Reason> {
     let input @ PlanInput { observed, .. } = input.into();
     let is_bootstrapped = observed.record.is_bootstrapped();
     let headless_service = peer_service(&observed.cluster);
-    // The other objects of a bootstrapped cluster exist already, or are not essential.
+
+    // For a bootstrapped cluster only the StatefulSet matters. Its other objects exist already, or
+    // are not essential.
     let is_relevant =
         |conflict: &&ObjectConflict| !is_bootstrapped || conflict.kind == "StatefulSet";
     // Without their headless service new members cannot find each other.
@@ -80,8 +85,10 @@ pub fn blocking_reason<'a>(input: impl Into<PlanInput<'a>>) -> Option<Reason> {
     let reason = |conflict: &ObjectConflict| match &conflict.cause {
         ConflictCause::NameTaken => Some(Reason::ObjectInTheWay),
         ConflictCause::Terminating => Some(Reason::FormerEnding),
-        ConflictCause::Rejected(_) => hides_members(conflict).then_some(Reason::ObjectRefused),
+        ConflictCause::Rejected(_) if hides_members(conflict) => Some(Reason::ObjectRefused),
+        ConflictCause::Rejected(_) => None,
     };
+
     let conflicts = input.conflicts().filter(is_relevant);
     let reasons: Vec<_> = conflicts.filter_map(reason).collect();
     // A conflict that a user must resolve is more important than one that resolves itself.
@@ -104,6 +111,7 @@ pub(crate) fn starts_on_own_volume(observed: &ObservedCluster, step: &Step) -> b
             is_foreign && conflict.kind == "PersistentVolumeClaim" && conflict.name == claim
         })
     };
+
     match step {
         Step::Scale { from, to } => !(*from..*to).any(is_taken),
         Step::RecordVolume { ordinal, .. } => !is_taken(*ordinal),
@@ -111,11 +119,15 @@ pub(crate) fn starts_on_own_volume(observed: &ObservedCluster, step: &Step) -> b
     }
 }
 
-/// Returns the conflicts as a condition, and what the user can do about them; `None` if there are
-/// none.
+/// Returns the reason and the message with which a condition reports the conflicts, including what
+/// the user can do; `None` if there is no conflict.
 pub fn conflict_message<'a>(input: impl Into<PlanInput<'a>>) -> Option<(Reason, String)> {
     let input @ PlanInput { observed, .. } = input.into();
     let conflicts: Vec<_> = input.conflicts().collect();
+    if conflicts.is_empty() {
+        return None;
+    }
+
     let text = messages(input.conflicts());
     let Some(foreign) = conflicts
         .iter()
@@ -129,8 +141,9 @@ pub fn conflict_message<'a>(input: impl Into<PlanInput<'a>>) -> Option<(Reason, 
         } else {
             Reason::ObjectRefused
         };
-        return (!conflicts.is_empty()).then_some((reason, text));
+        return Some((reason, text));
     };
+
     let solution = format!(
         "delete it, or give the cluster another name; if it belongs to the cluster after all: \
          `kubectl label {} {} {CLUSTER_LABEL}={}`",

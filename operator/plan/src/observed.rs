@@ -1,5 +1,6 @@
-//! The state of a cluster at one moment. What could not be determined is represented as a value,
-//! not as an error.
+//! The observation: the state of a cluster at one moment. The operator fills an [`ObservedCluster`]
+//! at the start of each reconcile pass, and all decisions in this crate are computed from it. What
+//! could not be determined is represented as a value, such as `None`, and not as an error.
 
 mod conflict;
 mod countdown;
@@ -43,9 +44,11 @@ pub type Ordinal = i32;
 pub struct ObservedCluster {
     pub cluster: ClusterObject,
     pub record: RecordedState,
-    /// Hash of the template for the spec (`build::template_hash`), or of the current template while
-    /// a change by a new operator version is deferred (`rollout::defer_operator_change`).
+    /// Hash of the pod template that the members should run. This is the template for the spec
+    /// (`build::template_hash`). While a change by a new operator version is deferred, it is the
+    /// current template (`rollout::defer_operator_change`).
     pub template: String,
+    /// The StatefulSet; `None` if it does not exist.
     pub set: Option<StatefulSetState>,
     pub pods: BTreeMap<Ordinal, Pod>,
     /// The members' claims, including those without a pod.
@@ -54,7 +57,8 @@ pub struct ObservedCluster {
     pub nodes: Option<Nodes>,
     /// The members according to a quorum; `None` if no quorum responds.
     pub members: Option<Vec<Member>>,
-    /// Last log entries of members without a quorum, as far as they are known.
+    /// The last log entry of each member, as far as it is known. It is observed while there is no
+    /// quorum.
     pub last_log_ids: BTreeMap<Ordinal, LastLogId>,
     /// Ordinal of the survivor from which a user requested to recover the cluster.
     pub requested_survivor: Option<Ordinal>,
@@ -62,10 +66,10 @@ pub struct ObservedCluster {
     /// Progress of restoring or migrating the initial data; `None` if the cluster has none, or is
     /// bootstrapped already.
     pub restoration: Option<RestoreProgress>,
-    /// Progress of an in-place restore; `None` unless a task has started one, or the Job that
-    /// detaches a copy.
+    /// Progress of an in-place restore, or of the Job that detaches a copy; `None` unless a task
+    /// has started one of them.
     pub in_place_restore: Option<InPlaceRestore>,
-    /// The existing Jobs of both.
+    /// The existing Jobs of `restoration` and `in_place_restore`.
     pub restore_jobs: Vec<BackupJob>,
     /// Location of the backup that is being restored, if it was found by the name of its cluster.
     pub selected_backup: Option<String>,
@@ -84,9 +88,9 @@ pub struct ObservedCluster {
     pub actual_domain: Option<String>,
 }
 
-/// Revision of the code that creates the pod template from a spec. Add one when that code creates
-/// another template for an unchanged spec. Then clusters keep their template, even if the version
-/// of the operator remains the same.
+/// Revision of the code that creates the pod template from a spec. Add a revision when that code
+/// starts to create another template for an unchanged spec. Existing clusters then keep their
+/// template, even if the version of the operator remains the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TemplateRevision {
     /// The init containers have fixed resources.
@@ -110,7 +114,8 @@ pub struct ClusterObject {
     /// Whether Kubernetes assigns the IDs of user and group to the pods, as OpenShift does.
     /// Otherwise they have fixed ones.
     pub has_assigned_ids: bool,
-    /// See `rollout::template_revision`.
+    /// The revision of the code with which the pod template is built. See
+    /// `rollout::template_revision`.
     pub template_revision: TemplateRevision,
     /// Whether the members require passwords. It is observed only if the spec requests
     /// `tls.client.passwordPort`.
@@ -122,6 +127,7 @@ pub struct ClusterObject {
     pub switch_over: bool,
     /// The spec, already validated by the API server.
     pub spec: MetaStoreClusterSpec,
+    /// How far TLS has been enabled.
     pub tls_rollout: TlsRollout,
     /// The change of the issuer of certificates. The spec has the current issuer.
     pub issuer_change: IssuerChange,
@@ -134,19 +140,20 @@ impl ClusterObject {
     }
 }
 
-/// The operator's record in the status: facts that cannot be observed anywhere else.
+/// The record that the operator keeps in the cluster's status. It has the facts that cannot be
+/// observed anywhere else.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecordedState {
     /// The cluster ID, once the cluster has responded.
     pub cluster_id: Option<u64>,
     /// Ordinals of the members when a quorum last responded.
     pub members: BTreeSet<Ordinal>,
-    /// Those of them that were learners. One may have been promoted since.
+    /// The ordinals in `members` that were learners then. A learner may have been promoted since.
     pub learners: BTreeSet<Ordinal>,
     /// The volume that each ordinal may start a member on.
     pub volumes: BTreeMap<Ordinal, VolumeIdentity>,
-    /// Incarnation of the data that the cluster uses. It starts at 0 and grows with each in-place
-    /// restore.
+    /// Incarnation of the data that the cluster uses. It is 0 at first, and grows with each
+    /// in-place restore.
     pub incarnation: i64,
     /// The newest revision that clients may have seen; 0 if unknown.
     pub revision: i64,
@@ -188,8 +195,12 @@ impl RecordedState {
 
     /// Returns the survivor if it still has to become the only member.
     pub fn pending_survivor(&self) -> Option<Ordinal> {
-        self.survivor
-            .filter(|survivor| !self.members.iter().eq([survivor]))
+        let survivor = self.survivor?;
+        let is_only_member = self.members.iter().eq([&survivor]);
+        if is_only_member {
+            return None;
+        }
+        Some(survivor)
     }
 }
 
@@ -202,21 +213,21 @@ pub struct VolumeIdentity {
     pub initial_members: Option<i32>,
 }
 
-/// A member according to the cluster.
+/// A member, as the cluster's own list of members describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     pub id: u64,
-    /// The ordinal in its peer URL.
+    /// The ordinal in the member's peer URL.
     pub ordinal: Ordinal,
     pub is_learner: bool,
     pub is_leader: bool,
-    /// How the other members connect to it.
+    /// How the other members connect to this member.
     pub peer_scheme: PeerScheme,
     pub health: Health,
 }
 
-/// The last entry of a member's log. The member with the greatest one has all acknowledged writes
-/// that remain: raft compares logs in the same way in elections.
+/// The last entry of a member's log. The member with the greatest last entry has all acknowledged
+/// writes that still exist. Raft compares logs in the same way in elections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LastLogId {
     pub term: u64,
@@ -229,26 +240,29 @@ impl LastLogId {
     pub fn entries_behind(self, greatest: Self) -> u64 {
         let missing = greatest.index.saturating_sub(self.index);
         // The other log may be shorter and still contain entries of a later leader.
-        missing.max(u64::from(greatest.term > self.term))
+        if greatest.term > self.term {
+            return missing.max(1);
+        }
+        missing
     }
 }
 
 /// Health of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// It did not respond, or takes no part in the cluster because its files are gone.
+    /// The member did not respond, or takes no part in the cluster because its files are gone.
     Unreachable,
-    /// It votes, but cannot read all of its data.
+    /// The member votes, but cannot read all of its data.
     Damaged,
-    /// It is far behind the leader.
+    /// The member is far behind the leader.
     Lagging,
-    /// It is up to date.
+    /// The member is up to date.
     Healthy,
 }
 
 impl ObservedCluster {
-    /// Returns the newest revision that clients may have seen; 0 if unknown. The record has it even
-    /// if no member is left.
+    /// Returns the newest revision that clients may have seen; 0 if unknown. The status records it,
+    /// so it is known even if no member is left.
     pub fn last_known_revision(&self) -> i64 {
         self.record.revision.max(self.maintenance.revision)
     }

@@ -1,9 +1,12 @@
-//! Replaces a CA without downtime: members first trust both CAs, then present certificates of the
-//! new one, and finally trust only the new one (docs/decisions/0034-ca-rotation.md).
+//! Decides when the replacement of one of the operator's CAs enters its next phase. `writes.rs`
+//! asks in every reconcile pass.
+//!
+//! The replacement causes no downtime: members first trust both CAs, then present certificates of
+//! the new one, and finally trust only the new one (docs/decisions/0034-ca-rotation.md).
 //!
 //! A phase ends when TLS handshakes with every member confirm it, because a changed Secret reaches
-//! a member's files only later. Clients cannot be checked, so the former CA stays trusted until all
-//! its client certificates have expired, unless the user skips this wait.
+//! a member's files only later. The operator cannot check clients, so the former CA stays trusted
+//! until all its client certificates have expired, unless the user skips this wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,11 +15,12 @@ use crate::{ClusterObject, ObjectConflict, ObservedCluster, Ordinal};
 
 /// A CA with less remaining lifetime is replaced.
 const RENEW_BEFORE: Duration = Duration::from_secs(365 * 24 * 3600);
-/// Suffix of a rotation request that skips the wait for clients. It applies until the annotation
-/// changes.
+/// A user requests a rotation by giving an annotation of the cluster a new value. If the value has
+/// this suffix, the rotation does not wait for clients. That applies until the annotation changes.
 const IMMEDIATE_SUFFIX: &str = "/now";
 
-/// A phase of the rotation, which members move to.
+/// A phase of the rotation. When a phase starts, the members still have to reach the state that it
+/// describes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RotationPhase {
     /// There is only one CA.
@@ -53,16 +57,16 @@ impl RotationPhase {
     }
 }
 
-/// A CA as far as its rotation is concerned.
+/// The state of a CA, as far as it matters for its rotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CaState {
     /// The phase that members are moving to.
     pub phase: RotationPhase,
     /// Remaining lifetime of the signing CA.
     pub remaining_lifetime: Duration,
-    /// The user's current rotation request.
+    /// The current value of the annotation with which the user requests a rotation.
     pub rotation_request: Option<String>,
-    /// The rotation request at the time of the last rotation.
+    /// The value that this annotation had at the time of the last rotation.
     pub rotated_for: Option<String>,
     /// Time until the last client certificate of the former CA expires; zero for the peer CA, which
     /// signs no client certificates.
@@ -91,7 +95,8 @@ pub enum TlsProbeResult {
     NoResponse,
 }
 
-/// Results for a member when the operator trusts only the signing CA.
+/// The results of two TLS connections to one member, in which the operator trusts only the CA that
+/// currently signs certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TlsProbeResults {
     /// Result with a client certificate of the signing CA.
@@ -101,17 +106,18 @@ pub struct TlsProbeResults {
 }
 
 /// Returns whether no new phase may start, because the cluster is paused or a certificate of the
-/// current phase could not be stored. Members are checked, but clients are not, and would be locked
-/// out with an outdated certificate.
+/// current phase could not be stored. The operator checks the members before the next phase, but
+/// not the clients. A client with an outdated certificate would be locked out.
 pub fn is_paused(cluster: &ClusterObject, conflicts: &[ObjectConflict]) -> bool {
     cluster.spec.paused || !conflicts.is_empty()
 }
 
-/// Returns the phase that starts now; `None` if the current one continues. `unconfirmed` are the
-/// members that have not confirmed it.
+/// Returns the phase that starts now; `None` if the current phase continues. `unconfirmed` are the
+/// members that have not confirmed the current phase.
 pub fn next(ca: &CaState, unconfirmed: &[Ordinal]) -> Option<RotationPhase> {
     match ca.phase {
-        RotationPhase::Stable => is_due(ca).then_some(RotationPhase::TrustBoth),
+        RotationPhase::Stable if is_due(ca) => Some(RotationPhase::TrustBoth),
+        RotationPhase::Stable => None,
         _ if ca.waits_for_clients() || !unconfirmed.is_empty() => None,
         RotationPhase::TrustBoth => Some(RotationPhase::ReissueCertificates),
         RotationPhase::ReissueCertificates => Some(RotationPhase::TrustNewOnly),
@@ -119,14 +125,16 @@ pub fn next(ca: &CaState, unconfirmed: &[Ordinal]) -> Option<RotationPhase> {
     }
 }
 
+/// Returns whether a rotation has to start, because the user has requested one or the CA expires
+/// soon.
 fn is_due(ca: &CaState) -> bool {
     let request = ca.rotation_request.as_deref().map(request_id);
     let is_requested = request.is_some() && request != ca.rotated_for.as_deref().map(request_id);
     is_requested || ca.remaining_lifetime < RENEW_BEFORE
 }
 
-/// Returns the part that identifies a request. Adding the suffix later does not request another
-/// rotation.
+/// Returns the part of an annotation's value that identifies a request for a rotation. It does not
+/// include the suffix `/now`, so that adding the suffix later does not request another rotation.
 pub fn request_id(request: &str) -> &str {
     request.strip_suffix(IMMEDIATE_SUFFIX).unwrap_or(request)
 }
@@ -143,6 +151,7 @@ pub fn unconfirmed_members(
         ordinals.extend(&observed.record.members);
         ordinals.extend(observed.known_members().map(|member| member.ordinal));
     }
+
     ordinals.retain(|ordinal| {
         !results
             .get(ordinal)
@@ -151,13 +160,14 @@ pub fn unconfirmed_members(
     ordinals.into_iter().collect()
 }
 
+/// Returns whether the connections to a member show that it has reached a phase.
 fn confirms_phase(phase: RotationPhase, results: TlsProbeResults) -> bool {
     let other = match phase {
         RotationPhase::TrustBoth => results.other == TlsProbeResult::Accepted,
         RotationPhase::TrustNewOnly => results.other == TlsProbeResult::Rejected,
         RotationPhase::Stable | RotationPhase::ReissueCertificates => true,
     };
-    // The operator trusts only the signing CA, so the member has presented a certificate of that
-    // CA.
+    // The operator trusts only the signing CA. So an accepted connection proves that the member has
+    // presented a certificate of that CA.
     other && results.signer == TlsProbeResult::Accepted
 }

@@ -1,4 +1,6 @@
-//! The condition `CertificatesReady` of a cluster.
+//! Words the condition `CertificatesReady` of a cluster. Each public function describes one
+//! situation, such as a missing Secret, a CA rotation or a change of the issuer. The operator
+//! selects the one that applies after it has written the certificates of a reconcile pass.
 
 use k8s_openapi::jiff::Timestamp;
 use metastore_crd::{ConditionType, IssuerPhase, MetaStoreClusterSpec};
@@ -15,14 +17,14 @@ use crate::{
 /// A CA that is being replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CaRotation {
-    /// Name of its Secret.
+    /// Name of the CA's Secret.
     pub secret: String,
     /// The phase that members are moving to.
     pub phase: RotationPhase,
     /// Members that have not confirmed this phase yet.
     pub unconfirmed: Vec<Ordinal>,
-    /// Expiry of the last client certificate that the former CA issued, in Unix time; `None` while
-    /// members are pending.
+    /// The Unix time at which the last client certificate of the former CA expires. It is `None`
+    /// unless the rotation waits only for that.
     pub until: Option<i64>,
 }
 
@@ -40,7 +42,7 @@ const EXPIRY_WARNING_SECONDS: i64 = 14 * 24 * 3600;
 pub struct CertificateValidity {
     /// Name of the Secret.
     pub secret: String,
-    /// The file in it: `tls.crt`, or `ca.crt` for the CA certificate.
+    /// The file in the Secret: `tls.crt`, or `ca.crt` for the CA certificate.
     pub file: &'static str,
     /// Unix time.
     pub not_before: i64,
@@ -88,6 +90,7 @@ pub fn observed_condition(
         );
         return not_ready(Reason::SecretMissing, message);
     }
+
     let expiring = existing
         .iter()
         .filter(|certificate| certificate.expires_soon(now));
@@ -95,6 +98,7 @@ pub fn observed_condition(
     if expiring.is_empty() {
         return ready(Reason::AsWanted, "all certificates exist");
     }
+
     let message = format!("{}: it has not been renewed", expiring.join("; "));
     ready(Reason::CertificateEnding, message)
 }
@@ -122,9 +126,9 @@ pub fn cert_manager_missing_condition() -> ConditionUpdate {
     not_ready(Reason::CertManagerMissing, message)
 }
 
-/// Returns the condition if the certificates in use have expired before members could move to the
-/// next issuer; `None` at all other times. `errors` has a message for each of their Secrets,
-/// `missing` for each of the next issuer that is missing or incomplete.
+/// Returns the condition if the certificates in use have expired before the members could move to
+/// the next issuer; `None` at all other times. `errors` has a message for each Secret with such a
+/// certificate. `missing` has one for each Secret of the next issuer that is missing or incomplete.
 pub fn expired_before_change_condition(
     cluster: &ClusterObject,
     errors: &[String],
@@ -134,6 +138,7 @@ pub fn expired_before_change_condition(
     if errors.is_empty() || cluster.issuer_change.requested.is_none() {
         return None;
     }
+
     let effect = match expired {
         ExpiredCertificates::Members => "members accept no new connections",
         ExpiredCertificates::Operator => "the operator cannot check the members",
@@ -144,6 +149,7 @@ pub fn expired_before_change_condition(
             .to_owned(),
         missing => format!("the next issuer is not ready either: {}", missing.join("; ")),
     };
+
     let message = format!(
         "{}: {effect}, and cannot move to the next issuer one by one. {solution}",
         errors.join("; ")
@@ -159,6 +165,7 @@ pub fn issuer_change_condition(
 ) -> Option<ConditionUpdate> {
     let other = cluster.with_other_issuer()?;
     let change = &cluster.issuer_change;
+
     let goal = match change.phase {
         None => "the next issuer issues its certificates",
         Some(IssuerPhase::TrustBoth) => "members start to trust the next issuer as well",
@@ -185,6 +192,7 @@ pub fn issuer_change_condition(
             "the change was cancelled: clients receive certificates of the current issuer again"
         }
     };
+
     let needs_other =
         !change.is_cancelled() && !other.issuer_change.is_former && !missing.is_empty();
     let message = if needs_other {
@@ -215,8 +223,8 @@ fn approval_message(cluster: &ClusterObject, next: &ClusterObject) -> String {
     )
 }
 
-/// Returns what the user has to do before members reject the certificates of an issuer to which the
-/// change was cancelled.
+/// Returns what the user has to do after a change of the issuer was cancelled, before the members
+/// stop trusting the certificates of the cancelled issuer.
 fn cancellation_message(cluster: &ClusterObject) -> String {
     let clients = match cluster.spec.tls.secrets {
         Some(_) => "give each client a certificate of the current issuer again".to_owned(),
@@ -254,12 +262,14 @@ pub fn ca_rotation_condition(
                 end.strftime("%F")
             );
         }
+
         let goal = match rotation.phase {
             RotationPhase::Stable => "only one CA is left",
             RotationPhase::TrustBoth => "members start to trust the next CA",
             RotationPhase::ReissueCertificates => "members switch to certificates of the new CA",
             RotationPhase::TrustNewOnly => "members stop trusting the former CA",
         };
+
         let names = observed.names_of(rotation.unconfirmed.iter().copied());
         let unconfirmed = names.join(", ");
         match unconfirmed.as_str() {
@@ -270,6 +280,7 @@ pub fn ca_rotation_condition(
             ),
         }
     };
+
     let message = rotations
         .iter()
         .map(describe)

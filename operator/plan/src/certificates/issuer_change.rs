@@ -1,6 +1,7 @@
-//! Changes the source of a cluster's certificates while its members and clients are connected: the
-//! operator's CAs, issuers of cert-manager, or Secrets of the user
-//! (docs/decisions/0052-issuers-change-by-templates.md).
+//! Decides when a change of the issuer of a cluster's certificates enters its next phase. The
+//! issuer can be the operator's CAs, issuers of cert-manager, or Secrets of the user. Members and
+//! clients stay connected during the change (docs/decisions/0052-issuers-change-by-templates.md).
+//! The stage in `stage/change_issuer.rs` proposes the steps from here. The phases are:
 //!
 //! 1. The next issuer issues certificates into Secrets of its own. Then members restart one by one,
 //!    and trust both issuers.
@@ -15,7 +16,7 @@
 //!
 //! If the user requests the former issuer again, the phases run backwards: members present its
 //! certificates again, then clients receive them, and the user approves the end. In the last phase
-//! it is too late for that. The change then ends, and a new one starts.
+//! it is too late for that. The change then runs to its end, and a new change starts.
 //!
 //! Members whose certificates have expired reject each other, so they cannot move one by one. They
 //! move together as soon as no member serves.
@@ -30,46 +31,56 @@ use crate::{ExpiredCertificates, IssuerChange, ObservedCluster, Step};
 /// or the user.
 pub(crate) fn next_step(observed: &ObservedCluster) -> Option<Step> {
     let change = &observed.cluster.issuer_change;
-    // Only the operator has used the other issuer so far, so this needs no connection.
+    // In this phase only the operator has used the other issuer. So a cancelled change can simply
+    // end, even if expired certificates prevent all connections.
     let is_withdrawn = change.phase == Some(IssuerPhase::TrustBoth) && change.is_cancelled();
     if change.expired_before_change().is_some() && !is_withdrawn {
         return replace_expired(observed);
     }
+
     let is_prepared = change.is_prepared;
-    let is_approved = change.is_approved;
-    let (is_due, phase) = match change.phase {
-        None => {
-            let is_due = change.requested.is_some() && is_prepared;
-            (is_due, Some(IssuerPhase::TrustBoth))
-        }
-        Some(IssuerPhase::TrustBoth) if change.is_cancelled() => (true, None),
-        Some(IssuerPhase::TrustBoth) => (is_prepared, Some(IssuerPhase::ReplaceClientCertificates)),
+    let is_prepared_and_approved = is_prepared && change.is_approved;
+    // A next phase of `None` ends the change.
+    let phase = match change.phase {
+        None if change.requested.is_some() && is_prepared => Some(IssuerPhase::TrustBoth),
+        None => return None,
+
+        Some(IssuerPhase::TrustBoth) if change.is_cancelled() => None,
+        Some(IssuerPhase::TrustBoth) if is_prepared => Some(IssuerPhase::ReplaceClientCertificates),
+        Some(IssuerPhase::TrustBoth) => return None,
+
         Some(IssuerPhase::ReplaceClientCertificates) if change.is_cancelled() => {
-            (true, Some(IssuerPhase::RestoreClientCertificates))
+            Some(IssuerPhase::RestoreClientCertificates)
         }
-        Some(IssuerPhase::ReplaceClientCertificates) => {
-            let is_due = is_prepared && is_approved;
-            (is_due, Some(IssuerPhase::ReplaceMemberCertificates))
+        Some(IssuerPhase::ReplaceClientCertificates) if is_prepared_and_approved => {
+            Some(IssuerPhase::ReplaceMemberCertificates)
         }
-        Some(IssuerPhase::RestoreClientCertificates) => (is_prepared && is_approved, None),
+        Some(IssuerPhase::ReplaceClientCertificates) => return None,
+
+        Some(IssuerPhase::RestoreClientCertificates) if is_prepared_and_approved => None,
+        Some(IssuerPhase::RestoreClientCertificates) => return None,
+
         Some(IssuerPhase::ReplaceMemberCertificates) if is_reverted(change) => {
-            (true, Some(IssuerPhase::ReplaceClientCertificates))
+            Some(IssuerPhase::ReplaceClientCertificates)
         }
-        Some(IssuerPhase::ReplaceMemberCertificates) => (true, Some(IssuerPhase::TrustNewOnly)),
-        Some(IssuerPhase::TrustNewOnly) => (true, None),
+        Some(IssuerPhase::ReplaceMemberCertificates) => Some(IssuerPhase::TrustNewOnly),
+
+        Some(IssuerPhase::TrustNewOnly) => None,
     };
-    is_due.then_some(Step::ChangeIssuer { phase })
+    Some(Step::ChangeIssuer { phase })
 }
 
-/// Returns whether members return to the former issuer, whose certificates are still valid. Members
-/// and clients trust both issuers.
+/// Returns whether the members go back to the former issuer, because the user requests it again and
+/// its certificates are still valid. That is possible because members and clients still trust both
+/// issuers.
 fn is_reverted(change: &IssuerChange) -> bool {
     let is_replacing = change.phase == Some(IssuerPhase::ReplaceMemberCertificates);
     is_replacing && change.requests_former() && change.is_prepared
 }
 
-/// Returns the step that replaces expired certificates without phases, if that interrupts no
-/// connection. `None` also means that the user has to renew them or to stop the members.
+/// Returns the step that replaces expired certificates at once, without the phases. It is `None`
+/// while that would interrupt a connection. The user then has to renew the certificates, or to stop
+/// the members.
 pub(crate) fn replace_expired(observed: &ObservedCluster) -> Option<Step> {
     let change = &observed.cluster.issuer_change;
     let is_stopped = observed.cluster.spec.hibernated && observed.pods.is_empty();
@@ -77,21 +88,30 @@ pub(crate) fn replace_expired(observed: &ObservedCluster) -> Option<Step> {
         ExpiredCertificates::Members => has_no_serving_member(observed),
         ExpiredCertificates::Operator => is_stopped,
     };
-    let phase = match &change.other {
-        Some(_) if change.is_cancelled() => None,
-        _ if change.requested.is_some() && change.is_prepared => Some(IssuerPhase::TrustNewOnly),
-        _ => return None,
-    };
-    is_safe.then_some(Step::ChangeIssuer { phase })
+    if !is_safe {
+        return None;
+    }
+
+    if change.other.is_some() && change.is_cancelled() {
+        Some(Step::ChangeIssuer { phase: None })
+    } else if change.requested.is_some() && change.is_prepared {
+        Some(Step::ChangeIssuer {
+            phase: Some(IssuerPhase::TrustNewOnly),
+        })
+    } else {
+        None
+    }
 }
 
-/// Rule: the next phase starts when all members run the current one, also after a restart. A step
-/// back does not wait for that: members accept the certificates of both phases. Neither does the
-/// replacement of expired certificates, because no member serves.
+/// Rule: the next phase starts only when all members run the template of the current phase, and
+/// would still run it after a restart. A step back does not wait for that, because members accept
+/// the certificates of both phases. The replacement of expired certificates does not wait either,
+/// because no member serves.
 pub(crate) fn all_members_run_phase(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::ChangeIssuer { phase } = step else {
         return false;
     };
+
     let change = &observed.cluster.issuer_change;
     let is_step_back = match change.phase {
         Some(IssuerPhase::TrustBoth) => phase.is_none(),
@@ -100,6 +120,6 @@ pub(crate) fn all_members_run_phase(observed: &ObservedCluster, step: &Step) -> 
         }
         _ => false,
     };
-    let is_safe = is_step_back || is_rolled_out(observed) && observed.is_stable();
+    let is_safe = is_step_back || (is_rolled_out(observed) && observed.is_stable());
     observed.cluster.is_secure() && (is_safe || replace_expired(observed).as_ref() == Some(step))
 }

@@ -1,5 +1,6 @@
-//! Enables TLS in a running cluster without downtime
-//! (docs/decisions/0038-tls-at-the-same-address.md).
+//! The safety rule and the messages for enabling TLS in a running cluster without downtime
+//! (docs/decisions/0038-tls-at-the-same-address.md). The steps are proposed in
+//! `stage/enable_tls.rs`. TLS is enabled in three phases:
 //!
 //! 1. Members restart one by one. They then accept both TLS and plaintext, at the same addresses.
 //! 2. When all members do, the operator checks that each accepts TLS, and changes its peer URL to
@@ -12,8 +13,8 @@
 use crate::rollout::{is_rolled_out, rejected_change};
 use crate::{Member, ObservedCluster, PeerScheme, Reason, Step, TlsRollout};
 
-/// Rule: a member gets an `https` peer URL only if it accepts TLS and all others support TLS, also
-/// after a restart.
+/// Rule: a member gets an `https` peer URL only if it accepts TLS, and all other members support
+/// TLS and would still do so after a restart.
 pub(crate) fn all_peers_accept_tls(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::UpdatePeerUrl { ordinal, .. } = step else {
         return false;
@@ -21,13 +22,14 @@ pub(crate) fn all_peers_accept_tls(observed: &ObservedCluster, step: &Step) -> b
     let accepts_tls = observed
         .member(*ordinal)
         .is_some_and(|member| member.peer_scheme == PeerScheme::HttpAcceptsTls);
-    // The template for the spec accepts both.
+    // In this phase the template for the spec accepts both TLS and plaintext, so all members
+    // support TLS once it is rolled out.
     accepts_tls && is_rolled_out(observed) && observed.is_stable()
 }
 
 /// Returns whether the spec requests TLS and no member relies on it yet, because the certificates
-/// are missing or a member has failed with them. The API server then allows to correct `tls` in any
-/// way.
+/// are missing or a member has failed with them. While that is so, the API server accepts any
+/// correction of `tls`.
 pub fn is_pending(observed: &ObservedCluster) -> bool {
     let is_plaintext = |member: &Member| member.peer_scheme != PeerScheme::Https;
     match observed.cluster.tls_rollout {
@@ -41,7 +43,8 @@ pub fn is_pending(observed: &ObservedCluster) -> bool {
     }
 }
 
-/// Returns the remaining work as a condition; `None` when TLS is enabled.
+/// Returns the reason and the message for a condition while TLS is being enabled; `None` when that
+/// is complete.
 pub(crate) fn remaining_work(observed: &ObservedCluster) -> Option<(Reason, String)> {
     match observed.cluster.tls_rollout {
         TlsRollout::Complete => None,

@@ -1,5 +1,6 @@
-//! Alarms of the members: which member has inconsistent data, and whether the cause of an alarm
-//! still exists.
+//! Interprets the alarms of a cluster: which member has inconsistent data, and whether the cause of
+//! an alarm still exists. `stage/alarm.rs` proposes steps from the answers, and the condition
+//! `Degraded` reports them.
 
 use crate::members::recovery::lost_members;
 use crate::quorum::quorum_size;
@@ -10,7 +11,7 @@ use crate::{
 /// How to resolve inconsistent data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CorruptionVerdict<'a> {
-    /// Replace this member: the others form a quorum with equal data.
+    /// This member has to be replaced. The others form a quorum with equal data.
     Replace(&'a Member),
     /// All members have equal data, and no suspected member is left.
     Consistent,
@@ -26,14 +27,20 @@ pub(crate) fn active_alarms(
     alarms.filter(move |alarm| alarm.kind == kind)
 }
 
-/// Compares all members with the quorum, whichever member the alarm names: the leader raises the
-/// alarm by comparing with its own data, which may be the corrupt data. If all hashes are equal,
-/// the named member is still replaced.
+/// Decides how to resolve the alarm CORRUPT. All members are compared with the hash that a quorum
+/// has, whichever member the alarm names: the leader raises the alarm by comparing with its own
+/// data, which may be the corrupt data. If all hashes are equal, the member that the alarm names is
+/// still replaced.
 pub(crate) fn resolve_corruption(observed: &ObservedCluster) -> CorruptionVerdict<'_> {
-    let Some(expected) = quorum_hash(observed).filter(|_| observed.voters().count() > 1) else {
+    let Some(expected) = quorum_hash(observed) else {
         return CorruptionVerdict::Undecided;
     };
-    // A member with another history serves no client, and may have the only copy of a write.
+    if observed.voters().count() <= 1 {
+        return CorruptionVerdict::Undecided;
+    }
+
+    // A diverged member is never selected. It serves no client, and may have the only copy of a
+    // write.
     let has_diverged = |member: &Member| {
         let pod = observed.pods.get(&member.ordinal);
         pod.is_some_and(|pod| matches!(pod.problem, Some(PodProblem::Diverged(_))))
@@ -43,6 +50,7 @@ pub(crate) fn resolve_corruption(observed: &ObservedCluster) -> CorruptionVerdic
             .known_members()
             .filter(|member| !has_diverged(member))
     };
+
     let differs = |member: &&Member| {
         let hash = observed.maintenance.hashes.get(&member.id);
         hash.is_some_and(|actual| {
@@ -52,13 +60,18 @@ pub(crate) fn resolve_corruption(observed: &ObservedCluster) -> CorruptionVerdic
     let is_named_by_alarm = |member: &&Member| {
         active_alarms(observed, AlarmKind::Corrupt).any(|alarm| alarm.member == member.id)
     };
+
     let suspect = members()
         .find(differs)
         .or_else(|| members().find(is_named_by_alarm));
-    suspect.map_or(CorruptionVerdict::Consistent, CorruptionVerdict::Replace)
+    match suspect {
+        Some(member) => CorruptionVerdict::Replace(member),
+        None => CorruptionVerdict::Consistent,
+    }
 }
 
-/// Returns whether members have inconsistent data and this one is to be replaced.
+/// Returns whether the members have inconsistent data, and the member with this ID is the one to
+/// replace.
 pub(crate) fn is_corrupt_member(observed: &ObservedCluster, member: u64) -> bool {
     let is_inconsistent = observed.has_alarm(AlarmKind::Corrupt);
     is_inconsistent
@@ -72,30 +85,37 @@ fn quorum_hash(observed: &ObservedCluster) -> Option<DataHash> {
     hashes(observed).find(|hash| count(hash) >= quorum)
 }
 
+/// Returns the hashes that the voters have reported.
 fn hashes(observed: &ObservedCluster) -> impl Iterator<Item = DataHash> {
     let by_member = &observed.maintenance.hashes;
     let voters = observed.voters();
     voters.filter_map(move |voter| by_member.get(&voter.id).copied())
 }
 
-/// Rule: while members have inconsistent data, none is removed if the others would have no majority
-/// with the same data. Otherwise it would remain unknown which member is corrupt.
+/// Rule: while members have inconsistent data, no member is removed if the others would then have
+/// no majority with the same data. Otherwise it would remain unknown which member is corrupt.
 pub(crate) fn removal_keeps_consistent_majority(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::RemoveMember { member } = step else {
         return true;
     };
-    let is_inconsistent = observed.has_alarm(AlarmKind::Corrupt);
-    let may_be_consistent = |removed| may_have_consistent_majority(observed, removed);
-    !is_inconsistent || !may_be_consistent(None) || may_be_consistent(Some(*member))
+    if !observed.has_alarm(AlarmKind::Corrupt) {
+        return true;
+    }
+    // If there is no such majority now, a removal cannot lose it.
+    if !may_have_consistent_majority(observed, None) {
+        return true;
+    }
+    may_have_consistent_majority(observed, Some(*member))
 }
 
-/// Returns whether a majority of the voters may have the same data after this one is `removed`. The
-/// data of an unreachable member is unknown, so it may be the same.
+/// Returns whether a majority of the voters may have the same data after the member `removed`, if
+/// any, has been removed. The data of an unreachable member is unknown, so it may be the same.
 fn may_have_consistent_majority(observed: &ObservedCluster, removed: Option<u64>) -> bool {
     let voters = observed.voters();
     let voters: Vec<_> = voters.filter(|voter| Some(voter.id) != removed).collect();
     let mut with_data = voters.clone();
     with_data.retain(|voter| !has_lost_data(observed, voter));
+
     let by_member = &observed.maintenance.hashes;
     let hashes = with_data
         .iter()
@@ -106,6 +126,9 @@ fn may_have_consistent_majority(observed: &ObservedCluster, removed: Option<u64>
             |other: &&DataHash| other.compacted == hash.compacted && other.hash != hash.hash;
         others.filter(differs).count()
     };
+
+    // The largest group with possibly equal data is the one from which the fewest members are known
+    // to differ.
     let fewest = hashes.clone().map(differing).min().unwrap_or(0);
     with_data.len() - fewest >= quorum_size(voters.len())
 }

@@ -1,9 +1,12 @@
-//! The time for which a member has been unable to run on its node, and the time at which its volume
-//! is deleted (docs/decisions/0088-deadlines-count-observed-time.md).
+//! Computes the countdown of each stranded member: for how long it has been unable to run on its
+//! node, and at which time its volume is deleted
+//! (docs/decisions/0088-deadlines-count-observed-time.md). Each reconcile pass writes the
+//! countdowns into the cluster's status, and the next pass continues from there. Times are Unix
+//! times.
 //!
-//! The status records both. A delay starts when the operator first sees its cause, pauses without a
-//! quorum, and starts again after an outage of the API server. No volume is given up before the
-//! time that the status has announced.
+//! The delay starts when the operator first sees its cause. It pauses while there is no quorum, and
+//! starts again after an outage of the API server. No volume is given up before the time that the
+//! status has announced.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +18,8 @@ use crate::{Countdown, ObservedCluster, Ordinal};
 /// Minimum seconds between the announcement of a deletion and its time.
 const MIN_NOTICE_SECONDS: i64 = 10;
 
-/// Returns the record that this reconcile pass writes. It is the same as before unless something
-/// has happened.
+/// Returns the countdowns that this reconcile pass writes into the status. They are the same as
+/// before unless something has happened.
 pub fn countdowns(observed: &ObservedCluster) -> BTreeMap<Ordinal, Countdown> {
     let ordinals = observed.claims.keys();
     ordinals
@@ -24,8 +27,8 @@ pub fn countdowns(observed: &ObservedCluster) -> BTreeMap<Ordinal, Countdown> {
         .collect()
 }
 
-/// Returns the deletions that this pass announces or moves to another time, with the note of an
-/// event for each.
+/// Returns the deletions that this pass announces or moves to another time. Each has the text of
+/// the event that tells the user.
 pub fn announcements(observed: &ObservedCluster) -> BTreeMap<Ordinal, String> {
     let announcement = |ordinal: &Ordinal| {
         let time = deletion_time(observed, *ordinal)?;
@@ -44,7 +47,8 @@ pub(crate) fn deletion_time(observed: &ObservedCluster, ordinal: Ordinal) -> Opt
     countdown(observed, ordinal)?.delete_at
 }
 
-/// Returns whether the time that the status has announced is still valid, and has come.
+/// Returns whether the volume of an ordinal may be deleted now: the time that the status has
+/// announced is still valid, and has come.
 pub(crate) fn is_due(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let announced = announced_time(observed, ordinal);
     announced.is_some_and(|time| time <= observed.maintenance.now)
@@ -64,20 +68,30 @@ fn announced_time(observed: &ObservedCluster, ordinal: Ordinal) -> Option<i64> {
     recorded(observed, ordinal)?.delete_at
 }
 
-/// Returns the record about an ordinal, if it is about its current claim.
+/// Returns the countdown that the status has for an ordinal, unless it is about a former claim.
 fn recorded(observed: &ObservedCluster, ordinal: Ordinal) -> Option<&Countdown> {
     let claim = observed.claims.get(&ordinal)?;
     let recorded = observed.record.countdowns.get(&ordinal)?;
-    (recorded.claim == claim.uid).then_some(recorded)
+    if recorded.claim != claim.uid {
+        return None;
+    }
+    Some(recorded)
 }
 
+/// Returns the countdown of an ordinal as it is now; `None` if it has none.
 fn countdown(observed: &ObservedCluster, ordinal: Ordinal) -> Option<Countdown> {
     let recorded = recorded(observed, ordinal);
-    // The StatefulSet is about to create the next pod, which shows whether the cause remains.
+    // Without a pod the countdown pauses. The StatefulSet is about to create the next pod, which
+    // shows whether the cause remains.
     if !observed.pods.contains_key(&ordinal) {
         return Some(paused(observed, recorded?));
     }
-    let stranded = Stranded::find(observed, ordinal).filter(|stranded| !stranded.responds())?;
+
+    let stranded = Stranded::find(observed, ordinal)?;
+    if stranded.responds() {
+        return None;
+    }
+    // Without a quorum a countdown pauses, and no new one starts.
     if observed.members.is_none() {
         let recorded = recorded.filter(|recorded| recorded.cause == stranded.cause)?;
         return Some(paused(observed, recorded));
@@ -94,6 +108,7 @@ fn countdown(observed: &ObservedCluster, ordinal: Ordinal) -> Option<Countdown> 
         }
         _ => now,
     };
+
     let announced = recorded.and_then(|recorded| recorded.delete_at);
     let delete_at = stranded
         .delay()
@@ -107,9 +122,10 @@ fn countdown(observed: &ObservedCluster, ordinal: Ordinal) -> Option<Countdown> 
     })
 }
 
+/// Returns a recorded countdown in its paused state, in which no deletion is announced.
 fn paused(observed: &ObservedCluster, recorded: &Countdown) -> Countdown {
     let paused_at = recorded.paused_at.unwrap_or(observed.maintenance.now);
-    // A pause must not hide that the delay has started again.
+    // A pause must not hide that the delay has started again after an outage of the API server.
     let restarted = observed.maintenance.observed_since.min(paused_at);
     Countdown {
         since: recorded.since.max(restarted),
@@ -119,8 +135,9 @@ fn paused(observed: &ObservedCluster, recorded: &Countdown) -> Countdown {
     }
 }
 
-/// Returns the time of a deletion whose delay ends at `end`. An announced time remains, unless it
-/// is too early or needlessly late.
+/// Returns the time of a deletion whose delay ends at `end`. That time is at least
+/// [`MIN_NOTICE_SECONDS`] after its announcement. A time that is `announced` already remains,
+/// unless it is too early or needlessly late.
 fn with_notice(end: i64, announced: Option<i64>, now: i64) -> i64 {
     let if_announced_now = end.max(now + MIN_NOTICE_SECONDS);
     match announced {

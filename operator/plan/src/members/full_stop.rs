@@ -1,5 +1,7 @@
-//! What a task checks before it stops all members: that every pod can terminate, and that the
-//! member with which the cluster starts again can run on its volume.
+//! The checks before a recovery or an in-place restore stops all members. Every pod must be able to
+//! terminate, and the member with which the cluster starts again must be able to run on its volume.
+//! Otherwise the task would stop a cluster that it cannot start again. Each check returns its
+//! problem as a message, or `None`.
 
 use crate::members::stranded::delete_command;
 use crate::observed::has_no_serving_member;
@@ -13,13 +15,18 @@ pub(crate) fn stop_blocker(observed: &ObservedCluster, first: Ordinal) -> Option
         .or_else(|| unmounted_volume_message(observed, first))
 }
 
-/// Returns why no new pod can mount a local volume. A terminating volume does not count, because
-/// another one will replace it.
+/// Returns why no new pod can mount the local volume of an ordinal. A terminating volume is no
+/// problem, because another volume will replace it.
 pub(crate) fn unreachable_volume_message(
     observed: &ObservedCluster,
     ordinal: Ordinal,
 ) -> Option<String> {
     let node = observed.node_of_volume(ordinal)?;
+
+    if !observed.is_volume_out_of_reach(ordinal) || observed.is_volume_terminating(ordinal) {
+        return None;
+    }
+
     let name = observed.name_of(ordinal);
     let state = match observed.node(node) {
         None => "is deleted",
@@ -28,10 +35,12 @@ pub(crate) fn unreachable_volume_message(
         }
         Some(_) => "accepts no pods",
     };
-    (observed.is_volume_out_of_reach(ordinal) && !observed.is_volume_terminating(ordinal))
-        .then(|| format!("the volume of {name} is on the node {node}, which {state}"))
+    Some(format!(
+        "the volume of {name} is on the node {node}, which {state}"
+    ))
 }
 
+/// Returns which pod could not terminate, because its node does not respond.
 fn stuck_pod_message(observed: &ObservedCluster) -> Option<String> {
     let is_stuck = |(ordinal, pod): &(&Ordinal, &Pod)| {
         // Kubernetes needs up to a minute to notice that a node has failed. Until then its pods
@@ -40,8 +49,9 @@ fn stuck_pod_message(observed: &ObservedCluster) -> Option<String> {
         let is_silent = member.is_some_and(|member| member.health == Health::Unreachable);
         pod.is_node_down
             || pod.unreachable_node.is_some()
-            || is_silent && pod.is_ready && !pod.is_terminating
+            || (is_silent && pod.is_ready && !pod.is_terminating)
     };
+
     let (ordinal, _) = observed.pods.iter().find(is_stuck)?;
     Some(format!(
         "the node of {} does not seem to respond",
@@ -49,26 +59,29 @@ fn stuck_pod_message(observed: &ObservedCluster) -> Option<String> {
     ))
 }
 
-/// Only a pod that has mounted a volume shows that a node can. That needs no permission to read
-/// nodes.
+/// Returns a message if the pod of an ordinal has not mounted its volume. Only a pod that has
+/// mounted a volume shows that a node can mount it. This check needs no permission to read nodes.
 fn unmounted_volume_message(observed: &ObservedCluster, ordinal: Ordinal) -> Option<String> {
     let is_requested = observed.set.as_ref().is_some_and(|set| set.replicas > 0);
     let pod = observed.pods.get(&ordinal);
     let has_mounted = pod.is_some_and(|pod| {
         !pod.is_terminating && (pod.volume != VolumeContent::Unknown || pod.has_corrupt_data)
     });
-    // The other pods may occupy all places that the spec allows. If none of them serves, they can
-    // give way.
+
+    // The pod may be pending only because the other pods occupy all places that the spec allows. If
+    // none of them serves, they can be stopped to make room.
     let is_unschedulable =
         pod.is_some_and(|pod| matches!(pod.problem, Some(PodProblem::Unschedulable(_))));
     let has_node = !has_volume(observed, ordinal) || observed.node_of_volume(ordinal).is_some();
     let is_displaced = is_unschedulable && has_node && has_no_serving_member(observed);
-    (is_requested && !has_mounted && !is_displaced).then(|| {
-        format!(
-            "{} has not mounted its volume, and the conditions of the cluster have the cause",
-            observed.name_of(ordinal)
-        )
-    })
+
+    if !is_requested || has_mounted || is_displaced {
+        return None;
+    }
+    Some(format!(
+        "{} has not mounted its volume, and the conditions of the cluster have the cause",
+        observed.name_of(ordinal)
+    ))
 }
 
 /// Returns how a user gives up a volume that no pod can mount, as an addition to a message.

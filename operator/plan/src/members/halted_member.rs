@@ -1,5 +1,6 @@
-//! A member that does not run because a user wants to inspect its volume (`haltedMember`): the
-//! rules for it, and its condition message. Its steps are in `stage/halt.rs`.
+//! The safety rules and the condition message for a halted member. A user halts a member with
+//! `haltedMember` in the spec, in order to inspect its volume. The steps that halt a member and
+//! start it again are proposed in `stage/halt.rs`.
 
 use crate::quorum::{quorum_size, reachable_peers};
 use crate::{ObservedCluster, Ordinal, Step};
@@ -12,6 +13,7 @@ pub(crate) fn halt_keeps_quorum(observed: &ObservedCluster, step: &Step) -> bool
     else {
         return false;
     };
+
     let reachable = |id| reachable_peers(observed, Some(id));
     let quorum = quorum_size(observed.voters().count());
     observed.is_stable_except(*ordinal)
@@ -45,6 +47,7 @@ pub(crate) fn halt_message(observed: &ObservedCluster) -> Option<String> {
     let ordinal = observed.cluster.spec.halted_member?;
     let name = observed.name_of(ordinal);
     let is_annotated = observed.pods.get(&ordinal).is_some_and(|pod| pod.is_halted);
+
     Some(if is_halted(observed, ordinal) {
         format!(
             "{name} is stopped because `haltedMember` names it; changes that need every member wait"

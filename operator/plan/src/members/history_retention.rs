@@ -1,12 +1,16 @@
-//! Computes how much history the members retain, so that the operator's own compactions never
-//! remove more.
+//! Computes which old revisions the members retain under `autoCompaction`, so that the operator's
+//! own compactions never remove more. The operator compacts when the data has reached the quota
+//! (`stage/alarm.rs`).
+//!
+//! If the retention is a period, the operator must know which revision the cluster had that long
+//! ago. So it records samples of the revision in the cluster's status.
 
 use k8s_openapi::jiff::SignedDuration;
 use metastore_crd::{CompactionMode, MetaStoreClusterSpec};
 
 use crate::{ObservedCluster, RevisionAt};
 
-/// Samples per retention period; members take as many.
+/// Number of samples in one retention period. The members take as many.
 const SAMPLES_PER_PERIOD: i64 = 10;
 /// Minimum time between two samples in seconds, because each is a write to the status.
 const MIN_SAMPLE_INTERVAL: i64 = 30;
@@ -17,8 +21,9 @@ enum HistoryRetention {
     Seconds(i64),
 }
 
-/// Follows the meaning of the members' flags (`server/src/config/compaction.rs`): a number without
-/// a unit is a number of revisions, or of hours.
+/// Parses `autoCompaction`; `None` if it is absent, invalid or not positive. It has the meaning of
+/// the members' flags (`server/src/config/compaction.rs`): a number without a unit is a number of
+/// revisions, or of hours.
 fn history_retention(spec: &MetaStoreClusterSpec) -> Option<HistoryRetention> {
     let compaction = spec.auto_compaction.as_ref()?;
     let text = &compaction.retention;
@@ -32,6 +37,7 @@ fn history_retention(spec: &MetaStoreClusterSpec) -> Option<HistoryRetention> {
             HistoryRetention::Seconds(text.parse::<SignedDuration>().ok()?.as_secs())
         }
     };
+
     match amount {
         HistoryRetention::Revisions(count) | HistoryRetention::Seconds(count) if count <= 0 => None,
         amount => Some(amount),
@@ -52,16 +58,21 @@ pub fn max_compact_revision(observed: &ObservedCluster) -> Option<i64> {
             old.map(|sample| sample.revision).max()?
         }
     };
-    (limit > 0 && limit <= maintenance.revision).then_some(limit)
+
+    if limit <= 0 || limit > maintenance.revision {
+        return None;
+    }
+    Some(limit)
 }
 
-/// Returns the revision samples to record: enough to find the revision of one retention period ago.
-/// None if retention is not based on time.
+/// Returns the samples of the revision that the status has to record. They suffice to find the
+/// revision of one retention period ago. The list is empty if the retention is not based on time.
 pub fn revisions_to_record(observed: &ObservedCluster) -> Vec<RevisionAt> {
     let maintenance = &observed.maintenance;
     let Some(HistoryRetention::Seconds(period)) = history_retention(&observed.cluster.spec) else {
         return Vec::new();
     };
+
     let mut samples = maintenance.revisions.clone();
     // Only the newest of the samples that are old enough is needed.
     let old = samples
@@ -69,8 +80,9 @@ pub fn revisions_to_record(observed: &ObservedCluster) -> Vec<RevisionAt> {
         .filter(|sample| sample.at <= maintenance.now - period)
         .count();
     samples.drain(..old.saturating_sub(1));
+
     let pause = (period / SAMPLES_PER_PERIOD).max(MIN_SAMPLE_INTERVAL);
-    // A sample is valid until the revision changes.
+    // No new sample is needed until the revision changes.
     let is_due = samples.last().is_none_or(|last| {
         maintenance.now - last.at >= pause && maintenance.revision != last.revision
     });

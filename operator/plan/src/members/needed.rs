@@ -1,4 +1,5 @@
-//! When the operator may restart a member whose vote or copy the cluster needs
+//! The rule for when the operator may restart an unready member whose vote or copy of the data the
+//! cluster needs, and the message while such a restart waits
 //! (docs/decisions/0087-drains-take-nothing-needed.md).
 //!
 //! The disruption budget protects such a member only while its pod runs. A drain that waits for it
@@ -23,14 +24,16 @@ pub(crate) fn leaves_needed_member(observed: &ObservedCluster, step: &Step) -> b
         return true;
     }
 
-    // A ready pod has a quorum. With so few ready pods, unready members are a part of it.
+    // A ready pod has a quorum, even if the operator cannot reach it. So few pods are ready that
+    // unready members must be a part of that quorum.
     if is_operator_partitioned(observed) {
         return false;
     }
     may_be_repaired(observed, pod) && !would_stay_pending(observed, *ordinal, pod)
 }
 
-/// Returns the reason and the message for a member that waits for a restart because of its node.
+/// Returns the reason and the message for a needed member that is not restarted, because its node
+/// would not accept its next pod.
 pub(crate) fn held_restart(observed: &ObservedCluster) -> Option<(Reason, String)> {
     let held = outdated_pods(observed).filter(|(ordinal, pod)| {
         !pod.is_node_down
@@ -57,17 +60,19 @@ fn is_protected(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> bool
         None => observed.record.members.contains(&ordinal),
     };
 
-    // No budget applies to a pending pod. Halted pods and those on empty volumes are pending.
+    // No budget applies to a pending pod. A pod is pending if it is halted, or waits on an empty
+    // volume.
     let is_pending = pod.is_halted || is_blank(pod);
     is_voter && !is_pending && !pod.is_ready && budget::is_short(observed)
 }
 
-/// A pod that runs the template which all members ran last, and has no fault of its own, is unready
-/// only because of the others. Without the permission to read nodes, this is all that protects it.
+/// Returns whether a restart may repair a pod. It cannot if the pod runs the template that all
+/// members ran last and has no fault of its own: such a pod is unready only because of the other
+/// members. If the operator may not read nodes, this check is all that protects the pod.
 fn may_be_repaired(observed: &ObservedCluster, pod: &Pod) -> bool {
     let is_tested = observed.record.rollout.template.as_ref() == Some(&pod.template);
 
-    // Such a pod restarts because a user has asked for that.
+    // A pod that has the current template restarts only because a user has asked for that.
     let set = observed.set.as_ref();
     let keeps_template = set.is_some_and(|set| set.template == pod.template);
 
@@ -78,6 +83,7 @@ fn has_fault(pod: &Pod) -> bool {
     pod.failure.is_some() || pod.problem.is_some()
 }
 
+/// Returns whether a pod has a node now, and its next pod could not return to its volume.
 fn would_stay_pending(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> bool {
     pod.node.is_some() && !fits_node_of_volume(observed, ordinal)
 }

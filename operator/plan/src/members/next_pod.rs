@@ -1,5 +1,7 @@
-//! Predicts the next pod of a member. Admission adds tolerations and selectors to pods, as a
-//! RuntimeClass does, so the template alone does not show where they can run.
+//! Predicts the spec of a member's next pod, so that the operator can tell on which nodes that pod
+//! could run. The template alone does not show that: admission controllers add tolerations and
+//! selectors to pods, for example for a RuntimeClass. So the prediction also uses a pod that
+//! exists.
 
 use k8s_openapi::api::core::v1::PodSpec;
 
@@ -7,12 +9,12 @@ use k8s_openapi::api::core::v1::PodSpec;
 #[derive(Clone, Debug, PartialEq)]
 pub struct NextPod {
     pub spec: PodSpec,
-    /// Whether the spec has all that admission is expected to add.
+    /// Whether `spec` has everything that admission is expected to add.
     pub is_known: bool,
 }
 
 impl NextPod {
-    /// Returns a pod like one that exists and has the current template.
+    /// Returns a prediction from a pod that exists and has the current template.
     pub fn like(pod: PodSpec) -> Self {
         Self {
             spec: pod,
@@ -20,7 +22,7 @@ impl NextPod {
         }
     }
 
-    /// Returns a pod of which only the template is known.
+    /// Returns a prediction from the template alone. What admission adds is unknown.
     pub fn unknown(template: PodSpec) -> Self {
         Self {
             spec: template,
@@ -28,12 +30,12 @@ impl NextPod {
         }
     }
 
-    /// Returns a pod of a new `template`, with what admission has added to a `pod` of the `former`
-    /// one.
+    /// Returns a prediction for a new `template`. `pod` was created from the `former` template, so
+    /// the difference between these two is what admission adds.
     pub fn after_change(template: PodSpec, former: &PodSpec, pod: &PodSpec) -> Self {
         let has_other_runtime = template.runtime_class_name != former.runtime_class_name;
         let has_admitted_affinity = pod.affinity != former.affinity;
-        if has_other_runtime || has_admitted_affinity && template.affinity != former.affinity {
+        if has_other_runtime || (has_admitted_affinity && template.affinity != former.affinity) {
             return Self::unknown(template);
         }
 
@@ -41,6 +43,7 @@ impl NextPod {
         if has_admitted_affinity {
             spec.affinity.clone_from(&pod.affinity);
         }
+
         let former_tolerations = former.tolerations.as_deref().unwrap_or_default();
         for toleration in pod.tolerations.iter().flatten() {
             if !former_tolerations.contains(toleration) {
@@ -49,6 +52,7 @@ impl NextPod {
                     .push(toleration.clone());
             }
         }
+
         for (key, value) in pod.node_selector.iter().flatten() {
             let former_value = former
                 .node_selector
@@ -60,6 +64,7 @@ impl NextPod {
                     .insert(key.clone(), value.clone());
             }
         }
+
         Self::like(spec)
     }
 }

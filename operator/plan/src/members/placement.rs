@@ -1,5 +1,8 @@
-//! Predicts on which nodes the scheduler can run the pod of a member. Free CPU, memory and disk
-//! space are not considered. Without the permission to read nodes, every pod is assumed to fit.
+//! Predicts on which nodes the scheduler can run the pod of a member. The operator asks before it
+//! gives up a volume or restarts a pod, so that the next pod is not left pending.
+//!
+//! Free CPU, memory and disk space are not considered. If the operator may not read nodes, every
+//! pod is assumed to fit.
 
 use std::collections::BTreeSet;
 
@@ -20,23 +23,26 @@ pub(crate) fn can_replace_volume(observed: &ObservedCluster, ordinal: Ordinal) -
     can_place_new_member(observed, ordinal) && shortage(observed, ordinal) != Some(Shortage::Volume)
 }
 
-/// What the successor of a member lacks.
+/// What the new member that would replace a member lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shortage {
-    /// No node is known to accept its pod.
+    /// No node is known to accept the new member's pod.
     Node,
-    /// No provisioner creates its volume, and no free one is on a node that is known to accept its
-    /// pod.
+    /// No provisioner creates a volume for the new member, and no free volume is on a node that is
+    /// known to accept its pod.
     Volume,
 }
 
-/// Returns why the next pod of an ordinal is not known to run if its claim is deleted.
+/// Returns what the next pod of an ordinal would lack if its claim were deleted; `None` if nothing
+/// is known to be missing.
 pub(crate) fn shortage(observed: &ObservedCluster, ordinal: Ordinal) -> Option<Shortage> {
     let placement = Placement::new(observed, ordinal)?;
     let Some(volumes) = free_volumes(observed, ordinal) else {
         let mut names = placement.nodes.by_name.keys();
-        let has_node = names.any(|name| placement.is_known_to_fit(name));
-        return (!has_node).then_some(Shortage::Node);
+        if names.any(|name| placement.is_known_to_fit(name)) {
+            return None;
+        }
+        return Some(Shortage::Node);
     };
 
     let size = observed.set.as_ref().map_or(0, |set| set.storage);
@@ -53,16 +59,20 @@ pub(crate) fn shortage(observed: &ObservedCluster, ordinal: Ordinal) -> Option<S
                 .is_none_or(|name| *name == claim)
             && placement.is_known_to_fit(&volume.node)
     };
-    (!volumes.iter().any(is_usable)).then_some(Shortage::Volume)
+    if volumes.iter().any(is_usable) {
+        return None;
+    }
+    Some(Shortage::Volume)
 }
 
-/// Returns the volumes of which the next claim of an ordinal must get one; `None` if a provisioner
-/// creates its volume.
+/// Returns the existing volumes from which the next claim of an ordinal has to get one; `None` if a
+/// provisioner creates its volume.
 fn free_volumes(observed: &ObservedCluster, ordinal: Ordinal) -> Option<&[FreeVolume]> {
     let claim = observed.claims.get(&ordinal)?;
     if !claim.is_hand_made {
         return None;
     }
+
     let next_class = observed.set.as_ref().and_then(|set| set.class.as_ref());
     let class = match next_class {
         Some(class) if claim.class.as_ref() != Some(class) => class,
@@ -128,13 +138,13 @@ pub(crate) fn is_displaced_by(
     is_pending && !fits_node_of_volume(observed, ordinal) && fits_afterwards() == Some(true)
 }
 
-/// The nodes, without the pod that is to be placed.
+/// The nodes and the members' pods on them, without the pod that is to be placed.
 struct Placement<'a> {
     nodes: &'a Nodes,
-    /// The node of each other pod.
+    /// The name of the node of each other pod.
     occupied: Vec<&'a str>,
-    /// The zones among which pods are spread. As for the scheduler, nodes that are down or cordoned
-    /// count.
+    /// The zones among which pods are spread. Nodes that are down or cordoned count, as they do for
+    /// the scheduler.
     zones: BTreeSet<&'a str>,
 }
 
@@ -143,6 +153,8 @@ impl<'a> Placement<'a> {
         Self::without(observed, &[ordinal])
     }
 
+    /// Returns the placement without the pods of these ordinals; `None` if the operator may not
+    /// read nodes.
     fn without(observed: &'a ObservedCluster, ordinals: &[Ordinal]) -> Option<Self> {
         let nodes = observed.nodes.as_ref()?;
         let others = observed
@@ -156,6 +168,8 @@ impl<'a> Placement<'a> {
         })
     }
 
+    /// Returns whether the pod can run on the node with this name. An uncertain node is assumed to
+    /// accept it.
     fn fits(&self, name: &str) -> bool {
         self.nodes.by_name.get(name).is_some_and(|node| {
             let is_taken = self.nodes.needs_own_node && self.occupied.contains(&name);
@@ -171,12 +185,15 @@ impl<'a> Placement<'a> {
 
     /// Returns the zones that can take the pod; none if the spec does not restrict them.
     fn required_zones(&self) -> Vec<&'a str> {
+        if !self.nodes.needs_even_zones {
+            return Vec::new();
+        }
         let zones = self.zones.iter().copied();
-        let allowed = zones.filter(|zone| self.keeps_zones_even(zone));
-        allowed.filter(|_| self.nodes.needs_even_zones).collect()
+        zones.filter(|zone| self.keeps_zones_even(zone)).collect()
     }
 
-    /// Evaluates a topology spread constraint with `maxSkew: 1` and `minDomains: 2`.
+    /// Returns whether one more pod in this zone satisfies a topology spread constraint with
+    /// `maxSkew: 1` and `minDomains: 2`.
     fn keeps_zones_even(&self, zone: &str) -> bool {
         let pods_in = |zone: &str| {
             let nodes = self
@@ -187,11 +204,25 @@ impl<'a> Placement<'a> {
                 .filter(|node| selected_zone(node) == Some(zone))
                 .count()
         };
-        let fewest = self.zones.iter().map(|zone| pods_in(zone)).min();
-        pods_in(zone) <= fewest.filter(|_| self.zones.len() > 1).unwrap_or(0)
+
+        // With fewer zones than `minDomains`, the scheduler takes 0 as the minimum.
+        let fewest = if self.zones.len() > 1 {
+            self.zones
+                .iter()
+                .map(|zone| pods_in(zone))
+                .min()
+                .unwrap_or(0)
+        } else {
+            0
+        };
+        pods_in(zone) <= fewest
     }
 }
 
+/// Returns the zone of a node, if the node matches the members' selector and affinity.
 fn selected_zone(node: &Node) -> Option<&str> {
-    node.zone.as_deref().filter(|_| node.is_selected)
+    if !node.is_selected {
+        return None;
+    }
+    node.zone.as_deref()
 }

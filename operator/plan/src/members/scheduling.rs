@@ -1,4 +1,6 @@
-//! Evaluates selectors, affinities and taints as the scheduler does.
+//! Evaluates node selectors, affinities and taints as the Kubernetes scheduler does. While it
+//! observes a cluster, the operator uses this module to turn Kubernetes' Nodes and
+//! PersistentVolumes into the few facts from which `placement.rs` predicts where a member can run.
 
 use std::collections::BTreeMap;
 
@@ -21,12 +23,13 @@ pub(crate) const KEEP_NODE_ANNOTATIONS: [&str; 2] = [
     "cluster-autoscaler.kubernetes.io/scale-down-disabled",
 ];
 
-/// What scheduling needs of a Node. It does not change with a heartbeat.
+/// The parts of a Node that matter for scheduling. They do not change with a heartbeat of the node.
 #[derive(Debug, PartialEq)]
 pub struct NodeFacts {
     name: String,
     labels: BTreeMap<String, String>,
     taints: Vec<Taint>,
+    /// Whether an annotation forbids autoscalers to remove the node.
     is_kept: bool,
     pub not_ready_since: Option<i64>,
     ready_since: Option<i64>,
@@ -45,9 +48,11 @@ impl NodeFacts {
 
         let annotations = node.metadata.annotations.unwrap_or_default();
         let is_set = |name: &&str| annotations.get(*name).is_some_and(|value| value == "true");
+
         let spec = node.spec.unwrap_or_default();
         let mut taints = spec.taints.unwrap_or_default();
-        // Kubernetes adds this taint a moment after the field is set.
+        // A cordon counts by the field `unschedulable`, because Kubernetes adds its taint only a
+        // moment after the field is set.
         taints.retain(|taint| taint.key != CORDON_TAINT && taint.effect != "PreferNoSchedule");
         if spec.unschedulable == Some(true) {
             taints.push(Taint {
@@ -56,6 +61,7 @@ impl NodeFacts {
                 ..Taint::default()
             });
         }
+
         Self {
             name: node.metadata.name.unwrap_or_default(),
             labels: node.metadata.labels.unwrap_or_default(),
@@ -66,6 +72,7 @@ impl NodeFacts {
         }
     }
 
+    /// Returns the node as it appears to the next pod of a member.
     pub fn state_for(&self, pod: &NextPod) -> crate::Node {
         let verdicts: Vec<Tolerance> = self
             .taints
@@ -91,6 +98,7 @@ impl NodeFacts {
         self.labels.get(&label.key) == Some(&label.value)
     }
 
+    /// Returns whether the node matches the node selector and the required node affinity of a pod.
     fn is_selected_by(&self, pod: &PodSpec) -> bool {
         let affinity = pod
             .affinity
@@ -101,6 +109,7 @@ impl NodeFacts {
                 .required_during_scheduling_ignored_during_execution
                 .as_ref()
         });
+
         let mut selector = pod.node_selector.iter().flatten();
         selector.all(|(key, value)| self.labels.get(key) == Some(value))
             && required.is_none_or(|required| {
@@ -118,12 +127,15 @@ impl NodeFacts {
         // The name is the only field that can be selected.
         let fields = term.match_fields.iter().flatten();
         let fields = fields.map(|requirement| is_met(requirement, Some(&self.name)));
+
         // An empty term matches no node.
         let results: Vec<bool> = labels.chain(fields).collect();
         !results.is_empty() && results.iter().all(|is_met| *is_met)
     }
 }
 
+/// Returns whether the `value` of a node's label or field meets a requirement. It is `None` if the
+/// node has no such label.
 fn is_met(requirement: &NodeSelectorRequirement, value: Option<&String>) -> bool {
     let values = requirement.values.as_deref().unwrap_or_default();
     let number = |text: Option<&String>| text?.parse::<i64>().ok();
@@ -139,10 +151,12 @@ fn is_met(requirement: &NodeSelectorRequirement, value: Option<&String>) -> bool
     }
 }
 
+/// Whether a pod tolerates a taint.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Tolerance {
     Tolerated,
-    /// A toleration for the taint has an operator such as `Gt`, or admission may add one.
+    /// A toleration for the taint has an operator that is not evaluated here, such as `Gt`, or
+    /// admission may still add a toleration.
     Unknown,
     Rejected,
 }
@@ -170,6 +184,7 @@ fn evaluate(toleration: &Toleration, taint: &Taint) -> Tolerance {
     {
         return Tolerance::Rejected;
     }
+
     let is_equal = toleration.value.as_deref().unwrap_or_default()
         == taint.value.as_deref().unwrap_or_default();
     match toleration.operator.as_deref().unwrap_or_default() {
@@ -180,6 +195,7 @@ fn evaluate(toleration: &Toleration, taint: &Taint) -> Tolerance {
     }
 }
 
+/// Returns whether a pod must not share its node with another member of its cluster.
 pub fn needs_own_node(pod: &PodSpec) -> bool {
     let apart = pod
         .affinity
@@ -197,6 +213,7 @@ pub fn needs_own_node(pod: &PodSpec) -> bool {
         .any(|labels| labels.contains_key(CLUSTER_LABEL))
 }
 
+/// Returns whether a pod has the constraint that requires an even spread over zones.
 pub fn needs_even_zones(pod: &PodSpec) -> bool {
     let mut constraints = pod.topology_spread_constraints.iter().flatten();
     constraints.any(|spread| {
@@ -208,7 +225,7 @@ pub fn needs_even_zones(pod: &PodSpec) -> bool {
     })
 }
 
-/// A label that only one node has.
+/// A label that only one node has. It ties a local volume to its node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeLabel {
     key: String,
@@ -216,8 +233,8 @@ pub struct NodeLabel {
 }
 
 impl NodeLabel {
-    /// Returns the label of the only node that can mount a volume. A volume of a zone has none,
-    /// even if the zone has one node.
+    /// Returns the label of the only node that can mount a volume. A volume that is bound to a zone
+    /// has no such label, even if the zone has only one node.
     pub fn of_volume(volume: PersistentVolume) -> Option<Self> {
         let terms = volume.spec?.node_affinity?.required?.node_selector_terms;
         let [term] = <[_; 1]>::try_from(terms).ok()?;

@@ -1,5 +1,6 @@
-//! Which members clients can reach. The operator queries each member by its own name, but the
-//! client Service leads only to pods that Kubernetes considers ready.
+//! Tells which members clients can reach, for the cluster's status and conditions. A member that
+//! responds to the operator does not always serve clients: the operator queries each member by its
+//! own name, but the client Service leads only to pods that Kubernetes considers ready.
 
 use crate::{Health, ObservedCluster, Ordinal, Pod};
 
@@ -18,7 +19,8 @@ fn unready_voters(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, 
     responding_pods(observed).filter(|(_, pod)| !pod.is_ready && !pod.is_terminating)
 }
 
-/// Returns those of the unready voters that have not just started.
+/// Returns the voters that respond, and whose pods are not ready although they have had the time to
+/// start.
 pub(crate) fn stalled_voters(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
     unready_voters(observed)
         .filter(|(_, pod)| !is_starting(observed, pod))
@@ -48,6 +50,7 @@ pub(crate) fn is_starting(observed: &ObservedCluster, pod: &Pod) -> bool {
     is_recent && pod.failure.is_none() && !pod.is_node_down
 }
 
+/// Returns the pods of the voters that respond to the operator.
 fn responding_pods(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &Pod)> {
     let responds = |ordinal: Ordinal| {
         let member = observed.member(ordinal);

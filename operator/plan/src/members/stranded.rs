@@ -1,6 +1,10 @@
-//! Members that cannot run on their nodes: when they give up their volumes, and what the status
-//! says until then (docs/decisions/0080-members-leave-their-nodes.md). The steps are in
-//! `stage/leave_nodes.rs`.
+//! Finds stranded members, which cannot run on the nodes to which their pods or volumes are bound.
+//! It decides when such a member gives up its volume, and what the status says until then
+//! (docs/decisions/0080-members-leave-their-nodes.md). The steps are proposed in
+//! `stage/leave_nodes.rs`, and the time of the deletion comes from `countdown.rs`.
+//!
+//! A *misplaced* member is a special case: it still serves, but its next pod could not return to
+//! its volume, so it cannot be restarted for a rollout.
 
 use metastore_crd::StrandedCause as Cause;
 
@@ -12,8 +16,8 @@ use crate::quorum::quorum_size;
 use crate::rollout::{awaits_approval, outdated_pods};
 use crate::{Health, Member, ObservedCluster, Ordinal, Pod, PodProblem, Reason};
 
-/// Seconds for which the volume of a deleted Node is kept, unless the spec allows less. Its kubelet
-/// may register again.
+/// Seconds for which the volume of a deleted Node is kept, unless the spec allows less. The node's
+/// kubelet may still register again.
 const DELETED_NODE_SECONDS: i64 = 60;
 
 /// An ordinal whose pod or local volume is on a node that cannot run it.
@@ -29,27 +33,28 @@ pub(crate) struct Stranded<'a> {
 /// Why a stranded member keeps its volume.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Obstacle {
+    /// The other members are no healthy quorum.
     NoHealthyQuorum,
+    /// The member responds although it should be unable to run.
     StillResponds,
-    /// Its successor could not start.
+    /// The new member that would replace it could not start.
     Lacks(Shortage),
+    /// No delay applies to the member, so only a user can replace it.
     NotRequested,
     /// The time of the deletion is not announced yet, or has not come.
     TooEarly,
+    /// The other members are not stable, or another change comes first.
     NotItsTurn,
 }
 
-/// Returns a warning if the spec has a delay and the operator cannot act on it.
+/// Returns a warning if the spec has `storage.replaceAfterSeconds`, and the operator cannot act on
+/// it.
 pub(crate) fn ineffective_delay_message(observed: &ObservedCluster) -> Option<String> {
-    let is_requested = observed
-        .cluster
-        .spec
-        .storage
-        .replace_after_seconds
-        .is_some();
-    (is_requested && observed.nodes.is_none()).then(|| {
-        "`storage.replaceAfterSeconds` has no effect, because the operator cannot read nodes: set `watchNodes` in its chart".into()
-    })
+    let delay = observed.cluster.spec.storage.replace_after_seconds;
+    if delay.is_none() || observed.nodes.is_some() {
+        return None;
+    }
+    Some("`storage.replaceAfterSeconds` has no effect, because the operator cannot read nodes: set `watchNodes` in its chart".into())
 }
 
 pub(crate) fn stranded_members(observed: &ObservedCluster) -> impl Iterator<Item = Stranded<'_>> {
@@ -62,8 +67,9 @@ pub(crate) fn is_misplaced(observed: &ObservedCluster, ordinal: Ordinal) -> bool
     Stranded::find(observed, ordinal).is_some_and(Stranded::is_misplaced)
 }
 
-/// Returns whether only a pod on a dead node keeps the volume of a removed member. It can do no
-/// harm if it still runs.
+/// Returns whether only a pod on a dead node keeps the volume of a removed member from being
+/// deleted. Such a pod may be force-deleted: its member is removed, so it can do no harm if it
+/// still runs.
 pub(crate) fn is_abandoned(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let is_given_up = |stranded: Stranded<'_>| {
         stranded.cause == Cause::NodeDown && stranded.pod.is_terminating && stranded.can_leave()
@@ -73,19 +79,21 @@ pub(crate) fn is_abandoned(observed: &ObservedCluster, ordinal: Ordinal) -> bool
         && Stranded::find(observed, ordinal).is_some_and(is_given_up)
 }
 
-/// Returns the command that replaces a member, if the others can do without it.
+/// Returns the command with which a user replaces a member; `None` if the ordinal has no member, or
+/// the cluster has only one voter.
 pub(crate) fn replace_command(observed: &ObservedCluster, ordinal: Ordinal) -> Option<String> {
+    if observed.member(ordinal).is_none() || observed.voters().count() <= 1 {
+        return None;
+    }
     let cluster = &observed.cluster;
-    (observed.member(ordinal).is_some() && observed.voters().count() > 1).then(|| {
-        format!(
-            "kubectl metastore replace-member {} {ordinal} -n {}",
-            cluster.name, cluster.namespace
-        )
-    })
+    Some(format!(
+        "kubectl metastore replace-member {} {ordinal} -n {}",
+        cluster.name, cluster.namespace
+    ))
 }
 
-/// Returns the command after which the next pod of an ordinal gets an empty volume. It must not
-/// wait, because a pod on a dead node does not terminate.
+/// Returns the command after which the next pod of an ordinal gets an empty volume. The command
+/// must not wait for the deletion, because a pod on a dead node does not terminate.
 pub(crate) fn delete_command(observed: &ObservedCluster, ordinal: Ordinal) -> String {
     let name = observed.name_of(ordinal);
     format!(
@@ -95,15 +103,20 @@ pub(crate) fn delete_command(observed: &ObservedCluster, ordinal: Ordinal) -> St
 }
 
 impl<'a> Stranded<'a> {
+    /// Returns the ordinal with the cause for which it is stranded; `None` if it is not stranded.
     pub(super) fn find(observed: &'a ObservedCluster, ordinal: Ordinal) -> Option<Self> {
         let pod = observed.pods.get(&ordinal)?;
         let node = observed.node_of(ordinal)?;
-        let known = observed.node(node);
+        let is_node_down = match observed.node(node) {
+            Some(known) => known.not_ready_since.is_some(),
+            None => pod.is_node_down,
+        };
         let is_outdated = || outdated_pods(observed).any(|(outdated, _)| outdated == ordinal);
         let claim = observed.claims.get(&ordinal);
+
         let cause = if observed.is_volume_gone(ordinal) {
             Cause::NodeDeleted
-        } else if known.map_or(pod.is_node_down, |node| node.not_ready_since.is_some()) {
+        } else if is_node_down {
             Cause::NodeDown
         } else if claim.is_some_and(|claim| claim.has_missing_path) {
             Cause::PathMissing
@@ -114,6 +127,7 @@ impl<'a> Stranded<'a> {
         } else {
             return None;
         };
+
         Some(Self {
             observed,
             ordinal,
@@ -136,7 +150,7 @@ impl<'a> Stranded<'a> {
         self.obstacle().is_none()
     }
 
-    /// Returns whether that will happen without a user.
+    /// Returns whether the member and its volume will be given up without an action of a user.
     pub(crate) fn will_leave(self) -> bool {
         matches!(
             self.obstacle(),
@@ -150,8 +164,8 @@ impl<'a> Stranded<'a> {
         !self.is_misplaced() && self.member().is_some_and(is_reachable)
     }
 
-    /// Returns the seconds after which the volume is given up; `None` if time alone does not lead
-    /// to that.
+    /// Returns the seconds after which the volume is given up; `None` if the volume is kept however
+    /// long the member stays stranded.
     pub(super) fn delay(self) -> Option<i64> {
         let observed = self.observed;
         let spec = &observed.cluster.spec;
@@ -159,7 +173,7 @@ impl<'a> Stranded<'a> {
         let is_exempt = spec.paused
             || spec.halted_member == Some(self.ordinal)
             || self.ordinal >= observed.desired_members()
-            || self.member().is_none() && observed.is_retained(&claim.uid);
+            || (self.member().is_none() && observed.is_retained(&claim.uid));
         let has_quorum =
             self.is_queued() || self.has_quorum_beside(|voter| voter.health != Health::Unreachable);
         if is_exempt || !has_quorum || self.shortage().is_some() {
@@ -168,39 +182,49 @@ impl<'a> Stranded<'a> {
         self.requested_delay()
     }
 
+    /// Returns the delay in seconds that the spec, or the default, sets for this cause.
     fn requested_delay(self) -> Option<i64> {
         let observed = self.observed;
+        if observed.nodes.is_none() {
+            return None;
+        }
+
         let in_spec = observed.cluster.spec.storage.replace_after_seconds;
         let in_spec = in_spec.map(i64::from);
         match self.cause {
-            _ if observed.nodes.is_none() => None,
             Cause::NodeDeleted => Some(in_spec.unwrap_or(i64::MAX).min(DELETED_NODE_SECONDS)),
-            // The data of a volume that other nodes can mount is not lost with one node's path.
+            // If other nodes can mount the volume, its data is not lost just because its path is
+            // missing on one node.
             Cause::PathMissing if observed.node_of_volume(self.ordinal).is_none() => None,
             Cause::NodeDown | Cause::Excluded | Cause::Misplaced | Cause::PathMissing => in_spec,
         }
     }
 
-    /// Returns what the member's successor lacks, if that is a reason to keep the volume.
+    /// Returns what the new member would lack, if that is a reason to keep the volume of this one.
     fn shortage(self) -> Option<Shortage> {
         match shortage(self.observed, self.ordinal)? {
-            // An autoscaler adds a node only for a pod whose claim has no volume yet.
+            // The lack of a node is no reason to keep the claim of a deleted node: an autoscaler
+            // adds a node only for a pod whose claim has no volume yet.
             Shortage::Node if self.cause == Cause::NodeDeleted => None,
             shortage => Some(shortage),
         }
     }
 
-    /// Returns whether the member only waits for its turn while another one moves.
+    /// Returns whether the member is misplaced, in a cluster that can move its members one after
+    /// another. It then only waits for its turn, even if another member is away at the moment.
     fn is_queued(self) -> bool {
         let observed = self.observed;
         self.is_misplaced() && observed.members.is_some() && observed.tolerates_failure()
     }
 
+    /// Returns the first reason for which the member keeps its volume; `None` if it may be given up
+    /// now.
     fn obstacle(self) -> Option<Obstacle> {
         let observed = self.observed;
         if self.responds() {
             return Some(Obstacle::StillResponds);
         }
+
         let is_healthy =
             |voter: &Member| voter.health == Health::Healthy || self.counts_despite_damage(voter);
         if !self.is_queued() && !self.has_quorum_beside(is_healthy) {
@@ -209,26 +233,34 @@ impl<'a> Stranded<'a> {
         if let Some(shortage) = self.shortage() {
             return Some(Obstacle::Lacks(shortage));
         }
+
         if self.delay().is_none() {
             return Some(Obstacle::NotRequested);
         }
         if !is_due(observed, self.ordinal) {
             return Some(Obstacle::TooEarly);
         }
+
         let is_stable = self.has_quorum_beside(|voter| {
             is_stable_member(observed, voter) || self.counts_despite_damage(voter)
         });
-        (!is_stable || !self.is_next()).then_some(Obstacle::NotItsTurn)
+        if !is_stable || !self.is_next() {
+            return Some(Obstacle::NotItsTurn);
+        }
+        None
     }
 
-    /// A damaged member is replaced only after this one, so it has to count if this volume has no
-    /// copy left to lose. Another rule demands that one voter is intact.
+    /// Returns whether a damaged `voter` counts for the quorum beside the stranded member. It
+    /// counts if the stranded member has no copy of the data left to lose, or has no vote. The
+    /// damaged member is replaced only after the stranded one, so otherwise each would wait for the
+    /// other. Another rule demands that one voter is intact.
     fn counts_despite_damage(self, voter: &Member) -> bool {
         let is_lost = matches!(self.cause, Cause::NodeDeleted | Cause::PathMissing);
         let has_no_vote = self.member().is_none_or(|member| member.is_learner);
         voter.health == Health::Damaged && (is_lost || has_no_vote)
     }
 
+    /// Returns whether the other voters for which `counts` is true form a quorum.
     fn has_quorum_beside(self, counts: impl Fn(&Member) -> bool) -> bool {
         let observed = self.observed;
         let others = observed
@@ -237,11 +269,14 @@ impl<'a> Stranded<'a> {
         others.count() >= quorum_size(observed.voters().count())
     }
 
+    /// Returns whether it is this member's turn to be replaced.
     fn is_next(self) -> bool {
         let observed = self.observed;
-        // Two voters must not count on the same free node or volume.
+        // A voter waits while another member is being replaced, because both must not count on the
+        // same free node or volume.
         let is_alone =
             self.member().is_none_or(|member| member.is_learner) || !is_replacing(observed);
+
         match self.cause {
             // Kubernetes deletes the pods of a deleted Node within a minute, unless its kubelet
             // registers again.
@@ -270,6 +305,7 @@ impl<'a> Stranded<'a> {
         (reason, format!("{}: {}", self.fact(), self.consequence()))
     }
 
+    /// Returns the first part of the message, which says why the member is stranded.
     pub(super) fn fact(self) -> String {
         let name = self.observed.name_of(self.ordinal);
         let node = self.node;
@@ -279,6 +315,7 @@ impl<'a> Stranded<'a> {
             Some(_) => "`scheduling` does not allow for it",
         };
         let place = format!("on the node {node}, which {state}");
+
         match self.cause {
             Cause::NodeDown => format!("the node {node} of {name} is not ready"),
             Cause::Misplaced => format!("{name} is not restarted, because its volume is {place}"),
@@ -292,6 +329,7 @@ impl<'a> Stranded<'a> {
         }
     }
 
+    /// Returns the second part of the message, which says what happens next.
     fn consequence(self) -> String {
         let observed = self.observed;
         match self.obstacle() {
@@ -320,6 +358,7 @@ impl<'a> Stranded<'a> {
         }
     }
 
+    /// Returns how a user replaces the member.
     fn advice(self) -> String {
         let needs_fence = self.cause == Cause::NodeDown && self.pod.node.is_some();
         let command = match replace_command(self.observed, self.ordinal) {

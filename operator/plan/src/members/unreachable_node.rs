@@ -1,20 +1,31 @@
-//! What a user can do about a pod that cannot terminate because its node is unreachable.
+//! Words what a user can do about a pod that cannot terminate because its node is unreachable. The
+//! text is added to the conditions of the cluster and of its tasks. The operator cannot know
+//! whether the member on such a node still runs, so the user has to confirm that the node is shut
+//! down.
 
 use std::collections::BTreeSet;
 
 use crate::names::OUT_OF_SERVICE_TAINT;
 use crate::observed::is_data_being_replaced;
-use crate::{ObservedCluster, Ordinal, Pod, TaskPriority};
+use crate::{ObservedCluster, Ordinal, TaskPriority};
 
-/// Returns the pods that have to terminate and cannot, with their nodes.
+/// Returns the ordinals of the pods that have to terminate and cannot, each with the name of its
+/// node.
 fn stuck_pods(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &str)> {
-    let is_unfenced = |pod: &Pod| observed.fenced.as_ref() != Some(&pod.uid);
     // Without a quorum, a recovery or a restore will have to stop all pods.
     let must_stop = observed.members.is_none() || is_data_being_replaced(observed);
+
     observed.pods.iter().filter_map(move |(ordinal, pod)| {
-        let down = pod.node.as_ref().filter(|_| pod.is_node_down && must_stop);
-        let node = pod.unreachable_node.as_ref().or(down)?;
-        is_unfenced(pod).then_some((*ordinal, node.as_str()))
+        let is_fenced = observed.fenced.as_ref() == Some(&pod.uid);
+        if is_fenced {
+            return None;
+        }
+        let node = match &pod.unreachable_node {
+            Some(node) => node,
+            None if pod.is_node_down && must_stop => pod.node.as_ref()?,
+            None => return None,
+        };
+        Some((*ordinal, node.as_str()))
     })
 }
 
@@ -28,6 +39,8 @@ fn is_out_of_service(observed: &ObservedCluster, node: &str) -> bool {
         .is_some_and(|node| node.is_out_of_service)
 }
 
+/// Returns which unreachable nodes keep pods from terminating, and what the user can do; `None` if
+/// no pod is stuck.
 pub(crate) fn unreachable_node_message(observed: &ObservedCluster) -> Option<String> {
     let unconfirmed =
         || stuck_pods(observed).filter(|(_, node)| !is_out_of_service(observed, node));
@@ -50,8 +63,9 @@ pub(crate) fn unreachable_node_message(observed: &ObservedCluster) -> Option<Str
         observed.name_of(ordinal),
         taint_command(node),
     );
-    // A task for a removed member would fail, and one behind a task that waits for this pod would
-    // never start.
+
+    // The task `replaceMember` is suggested only if it can run. It would fail for a removed member,
+    // and it would never start behind another task that waits for this pod.
     let can_start = observed
         .task
         .as_ref()
@@ -61,6 +75,7 @@ pub(crate) fn unreachable_node_message(observed: &ObservedCluster) -> Option<Str
             ", and a MetaStoreTask with `replaceMember: {{ordinal: {ordinal}, fenced: true}}` creates a new member"
         );
     }
+
     let others: BTreeSet<_> = unconfirmed().map(|(_, other)| other).collect();
     for other in others.into_iter().filter(|other| *other != node) {
         message += &format!("; likewise for {other}, {}", taint_command(other));

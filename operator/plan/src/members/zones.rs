@@ -1,4 +1,6 @@
-//! Where the leader should be: in a preferred zone, and not on a node that is about to go.
+//! Tells where the leader should be: in a zone that `scheduling.leaderZones` prefers, and not on a
+//! node that is about to go. Every stage and task that transfers leadership selects the next leader
+//! with these functions.
 
 use crate::names::ZONE_LABEL;
 use crate::{Member, ObservedCluster};
@@ -22,7 +24,7 @@ pub(crate) fn leader_zone_rank(observed: &ObservedCluster, member: &Member) -> u
     rank.unwrap_or(preferred.len())
 }
 
-/// Returns why the preference has no effect, if no zone is known.
+/// Returns a warning if the spec prefers zones for the leader, and the zone of no pod is known.
 pub(crate) fn unknown_zones_message(observed: &ObservedCluster) -> Option<String> {
     let is_requested = !observed.cluster.spec.scheduling.leader_zones.is_empty();
     let mut zones = observed
@@ -31,10 +33,11 @@ pub(crate) fn unknown_zones_message(observed: &ObservedCluster) -> Option<String
         .map(|ordinal| observed.zone_of(*ordinal));
     // Without pods no zone can be known yet.
     let is_unknown = !observed.pods.is_empty() && zones.all(|zone| zone.is_none());
-    (is_requested && is_unknown).then(|| {
-        format!(
-            "`scheduling.leaderZones` has no effect, because no pod has the label {ZONE_LABEL}: Kubernetes sets it since version 1.35. \
-             With `watchNodes` in its chart, the operator reads the zones of the nodes"
-        )
-    })
+    if !is_requested || !is_unknown {
+        return None;
+    }
+    Some(format!(
+        "`scheduling.leaderZones` has no effect, because no pod has the label {ZONE_LABEL}: Kubernetes sets it since version 1.35. \
+         With `watchNodes` in its chart, the operator reads the zones of the nodes"
+    ))
 }

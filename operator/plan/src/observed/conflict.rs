@@ -1,4 +1,5 @@
-//! Objects that the operator could not create or update.
+//! The part of the observation that describes conflicts: objects of a cluster that the operator
+//! could not create or update. `object_conflict.rs` decides what follows from them.
 
 /// An object that could not be created or updated.
 #[derive(Clone, Debug, PartialEq, Eq)]

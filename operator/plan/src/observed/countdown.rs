@@ -1,8 +1,9 @@
-//! What the status records about a member that cannot run on its node.
+//! What the cluster's status records about a stranded member, which cannot run on its node.
+//! `members/countdown.rs` computes the next value in each reconcile pass.
 
 use metastore_crd::StrandedCause;
 
-/// The record about one stranded member. Times are Unix times.
+/// The countdown until the volume of one stranded member is deleted. Times are Unix times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Countdown {
     /// UID of the member's claim.
@@ -10,7 +11,7 @@ pub struct Countdown {
     pub cause: StrandedCause,
     /// Start of the delay, moved forward by the time that did not count.
     pub since: i64,
-    /// Time since which the delay does not count.
+    /// Time since which the delay is paused; `None` while it runs.
     pub paused_at: Option<i64>,
     /// Earliest time of the deletion; `None` while the volume is kept.
     pub delete_at: Option<i64>,
