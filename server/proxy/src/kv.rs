@@ -73,7 +73,7 @@ impl KvProxy {
         let mut members = self.0.members.clone();
         let result = members.range(forwarded(metadata, request.clone())).await;
         let mut response = result.map_err(plain)?.into_inner();
-        // The member is behind an earlier read. A linearizable read cannot be.
+        // The member is behind an earlier read, so the read is repeated as a linearizable one.
         if revision(&response) < last_read {
             request.serializable = false;
             let result = members.range(forwarded(metadata, request)).await;

@@ -22,7 +22,8 @@ const SLOW_RESPONSE_TIME: Duration = Duration::from_secs(1);
 /// Minimum time between two checks of a member.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The leader counts as lost if no member has had one for this time. A member waits for three
-/// election timeouts before it ends such streams, which by default is the same time.
+/// election timeouts before it ends the streams that require one, which by default is the same
+/// time.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Minimum time between two warnings about an endpoint.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
