@@ -31,6 +31,7 @@ use tokio_tungstenite::tungstenite::protocol::frame::Frame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
 
+use super::call::respond;
 use super::messages::{BodyText, max_text_bytes};
 use crate::connection::{ConnectionInfo, ConnectionState, RequestBody};
 use crate::interceptor::Interceptor;
@@ -177,7 +178,7 @@ async fn run_socket<S>(
             length: None,
             connection_budget: connection.requests.clone(),
         };
-        let mut body = super::respond(interceptor, &Method::POST, path, headers, connection, text)
+        let mut body = respond(interceptor, &Method::POST, path, headers, connection, text)
             .await
             .into_body();
 
