@@ -6,14 +6,12 @@
 //! are finished within a time limit, and then the port is closed.
 
 mod connection;
+mod settings;
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use metastore_transport::connection_limit::ConnectionLimit;
-use rustls::ServerConfig;
-use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
@@ -22,45 +20,12 @@ use tokio_util::task::TaskTracker;
 use crate::client_api::ClientApi;
 use crate::connection::{Socket, UpgradedConnections};
 use connection::ConnectionContext;
-
-/// Provides the current TLS configuration. The listener asks for it for each connection, so
-/// certificates can be replaced at any time.
-///
-/// The configuration must offer `h2` and `http/1.1` in ALPN.
-pub trait TlsSource: Send + Sync + 'static {
-    fn config(&self) -> Arc<ServerConfig>;
-
-    /// Returns the common name of a verified client certificate.
-    fn common_name(&self, certificate: &CertificateDer<'_>) -> Option<String>;
-
-    /// Returns whether the port also accepts connections without TLS.
-    fn accepts_plaintext(&self) -> bool {
-        false
-    }
-
-    /// Returns the log message for a failed handshake.
-    fn handshake_text(&self, error: &std::io::Error) -> String {
-        error.to_string()
-    }
-}
+pub use settings::{ConnectionOptions, ListenerRole, TlsSource};
 
 /// A bound socket.
 pub enum Listener {
     Tcp(TcpListener),
     Unix(UnixListener),
-}
-
-/// The protocols of a listener.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ListenerRole {
-    /// gRPC and all HTTP endpoints, the default in etcd.
-    Both,
-    /// Only gRPC, if `--listen-client-http-urls` defines a separate port for the endpoints.
-    Grpc,
-    /// Only the HTTP endpoints (`--listen-client-http-urls`).
-    Http,
-    /// Only `/metrics` and the health endpoints (`--listen-metrics-urls`).
-    Metrics,
 }
 
 /// A port for clients, and how it is served.
@@ -70,35 +35,6 @@ pub struct ClientListener {
     pub traffic: ListenerRole,
     /// Limits the number of open connections.
     pub limit: Arc<ConnectionLimit>,
-}
-
-#[derive(Debug, Clone)]
-pub struct ConnectionOptions {
-    /// Maximum number of concurrent requests and streams on one connection
-    /// (`--max-concurrent-streams`).
-    pub max_concurrent_streams: u32,
-    /// Interval of keep-alive pings to an idle client (`--grpc-keepalive-interval`); `None`
-    /// disables them.
-    pub keepalive_interval: Option<Duration>,
-    /// Timeout of a keep-alive ping (`--grpc-keepalive-timeout`).
-    pub keepalive_timeout: Duration,
-    /// Maximum time for finishing requests on shutdown.
-    pub drain: Duration,
-    /// The time that replaces `drain` if large responses or snapshots are being sent.
-    pub transfer_drain: Duration,
-}
-
-impl Default for ConnectionOptions {
-    /// Returns the defaults of etcd.
-    fn default() -> Self {
-        Self {
-            max_concurrent_streams: u32::MAX,
-            keepalive_interval: Some(Duration::from_secs(2 * 3600)),
-            keepalive_timeout: Duration::from_secs(20),
-            drain: Duration::from_millis(500),
-            transfer_drain: Duration::from_secs(7),
-        }
-    }
 }
 
 impl ClientListener {

@@ -30,7 +30,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::io::{InspectReader, InspectWriter};
 use tokio_util::sync::CancellationToken;
 
-use super::{ConnectionOptions, ListenerRole, TlsSource};
+use super::settings::{ConnectionOptions, ListenerRole, TlsSource};
 use crate::client_api::ClientApi;
 use crate::connection::{
     ConnectionEvent, ConnectionInfo, ConnectionState, HEADER_READ_TIMEOUT, HeaderTimer,
