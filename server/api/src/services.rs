@@ -7,7 +7,7 @@
 //!
 //! | kind | parameters | result |
 //! |---|---|---|
-//! | `Unary` | `Bytes` | [`Reply`], or [`LargeReply`] |
+//! | `Unary` | `Bytes` | [`reply::Reply`], or [`LargeReply`] |
 //! | `ServerStream` | `Bytes`, `&mut ResponseSink` | `Result<(), RpcError>` |
 //! | `BidiStream` | `&mut RequestStream`, `&mut ResponseSink` | `Result<(), RpcError>` |
 
@@ -21,6 +21,7 @@ mod lock;
 mod lock_queue;
 mod maintenance;
 mod proposer;
+mod reply;
 mod response_writer;
 mod usage;
 mod watch;
@@ -30,9 +31,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use metastore_grpc::{Code, EncodedMessage, RequestStream, ResponseSink};
+use metastore_grpc::{Code, RequestStream, ResponseSink};
 use metastore_node::Node;
-use metastore_proto::etcdserverpb::ResponseHeader;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -45,12 +45,7 @@ use crate::slow_log::SlowLog;
 use crate::trace::Tracing;
 use crate::unary_response::UnaryResponse;
 pub use cluster::ReadPeerUrls;
-
-/// The result of a unary method.
-pub(crate) type Reply = Result<EncodedMessage, RpcError>;
-/// The result of a unary method whose response can be so large that it needs a reservation in the
-/// budget for responses.
-pub(crate) type LargeReply = Result<UnaryResponse, RpcError>;
+pub(crate) use reply::LargeReply;
 
 /// The settings and handles that only single services need. [`crate::Options`] describes the
 /// settings.
@@ -260,8 +255,3 @@ macro_rules! dispatch {
 }
 
 with_rpcs!(dispatch);
-
-/// Creates a header with the current revision of the store.
-fn current_header(node: &Node) -> ResponseHeader {
-    node.header(node.store().revision())
-}

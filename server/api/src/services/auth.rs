@@ -29,8 +29,8 @@ use metastore_state_machine::{Auth, ROOT_ROLE, Response};
 use prost::Message;
 
 use super::proposer::Proposer;
+use super::reply::{Reply, current_header};
 use super::response_writer::ResponseWriter;
-use super::{Reply, current_header};
 use crate::caller::{Authorizer, Credentials};
 use crate::error::{self, RpcError, unexpected_response_error};
 use crate::metrics::Metrics;

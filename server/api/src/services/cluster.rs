@@ -16,7 +16,7 @@ use metastore_proto::etcdserverpb::{
 };
 use metastore_state_machine::Members;
 
-use super::Reply;
+use super::reply::Reply;
 use crate::caller::{Authorizer, Credentials};
 use crate::damage::check_can_catch_up;
 use crate::error::{self, RpcError};

@@ -25,8 +25,8 @@ use metastore_proto::v3electionpb::{
 use metastore_watch::{StreamOptions, WatchResponse, WatchStream};
 use prost::Message;
 
-use super::Reply;
 use super::lock_queue::{QueueClient, Queues, created_at, operation, prefix, revision};
+use super::reply::Reply;
 use super::watch::WatchAuthorizer;
 use crate::caller::{Authorizer, Credentials};
 use crate::error::{self, RpcError};

@@ -9,7 +9,7 @@ use metastore_grpc::{Code, EncodedMessage, ResponseSink, decode};
 use metastore_proto::healthpb::health_check_response::ServingStatus;
 use metastore_proto::healthpb::{HealthCheckRequest, HealthCheckResponse, HealthListResponse};
 
-use super::Reply;
+use super::reply::Reply;
 use crate::caller::Credentials;
 use crate::error::RpcError;
 

@@ -22,8 +22,8 @@ use metastore_state_machine::Response;
 use tokio::sync::watch;
 
 use super::proposer::Proposer;
+use super::reply::{LargeReply, Reply, current_header};
 use super::response_writer::ResponseWriter;
-use super::{LargeReply, Reply, current_header};
 use crate::caller::{Authorizer, Credentials};
 use crate::check;
 use crate::error::{self, RpcError, unexpected_response_error};

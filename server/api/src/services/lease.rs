@@ -24,8 +24,8 @@ use metastore_state_machine::Response;
 use tokio::sync::Semaphore;
 
 use super::proposer::Proposer;
+use super::reply::{Reply, current_header};
 use super::response_writer::ResponseWriter;
-use super::{Reply, current_header};
 use crate::caller::{Authorizer, Credentials};
 use crate::error::{RpcError, unexpected_response_error};
 use crate::metrics::Metrics;

@@ -11,8 +11,8 @@ use metastore_grpc::{EncodedMessage, decode};
 use metastore_proto::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse};
 use metastore_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 
-use super::Reply;
 use super::lock_queue::{QueueClient, Queues, prefix};
+use super::reply::Reply;
 use crate::caller::Credentials;
 use crate::error;
 

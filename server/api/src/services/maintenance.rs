@@ -23,7 +23,7 @@ use metastore_proto::etcdserverpb::{
 use metastore_state_machine::Response;
 
 use super::proposer::Proposer;
-use super::{Reply, current_header};
+use super::reply::{Reply, current_header};
 use crate::caller::{Authorizer, Credentials};
 use crate::error::{self, unexpected_response_error};
 use crate::metrics::Metrics;

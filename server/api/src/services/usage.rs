@@ -8,7 +8,7 @@ use metastore_grpc::{EncodedMessage, decode};
 use metastore_node::Node;
 use metastore_proto::metastorepb::{UsageRequest, UsageResponse};
 
-use super::Reply;
+use super::reply::Reply;
 use crate::caller::Credentials;
 use crate::clients::Clients;
 use crate::error::internal_error;

@@ -19,7 +19,7 @@ use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use metastore_proto::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest};
 use metastore_watch::{MIN_SHARED_BYTES, StreamOptions, WatchResponse, WatchStream};
 
-use super::current_header;
+use super::reply::current_header;
 use super::response_writer::ResponseWriter;
 use crate::caller::{Authorizer, Credentials};
 use crate::check;

@@ -24,7 +24,7 @@ use crate::connection::{ConnectionState, cancel_when};
 use crate::error::{self, RpcError};
 use crate::response_budget::{MAX_UNCOUNTED_BYTES, Progress};
 use crate::rpc::Method;
-use crate::services::LargeReply;
+use crate::services::reply::LargeReply;
 use crate::services::response_writer::ResponseWriter;
 use crate::trace;
 use crate::unary_response::{UnaryResponse, UnreadKeys};

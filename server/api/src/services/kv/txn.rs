@@ -21,7 +21,7 @@ use crate::error::{
 use crate::read_only;
 use crate::response_budget::Reservation;
 use crate::rpc::Method;
-use crate::services::LargeReply;
+use crate::services::reply::LargeReply;
 use crate::services::response_writer::ResponseWriter;
 use crate::unary_response::UnaryResponse;
 

@@ -24,7 +24,7 @@ use crate::caller::Credentials;
 use crate::connection::cancel_when;
 use crate::error::RpcError;
 use crate::response_budget::Progress;
-use crate::services::current_header;
+use crate::services::reply::current_header;
 
 /// Size of a chunk, a multiple of the page size.
 const CHUNK_BYTES: usize = 64 << 10;
