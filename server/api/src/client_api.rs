@@ -17,7 +17,7 @@ use crate::caller::Authorizer;
 use crate::check;
 use crate::clients::Clients;
 use crate::connection::REQUEST_WINDOWS;
-use crate::http::{AccessControl, Endpoints};
+use crate::http::{AccessControl, Endpoints, MemberHealth};
 use crate::interceptor::{Interceptor, monitor_leader};
 use crate::metrics::{CallMetrics, Exporter, Feature, Metrics};
 use crate::response_budget::ResponseBudget;
@@ -90,15 +90,7 @@ impl ClientApi {
     /// background task is spawned. That task exits when the API is dropped.
     pub fn new(node: Node, options: Options) -> Result<Arc<Self>, prometheus::Error> {
         let clients = Arc::<Clients>::default();
-        let exporter = Exporter {
-            requests: RequestBudget::new(options.request_memory_bytes, REQUEST_WINDOWS),
-            responses: Arc::new(response_budget(node.clone(), &options)),
-            node: node.clone(),
-            metrics: Arc::new(Metrics::default()),
-            calls: Arc::new(CallMetrics::new(options.extensive_metrics)),
-            features: options.features,
-            dropped_log_lines: options.dropped_log_lines,
-        };
+        let exporter = exporter(&node, &options);
         options.registry.register(Box::new(exporter.clone()))?;
 
         // The timeout is that of etcd: five seconds for the disks, and two election timeouts.
@@ -146,16 +138,19 @@ impl ClientApi {
         });
 
         let endpoints = Endpoints {
+            health: MemberHealth {
+                node: node.clone(),
+                status,
+                metrics: exporter.metrics.clone(),
+                request_timeout,
+            },
             node,
-            status,
-            metrics: exporter.metrics.clone(),
             registry: options.registry,
             access: options.access,
             gateway: options.gateway.then(|| interceptor.clone()),
             users_by_certificate: options.users_by_certificate,
             profiles: options.profiles,
             command_line: options.command_line,
-            request_timeout,
         };
 
         Ok(Arc::new(Self {
@@ -175,6 +170,19 @@ impl ClientApi {
     /// Responses in progress keep their memory.
     pub fn resize_response_budget(&self, bytes: u64, max_response_bytes: u64) {
         self.exporter.responses.resize(bytes, max_response_bytes);
+    }
+}
+
+/// Creates the metrics and the two budgets, which the exporter holds for the whole API.
+fn exporter(node: &Node, options: &Options) -> Exporter {
+    Exporter {
+        requests: RequestBudget::new(options.request_memory_bytes, REQUEST_WINDOWS),
+        responses: Arc::new(response_budget(node.clone(), options)),
+        node: node.clone(),
+        metrics: Arc::new(Metrics::default()),
+        calls: Arc::new(CallMetrics::new(options.extensive_metrics)),
+        features: options.features.clone(),
+        dropped_log_lines: options.dropped_log_lines,
     }
 }
 

@@ -11,24 +11,22 @@ mod health;
 mod vars;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, HeaderMap, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
 use hyper::body::Body as _;
 use metastore_grpc::Body;
-use metastore_node::{Node, Status};
+use metastore_node::Node;
 use metastore_transport::access::set_allowed_origin;
 use metastore_transport::clean_path::redirect_to_clean_path;
 use metastore_transport::http_response::{document, http_error, method_not_allowed, not_found};
 use metastore_transport::pprof::{self, Profiler};
 use prometheus::{Registry, TextEncoder};
-use tokio::sync::watch;
 
 use crate::connection::{ConnectionInfo, RequestBody};
 use crate::gateway;
 use crate::interceptor::Interceptor;
-use crate::metrics::Metrics;
+pub(crate) use health::MemberHealth;
 pub use metastore_transport::access::AccessControl;
 
 /// The content type of the metrics in etcd.
@@ -51,8 +49,7 @@ pub(crate) enum EndpointSet {
 /// The state and the access control of the endpoints. [`crate::Options`] describes the settings.
 pub(crate) struct Endpoints {
     pub(crate) node: Node,
-    pub(crate) status: watch::Receiver<Status>,
-    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) health: MemberHealth,
     pub(crate) registry: Registry,
     pub(crate) access: AccessControl,
     /// Executes the calls of the JSON gateway, if it is enabled.
@@ -60,8 +57,6 @@ pub(crate) struct Endpoints {
     pub(crate) users_by_certificate: bool,
     pub(crate) profiles: Option<Arc<dyn Profiler>>,
     pub(crate) command_line: Vec<String>,
-    /// Maximum duration of the read of a health check.
-    pub(crate) request_timeout: Duration,
 }
 
 impl Endpoints {
@@ -127,13 +122,15 @@ impl Endpoints {
 
         match (path, served) {
             ("/metrics", _) => metrics(self, request.headers()).await,
-            ("/health", _) if get => health::health(self, query).await,
+            ("/health", _) if get => health::health(&self.health, query).await,
             ("/version", EndpointSet::All) if get => document(JSON, self.node.versions_json()),
-            ("/debug/vars", EndpointSet::All) if get => document(JSON_UTF8, vars::to_json(self)),
+            ("/debug/vars", EndpointSet::All) if get => {
+                document(JSON_UTF8, vars::to_json(&self.node, &self.command_line))
+            }
             ("/health", _) | ("/version" | "/debug/vars", EndpointSet::All) => method_not_allowed(),
             _ => match health::checks_at(path) {
                 Some(_) if !get => method_not_allowed(),
-                Some(checks) => health::run(self, checks, query).await,
+                Some(checks) => health::run(&self.health, checks, query).await,
                 None if let (Some(profiler), EndpointSet::All) = (&self.profiles, served) => {
                     let profile = pprof::respond(&**profiler, &self.command_line, path, query);
                     profile.await.unwrap_or_else(not_found)

@@ -5,16 +5,29 @@
 //! `exclude`. `/readyz` has three checks in addition to etcd's. Its report names these only if they
 //! fail.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use http::{Response, StatusCode};
 use metastore_grpc::Body;
 use metastore_mvcc::Query;
-use metastore_node::Damage;
+use metastore_node::{Damage, Node, Status};
 use metastore_proto::etcdserverpb::AlarmType;
 use metastore_transport::http_response::{PLAIN, document, http_error, plain};
 use metastore_transport::query;
+use tokio::sync::watch;
 
-use super::Endpoints;
 use crate::error::{self, RpcError};
+use crate::metrics::Metrics;
+
+/// The member whose health is checked, and the metrics that count the results.
+pub(crate) struct MemberHealth {
+    pub(crate) node: Node,
+    pub(crate) status: watch::Receiver<Status>,
+    pub(crate) metrics: Arc<Metrics>,
+    /// Maximum duration of the read of a check.
+    pub(crate) request_timeout: Duration,
+}
 
 /// A check that etcd has, too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,7 +100,7 @@ pub(super) fn checks_at(path: &str) -> Option<Checks> {
 }
 
 /// Runs the checks, and responds with `ok` or with a report that names the failures.
-pub(super) async fn run(endpoints: &Endpoints, checks: Checks, query: &str) -> Response<Body> {
+pub(super) async fn run(member: &MemberHealth, checks: Checks, query: &str) -> Response<Body> {
     let excluded: Vec<_> = if checks.single {
         Vec::new()
     } else {
@@ -98,7 +111,7 @@ pub(super) async fn run(endpoints: &Endpoints, checks: Checks, query: &str) -> R
     // The additional checks come first, because the linearizable read of a member that fails one of
     // them might only time out.
     if checks.list == READYZ
-        && let Some((name, reason)) = first_own_failure(endpoints, &excluded)
+        && let Some((name, reason)) = first_own_failure(member, &excluded)
     {
         return failure(checks, &format!("[-]{name} failed: {reason}\n"));
     }
@@ -110,13 +123,13 @@ pub(super) async fn run(endpoints: &Endpoints, checks: Checks, query: &str) -> R
         if excluded.iter().any(|excluded| excluded == name) {
             continue;
         }
-        let result = run_check(endpoints, *check).await;
+        let result = run_check(member, *check).await;
         match &result {
             Ok(()) => report.push_str(&format!("[+]{name} ok\n")),
             Err(reason) => report.push_str(&format!("[-]{name} failed: {reason}\n")),
         }
         failed |= result.is_err();
-        record_result(endpoints, checks.kind, name, result.is_ok());
+        record_result(member, checks.kind, name, result.is_ok());
     }
 
     if failed {
@@ -130,14 +143,14 @@ pub(super) async fn run(endpoints: &Endpoints, checks: Checks, query: &str) -> R
 }
 
 /// Returns the name of the first failed check that etcd lacks, and the reason.
-fn first_own_failure(endpoints: &Endpoints, excluded: &[String]) -> Option<(&'static str, String)> {
+fn first_own_failure(member: &MemberHealth, excluded: &[String]) -> Option<(&'static str, String)> {
     let is_checked = |check: &str| !excluded.iter().any(|name| name == check);
-    if let Some(damage) = damage(endpoints, excluded) {
+    if let Some(damage) = damage(member, excluded) {
         Some((DATA_FILES, damage.to_string()))
-    } else if endpoints.node.is_log_stalled() && is_checked(LOG_SYNC) {
+    } else if member.node.is_log_stalled() && is_checked(LOG_SYNC) {
         let reason = "a sync of the raft log does not return, while the other members keep up";
         Some((LOG_SYNC, reason.to_owned()))
-    } else if endpoints.node.cannot_replicate() && is_checked(REPLICATION) {
+    } else if member.node.cannot_replicate() && is_checked(REPLICATION) {
         let reason = "large messages do not pass between this member and the others; check the MTU";
         Some((REPLICATION, reason.to_owned()))
     } else {
@@ -146,9 +159,9 @@ fn first_own_failure(endpoints: &Endpoints, excluded: &[String]) -> Option<(&'st
 }
 
 /// Returns the damage of the member's files, unless that check is excluded.
-fn damage(endpoints: &Endpoints, excluded: &[String]) -> Option<Damage> {
+fn damage(member: &MemberHealth, excluded: &[String]) -> Option<Damage> {
     let is_checked = !excluded.iter().any(|name| name == DATA_FILES);
-    endpoints.node.damage().filter(|_| is_checked)
+    member.node.damage().filter(|_| is_checked)
 }
 
 fn failure(checks: Checks, report: &str) -> Response<Body> {
@@ -156,27 +169,26 @@ fn failure(checks: Checks, report: &str) -> Response<Body> {
     http_error(StatusCode::SERVICE_UNAVAILABLE, report)
 }
 
-async fn run_check(endpoints: &Endpoints, check: Check) -> Result<(), String> {
+async fn run_check(member: &MemberHealth, check: Check) -> Result<(), String> {
     match check {
-        Check::DataCorruption if endpoints.node.view().has_alarm(AlarmType::Corrupt) => {
+        Check::DataCorruption if member.node.view().has_alarm(AlarmType::Corrupt) => {
             Err("alarm activated: CORRUPT".to_owned())
         }
-        Check::NonLearner if endpoints.status.borrow().is_learner => {
+        Check::NonLearner if member.status.borrow().is_learner => {
             Err("not supported for learner".to_owned())
         }
         Check::DataCorruption | Check::NonLearner => Ok(()),
         Check::SerializableRead | Check::LinearizableRead => {
-            let result = read(endpoints, check == Check::SerializableRead).await;
+            let result = read(member, check == Check::SerializableRead).await;
             result.map_err(|rpc_error| rpc_error.text().to_owned())
         }
     }
 }
 
 /// Executes a read like a client, and ignores its result.
-async fn read(endpoints: &Endpoints, serializable: bool) -> Result<(), RpcError> {
+async fn read(member: &MemberHealth, serializable: bool) -> Result<(), RpcError> {
     if !serializable {
-        let barrier =
-            tokio::time::timeout(endpoints.request_timeout, endpoints.node.read_barrier());
+        let barrier = tokio::time::timeout(member.request_timeout, member.node.read_barrier());
         barrier.await.map_err(|_| error::TIMEOUT)??;
     }
     let query = Query {
@@ -184,13 +196,13 @@ async fn read(endpoints: &Endpoints, serializable: bool) -> Result<(), RpcError>
         keys_only: true,
         ..Query::default()
     };
-    endpoints.node.store().range(&query)?;
+    member.node.store().range(&query)?;
     Ok(())
 }
 
-fn record_result(endpoints: &Endpoints, kind: &str, name: &str, success: bool) {
+fn record_result(member: &MemberHealth, kind: &str, name: &str, success: bool) {
     let result = if success { "success" } else { "error" };
-    let metrics = &endpoints.metrics;
+    let metrics = &member.metrics;
     metrics.check_result.with([kind, name]).set(success.into());
     metrics.checks.with([kind, name, result]).inc();
 }
@@ -215,19 +227,19 @@ fn query_values(query: &str, name: &str) -> Vec<String> {
 
 /// Responds to `/health`, which checks the alarms, the leader and a read. This is the older
 /// endpoint, which fails if any alarm is active.
-pub(super) async fn health(endpoints: &Endpoints, query: &str) -> Response<Body> {
+pub(super) async fn health(member: &MemberHealth, query: &str) -> Response<Body> {
     let excluded = query_values(query, "exclude");
     let serializable = query::values(query, "serializable")
         .next()
         .is_some_and(|value| value == "true");
 
-    match first_failure(endpoints, &excluded, serializable).await {
+    match first_failure(member, &excluded, serializable).await {
         None => {
-            endpoints.metrics.health_success.inc();
+            member.metrics.health_success.inc();
             document(PLAIN, r#"{"health":"true","reason":""}"#.to_owned())
         }
         Some(reason) => {
-            endpoints.metrics.health_failures.inc();
+            member.metrics.health_failures.inc();
             let output = format!(
                 r#"{{"health":"false","reason":{}}}"#,
                 serde_json::Value::from(reason)
@@ -240,11 +252,11 @@ pub(super) async fn health(endpoints: &Endpoints, query: &str) -> Response<Body>
 
 /// Returns the reason why `/health` fails, or `None` if the member is healthy.
 async fn first_failure(
-    endpoints: &Endpoints,
+    member: &MemberHealth,
     excluded: &[String],
     serializable: bool,
 ) -> Option<String> {
-    for alarm in endpoints.node.view().alarms(AlarmType::None) {
+    for alarm in member.node.view().alarms(AlarmType::None) {
         let name = alarm.alarm().as_str_name();
         if excluded.iter().any(|excluded| excluded == name) {
             continue;
@@ -259,15 +271,15 @@ async fn first_failure(
         });
     }
 
-    if !serializable && let Some(damage) = damage(endpoints, excluded) {
+    if !serializable && let Some(damage) = damage(member, excluded) {
         return Some(damage.to_string());
     }
-    if !serializable && !endpoints.status.borrow().has_leader() {
+    if !serializable && !member.status.borrow().has_leader() {
         tracing::warn!("serving /health false; no leader");
         return Some("RAFT NO LEADER".to_owned());
     }
 
-    let error = read(endpoints, serializable).await.err()?;
+    let error = read(member, serializable).await.err()?;
     tracing::warn!(error = error.text(), "serving /health false; Range fails");
     Some(format!("RANGE ERROR:{}", error.text()))
 }

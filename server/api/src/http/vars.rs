@@ -1,21 +1,20 @@
 //! The HTTP endpoint `/debug/vars`. It shows those of etcd's published variables that apply to this
 //! server, as JSON.
 
+use metastore_node::Node;
 use rustix::process::{Resource, getrlimit};
 use serde_json::json;
 
-use super::Endpoints;
-
 /// Returns one variable per line, ordered by name. Go's `memstats` is omitted, because there is no
 /// equivalent.
-pub(super) fn to_json(endpoints: &Endpoints) -> String {
+pub(super) fn to_json(node: &Node, command_line: &[String]) -> String {
     let variables = [
-        ("cmdline", json!(endpoints.command_line)),
+        ("cmdline", json!(command_line)),
         (
             "file_descriptor_limit",
             json!(getrlimit(Resource::Nofile).current),
         ),
-        ("raft.status", raft_status(endpoints)),
+        ("raft.status", raft_status(node)),
     ];
 
     let lines: Vec<_> = variables
@@ -25,9 +24,9 @@ pub(super) fn to_json(endpoints: &Endpoints) -> String {
     format!("{{\n{}\n}}\n", lines.join(",\n"))
 }
 
-fn raft_status(endpoints: &Endpoints) -> serde_json::Value {
-    let status = endpoints.node.status();
-    let indexes = endpoints.node.reported_indexes(&status);
+fn raft_status(node: &Node) -> serde_json::Value {
+    let status = node.status();
+    let indexes = node.reported_indexes(&status);
     let state = match status.leader {
         leader if leader == status.member_id => "StateLeader",
         0 => "StateCandidate",
