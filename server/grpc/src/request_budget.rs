@@ -20,6 +20,7 @@
 //!   is used up, connections are not read, and stalled ones are closed.
 
 mod charge;
+mod client;
 mod ledger;
 mod meter;
 mod metered_body;
@@ -29,23 +30,21 @@ mod reservation;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use metastore_metrics::{Collect, Scrape, report};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 use tokio::time::Instant;
 
 pub use charge::Charge;
+use client::Client;
 use ledger::Ledger;
+pub use meter::MAX_SMALL_BYTES;
 use meter::Meter;
 pub use metered_body::MeteredBody;
 pub use metered_stream::MeteredStream;
 pub use reservation::{Reservation, WhileWaiting};
-
-/// Maximum size of a message that needs no [`Reservation`]: the payload of one frame of HTTP/2.
-pub const MAX_SMALL_BYTES: usize = 16 << 10;
 
 /// The flow-control windows of HTTP/2: how much a client may send before the server reads it.
 #[derive(Clone, Copy, Debug)]
@@ -104,36 +103,6 @@ impl Collect for RequestBudget {
             Gauge "metastore_request_reserved_bytes" = ledger.used(), "Bytes of that budget that are used.";
             Counter "metastore_request_budget_actions_total" ["action"] = actions, "Requests that were delayed, reset or refused, and connections that were closed, because that budget was used up.";
         }
-    }
-}
-
-/// The flags that a connection shares with the ledger.
-struct Client {
-    id: u64,
-    /// Whether a request for keys has succeeded. The connection sets this.
-    is_served: AtomicBool,
-    /// Whether the connection must be closed. The ledger sets this, and notifies `closing`.
-    must_close: AtomicBool,
-    closing: Notify,
-}
-
-impl Client {
-    fn new(id: u64) -> Self {
-        Self {
-            id,
-            is_served: AtomicBool::new(false),
-            must_close: AtomicBool::new(false),
-            closing: Notify::new(),
-        }
-    }
-
-    fn close(&self) {
-        self.must_close.store(true, Relaxed);
-        self.closing.notify_waiters();
-    }
-
-    fn must_close(&self) -> bool {
-        self.must_close.load(Relaxed)
     }
 }
 

@@ -21,7 +21,7 @@ use std::task::Waker;
 
 use tokio::time::Instant;
 
-use super::Client;
+use super::client::Client;
 pub(super) use eviction::CHECK_INTERVAL;
 
 /// A connection makes progress each time that its admitted messages have grown by this size.

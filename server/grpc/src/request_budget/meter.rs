@@ -9,8 +9,10 @@
 //! high. For HTTP/2 it is therefore limited to the windows of the bodies that may have unread data.
 //! An error in the estimate then ends with these bodies.
 
-use super::MAX_SMALL_BYTES;
 use super::ledger::Buffered;
+
+/// Maximum size of a message that needs no reservation: the payload of one frame of HTTP/2.
+pub const MAX_SMALL_BYTES: usize = 16 << 10;
 
 /// The ledger learns only of changes of at least this size. Smaller amounts are not counted, so
 /// that most requests never lock the ledger.
