@@ -19,9 +19,9 @@ use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 use crate::caller::forwarded;
-use crate::kv::plain;
 use crate::member_channel::MemberChannel;
 use crate::registry::Registry;
+use crate::status::plain;
 
 /// How long `MemberList` waits for a member, from whose response it takes the header.
 const HEADER_TIMEOUT: Duration = Duration::from_millis(500);

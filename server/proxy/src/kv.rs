@@ -24,6 +24,7 @@ use crate::caller::{Caller, forwarded};
 use crate::member_channel::MemberChannel;
 use crate::metrics::Metrics;
 use crate::namespace::{Namespace, ranges_of_txn};
+use crate::status::plain;
 
 /// The service. Clones share the same cache.
 #[derive(Clone)]
@@ -141,11 +142,6 @@ impl KvProxy {
 /// Returns the revision at which a member has read.
 fn revision(response: &RangeResponse) -> i64 {
     response.header.map_or(0, |header| header.revision)
-}
-
-/// Removes the metadata of the member's response from a status.
-pub(crate) fn plain(status: Status) -> Status {
-    Status::new(status.code(), status.message())
 }
 
 #[tonic::async_trait]

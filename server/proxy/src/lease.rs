@@ -18,12 +18,12 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::caller::{Caller, forwarded};
-use crate::kv::plain;
 use crate::leader::LeaderState;
 use crate::member_channel::MemberChannel;
 use crate::namespace::Namespace;
 use crate::renewals::Renewals;
 use crate::request_check::take_requests;
+use crate::status::plain;
 
 /// Maximum number of leases that one stream renews at the same time.
 const MAX_CONCURRENT_RENEWALS: usize = 64;

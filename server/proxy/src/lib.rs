@@ -21,6 +21,7 @@ mod proxy;
 mod registry;
 mod renewals;
 mod request_check;
+mod status;
 mod watch;
 
 pub use member_channel::MemberAccess;

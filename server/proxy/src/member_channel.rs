@@ -6,11 +6,12 @@
 //! Guarantees: if the member is unreachable, does not respond or has no leader, requests go to
 //! another one. A request that may have reached a member is never repeated.
 
+mod access;
 mod member;
+mod members;
 mod monitor;
 mod pool;
 
-use std::error::Error;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
@@ -20,16 +21,16 @@ use std::time::Duration;
 
 use metastore_proto::REQUIRE_AUTH_KEY;
 use metastore_transport::stream::Stream;
-use metastore_transport::tls::PeerClientTls;
-use metastore_transport::url::{self, Url};
-use parking_lot::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
+use tonic::Status;
 use tonic::body::Body;
-use tonic::{Code, Status};
 use tower::Service;
 
 use crate::leader::LeaderState;
+use crate::status::no_response;
+pub use access::MemberAccess;
 use member::Member;
+use members::Members;
 use monitor::Monitor;
 pub(crate) use pool::Traffic;
 use pool::{ReservedStream, SendError};
@@ -38,35 +39,11 @@ use pool::{ReservedStream, SendError};
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How the proxy reaches the members.
-#[derive(Clone, Default)]
-pub struct MemberAccess {
-    /// The client endpoints of the members, as URLs or as `host:port`.
-    pub endpoints: Vec<String>,
-    /// TLS for the connections to the members, if it is configured.
-    pub tls: Option<PeerClientTls>,
-    /// Idle time after which a ping is sent; `None` for the default.
-    pub keepalive_time: Option<Duration>,
-    pub keepalive_timeout: Duration,
-    /// Whether pings are sent while no request is in progress.
-    pub pings_while_idle: bool,
-    /// Whether members must refuse all calls while authentication is disabled. etcd and earlier
-    /// versions of this server ignore that demand.
-    pub requires_auth: bool,
-}
-
 /// A channel to the members for one kind of requests. Clones share the same connections.
 #[derive(Clone)]
 pub(crate) struct MemberChannel {
     members: Arc<Members>,
     traffic: Traffic,
-}
-
-struct Members {
-    access: MemberAccess,
-    urls: Mutex<Vec<String>>,
-    /// The member that receives new requests.
-    current: Mutex<Arc<Member>>,
 }
 
 impl MemberChannel {
@@ -75,16 +52,8 @@ impl MemberChannel {
     /// # Errors
     /// An endpoint is invalid, or there is none.
     pub(crate) fn new(access: MemberAccess) -> anyhow::Result<Self> {
-        let urls = member_urls(&access.endpoints, access.tls.is_some())?;
-        anyhow::ensure!(!urls.is_empty(), "no available endpoints");
-
-        let members = Members {
-            current: Mutex::new(Member::new(&urls[0], &access)),
-            urls: Mutex::new(urls),
-            access,
-        };
         Ok(Self {
-            members: Arc::new(members),
+            members: Arc::new(Members::new(access)?),
             traffic: Traffic::Requests,
         })
     }
@@ -105,11 +74,7 @@ impl MemberChannel {
 
     /// Replaces the endpoints. The current member remains in use.
     pub(crate) fn set_endpoints(&self, endpoints: &[String]) {
-        match member_urls(endpoints, self.members.access.tls.is_some()) {
-            Ok(urls) if !urls.is_empty() => *self.members.urls.lock() = urls,
-            Ok(_) => {}
-            Err(error) => tracing::warn!(%error, "ignored the client URLs of the members"),
-        }
+        self.members.set_endpoints(endpoints);
     }
 
     /// Returns a channel to a member that does not exist.
@@ -197,28 +162,6 @@ impl Service<http::Request<Body>> for MemberChannel {
     }
 }
 
-impl Members {
-    fn current(&self) -> Arc<Member> {
-        self.current.lock().clone()
-    }
-
-    /// Returns a new `Member` for each endpoint other than that of `member`. They are not connected
-    /// yet.
-    fn others(&self, member: &Member) -> Vec<Arc<Member>> {
-        let urls = self.urls.lock();
-        let others = urls.iter().filter(|url| *url != member.url());
-        others.map(|url| Member::new(url, &self.access)).collect()
-    }
-
-    /// Sends new requests to `member`. Calls in progress stay at the previous member as long as it
-    /// serves.
-    fn switch_to(&self, member: Arc<Member>) {
-        tracing::info!(endpoint = member.url(), "switched to another member");
-        let previous = std::mem::replace(&mut *self.current.lock(), member);
-        tokio::spawn(previous.drain());
-    }
-}
-
 /// Returns whether the member has rejected the request with `Unavailable` (14), because it has no
 /// leader or is about to stop.
 fn is_unavailable(response: &http::Response<Body>) -> bool {
@@ -226,69 +169,11 @@ fn is_unavailable(response: &http::Response<Body>) -> bool {
     status.is_some_and(|status| status == "14")
 }
 
-/// Returns whether another member would respond with the same code, so that a retry is useless.
-pub(crate) fn is_permanent(code: Code) -> bool {
-    matches!(
-        code,
-        Code::InvalidArgument
-            | Code::PermissionDenied
-            | Code::Unauthenticated
-            | Code::Unimplemented
-            | Code::FailedPrecondition
-            | Code::OutOfRange
-    )
-}
-
-fn no_response() -> Status {
-    Status::unavailable("the member does not respond")
-}
-
-/// Returns the status for a request that has failed without a response. Its text has all causes of
-/// the error.
-fn status_of(error: &(dyn Error + 'static)) -> Status {
-    let mut text = error.to_string();
-    for cause in std::iter::successors(error.source(), |error| (*error).source()) {
-        text = format!("{text}: {cause}");
-    }
-    Status::new(Code::Unavailable, text)
-}
-
-/// Adds the scheme to endpoints without one, as etcd's client does: `https` if TLS is configured.
-fn member_urls(endpoints: &[String], has_tls: bool) -> Result<Vec<String>, url::Error> {
-    let url = |endpoint: &String| {
-        let endpoint = endpoint.trim().trim_end_matches('/');
-        let has_scheme = endpoint.contains("://") || endpoint.starts_with("unix");
-        let url = match (has_scheme, has_tls) {
-            (true, _) => endpoint.to_owned(),
-            (false, true) => format!("https://{endpoint}"),
-            (false, false) => format!("http://{endpoint}"),
-        };
-        Url::parse(&url).map(|url| url.as_str().to_owned())
-    };
-    endpoints.iter().map(url).collect()
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use tonic::Code;
 
-    #[test]
-    fn endpoints_without_a_scheme_use_tls_if_it_is_configured() {
-        let urls = |has_tls| {
-            let endpoints = [
-                "m1:2379",
-                "http://m2:2379/",
-                "https://m3:2379",
-                "unix:///run/m4",
-            ];
-            let urls = member_urls(&endpoints.map(str::to_owned), has_tls).expect("valid");
-            urls.into_iter().next().expect("several")
-        };
-        assert_eq!(urls(false), "http://m1:2379");
-        assert_eq!(urls(true), "https://m1:2379");
-        let invalid = member_urls(&["m1".to_owned()], false).expect_err("no port");
-        assert!(invalid.to_string().contains("host:port"), "{invalid}");
-    }
+    use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn a_request_fails_with_the_reason_if_no_member_is_reachable() {

@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use crate::caller::Caller;
-use crate::kv::plain;
-use crate::member_channel::{MemberChannel, is_permanent};
+use crate::member_channel::MemberChannel;
+use crate::status::{is_permanent, plain};
 
 /// A response is reused until the TTL divided by this number has passed. Clients renew after a
 /// third of the TTL, so each renewal of a single client still reaches a member.

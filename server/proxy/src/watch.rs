@@ -3,7 +3,7 @@
 //!
 //! Each stream of a client is a `ClientStream`, which spawns a `ClientWatch` for each watch that
 //! the client creates. That task reads from a `SharedWatch`, or from a watch of its own while it is
-//! behind. Both kinds are a [`ResumingWatch`], which continues at another member after a failure.
+//! behind. Both kinds are a `ResumingWatch`, which continues at another member after a failure.
 //!
 //! Guarantees: each client receives each event once, in order and with its whole transaction,
 //! however slow it or another client is, and only while its user may read the keys. The memory for
@@ -16,149 +16,19 @@ mod queue;
 mod recent;
 mod resuming;
 mod shared;
+mod watches;
 
-use std::collections::HashMap;
-use std::sync::{Arc, Weak};
-
-use metastore_proto::KeyRange;
-use metastore_proto::etcdserverpb::kv_client::KvClient;
+use metastore_proto::etcdserverpb::WatchRequest;
 use metastore_proto::etcdserverpb::watch_server::Watch;
-use metastore_proto::etcdserverpb::{RangeRequest, ResponseHeader, WatchRequest};
-use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 
 use crate::caller::Caller;
-use crate::kv::plain;
 use crate::leader::LeaderState;
-use crate::member_channel::MemberChannel;
-use crate::metrics::Metrics;
-use crate::namespace::Namespace;
 use crate::request_check::take_requests;
 use client_stream::ClientStream;
-use member_stream::MemberStreams;
 use queue::{ResponseQueue, Responses};
-use recent::TotalBytes;
-pub(crate) use resuming::ResumingWatch;
-use shared::SharedWatch;
-
-/// Opens the proxy's watches at the members, and keeps track of the shared ones. Clones share the
-/// same state.
-#[derive(Clone)]
-pub(crate) struct Watches(Arc<WatchesInner>);
-
-struct WatchesInner {
-    streams: MemberStreams,
-    kv: KvClient<MemberChannel>,
-    namespace: Namespace,
-    metrics: Arc<Metrics>,
-    /// The watches that clients share. Each exists as long as a client uses it. A member cancels a
-    /// watch when its user loses the permission, so clients with different tokens do not share a
-    /// watch.
-    shared: Mutex<HashMap<(Caller, KeyRange), Weak<SharedWatch>>>,
-    /// The size of the recent responses that all shared watches keep.
-    total_bytes: Arc<TotalBytes>,
-}
-
-impl Watches {
-    pub(crate) fn new(
-        members: &MemberChannel,
-        max_response_bytes: usize,
-        namespace: Namespace,
-        metrics: Arc<Metrics>,
-    ) -> Self {
-        Self(Arc::new(WatchesInner {
-            streams: MemberStreams::new(members.clone(), max_response_bytes),
-            kv: KvClient::new(members.clone()),
-            namespace,
-            metrics,
-            shared: Mutex::default(),
-            total_bytes: Arc::default(),
-        }))
-    }
-
-    /// Opens a watch of a client's `range` at a member, for the events from `revision` on.
-    ///
-    /// # Errors
-    /// The key is empty.
-    pub(crate) fn open(
-        &self,
-        range: &KeyRange,
-        revision: i64,
-        caller: &Caller,
-    ) -> Result<ResumingWatch, Status> {
-        let WatchesInner {
-            streams, namespace, ..
-        } = &*self.0;
-        let range = namespace.range(range)?;
-        let streams = streams.clone();
-        let namespace = namespace.clone();
-        Ok(ResumingWatch::new(
-            streams,
-            namespace,
-            range,
-            revision,
-            caller.clone(),
-        ))
-    }
-
-    /// Returns the shared watch of a range for the client's token. If there is none, a new one is
-    /// started at `revision`.
-    fn shared(
-        &self,
-        range: &KeyRange,
-        revision: i64,
-        caller: &Caller,
-    ) -> Result<Arc<SharedWatch>, Status> {
-        let key = (caller.clone(), range.clone());
-        let mut watches = self.0.shared.lock();
-        let existing = watches.get(&key).and_then(Weak::upgrade);
-        if let Some(shared) = existing.filter(|shared| !shared.recent.has_ended()) {
-            return Ok(shared);
-        }
-
-        // The entries of ended watches are removed before the map has to grow.
-        if watches.len() == watches.capacity() {
-            watches.retain(|_, shared| shared.strong_count() > 0);
-        }
-
-        let watch = self.open(range, revision, caller)?;
-        let total_bytes = self.0.total_bytes.clone();
-        let metrics = self.0.metrics.clone();
-        let shared = SharedWatch::start(watch, revision, total_bytes, metrics);
-        watches.insert(key, Arc::downgrade(&shared));
-        Ok(shared)
-    }
-
-    /// Checks that a user may read a range, by reading it at a member. Returns the header of the
-    /// member's response, which has the current revision.
-    async fn check_permission(
-        &self,
-        range: &KeyRange,
-        caller: &Caller,
-    ) -> Result<ResponseHeader, Status> {
-        let range = self.0.namespace.range(range)?;
-        let request = RangeRequest {
-            range_end: range.range_end(),
-            key: range.from,
-            serializable: true,
-            count_only: true,
-            limit: 1,
-            ..RangeRequest::default()
-        };
-
-        let mut kv = self.0.kv.clone();
-        let mut result = kv.range(caller.local_request(request.clone())).await;
-        if matches!(&result, Err(status) if status.code() == Code::Unavailable) {
-            // The read is tried once more. Otherwise a change of the current member would end all
-            // watches of the client's stream.
-            result = kv.range(caller.local_request(request)).await;
-        }
-
-        let response = result.map_err(plain)?.into_inner();
-        Ok(response.header.unwrap_or_default())
-    }
-}
+pub(crate) use watches::Watches;
 
 pub(crate) struct WatchProxy {
     pub(crate) watches: Watches,
@@ -182,29 +52,5 @@ impl Watch for WatchProxy {
         let requests = take_requests(request.extensions());
         tokio::spawn(stream.run(requests, self.stopping.clone()));
         Ok(Response::new(responses))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn only_clients_with_the_same_token_share_a_watch() {
-        let members = MemberChannel::unreachable();
-        let watches = Watches::new(
-            &members,
-            usize::MAX,
-            Namespace::default(),
-            Arc::new(Metrics::new().expect("distinct names")),
-        );
-        let range = KeyRange::single(&"a".into());
-        let shared = |token| {
-            let shared = watches.shared(&range, 1, &Caller::with_token(token));
-            shared.expect("a valid key")
-        };
-        let (first, second, other) = (shared("t.1"), shared("t.1"), shared("t.2"));
-        assert!(Arc::ptr_eq(&first, &second));
-        assert!(!Arc::ptr_eq(&first, &other));
     }
 }

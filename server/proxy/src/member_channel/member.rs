@@ -17,9 +17,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
+use super::access::MemberAccess;
 use super::pool::{Pool, RESPONSE_TIMEOUT, SendError, Traffic, health_check};
-use super::{MemberAccess, no_response};
 use crate::leader::NO_LEADER;
+use crate::status::no_response;
 
 /// Time between two health checks of a member that serves.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);

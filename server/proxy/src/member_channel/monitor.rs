@@ -14,8 +14,9 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 use super::member::{CHECK_INTERVAL, Health, Member};
-use super::{Members, no_response};
+use super::members::Members;
 use crate::leader::LeaderState;
+use crate::status::no_response;
 
 /// If the current member has not responded after this time, the others are checked, too.
 const SLOW_RESPONSE_TIME: Duration = Duration::from_secs(1);

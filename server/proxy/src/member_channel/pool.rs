@@ -27,8 +27,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::{MemberAccess, no_response, status_of};
+use super::access::MemberAccess;
 use crate::caller::REQUIRE_LEADER;
+use crate::status::{no_response, status_of};
 
 /// Timeout for connecting to a member, including the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

@@ -18,12 +18,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-use super::Watches;
 use super::client_watch::ClientWatch;
 use super::queue::{Closed, ResponseQueue};
+use super::watches::Watches;
 use crate::call_metrics::code_name;
 use crate::caller::Caller;
-use crate::member_channel::is_permanent;
+use crate::status::is_permanent;
 
 /// The id in the response to a watch that was not created (`InvalidWatchID`).
 const NO_ID: i64 = -1;

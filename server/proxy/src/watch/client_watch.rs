@@ -17,10 +17,10 @@ use metastore_proto::mvccpb::event::EventType;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
-use super::Watches;
 use super::queue::{Closed, ResponseQueue};
 use super::resuming::next_revision;
 use super::shared::SharedWatch;
+use super::watches::Watches;
 use crate::caller::Caller;
 
 /// A new shared watch starts at most this many revisions in the past, so that clients that join it

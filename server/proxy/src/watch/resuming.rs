@@ -11,9 +11,8 @@ use tonic::Status;
 
 use super::member_stream::{MemberStreams, MemberWatch};
 use crate::caller::Caller;
-use crate::kv::plain;
-use crate::member_channel::is_permanent;
 use crate::namespace::Namespace;
+use crate::status::{is_permanent, plain};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The reasons with which a member rejects a watch whose token has expired.

@@ -13,8 +13,8 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-use super::ResumingWatch;
 use super::recent::{MAX_AGE, RecentResponses, TotalBytes};
+use super::resuming::ResumingWatch;
 use crate::metrics::Metrics;
 
 /// The shared watch. It ends when the last client drops it.
