@@ -1,7 +1,9 @@
-//! The size of a quorum, and the voters that count for it.
+//! The size of a quorum, and the voters that count for it. The safety rules use these functions to
+//! check that a step leaves a quorum.
 
 use crate::{Health, Member, ObservedCluster};
 
+/// Returns how many of this number of voters form a majority.
 pub fn quorum_size(voters: usize) -> usize {
     voters / 2 + 1
 }
@@ -18,7 +20,7 @@ pub(crate) fn reachable_peers(observed: &ObservedCluster, member: Option<u64>) -
         .count()
 }
 
-/// Returns the same voters, including those with terminating pods.
+/// Returns the reachable voters other than `member`, including those with terminating pods.
 pub(crate) fn reachable_or_terminating_peers(
     observed: &ObservedCluster,
     member: Option<u64>,

@@ -1,5 +1,6 @@
-//! The Jobs that restore or migrate data for a cluster: the changes that they need, and what they
-//! report.
+//! Looks after the Jobs that restore or migrate data for a cluster, both for its initial data and
+//! for an in-place restore. [`change_jobs`] is a stage that replaces or stops such Jobs. The other
+//! functions turn what the Jobs report into messages for conditions.
 
 pub mod migration;
 
@@ -7,8 +8,8 @@ use crate::backup::job::AfterFailure;
 use crate::build::backup_jobs::{is_restore_job, restore_name};
 use crate::{BackupJob, JobAction, JobChange, JobInputs, ObservedCluster, Plan, Reason, Step};
 
-/// Time for which stopped members wait for a Job that cannot start. An autoscaler can add a node
-/// within it.
+/// Time for which the stopped members of an in-place restore wait for a Job that cannot start. An
+/// autoscaler can add a node within this time.
 const START_TIMEOUT_SECONDS: i64 = 300;
 
 /// Replaces Jobs whose spec was corrected or whose volume is lost, and stops those that a sidecar
@@ -29,17 +30,21 @@ pub(crate) fn change_jobs(observed: &ObservedCluster) -> Vec<Plan> {
 
 fn next_change(observed: &ObservedCluster, job: &BackupJob) -> Option<JobChange> {
     let cluster = &observed.cluster;
+
+    // The Job belongs to a task.
     if job.name != restore_name(cluster) {
         let change = job.next_change(&JobInputs::for_cluster(cluster), AfterFailure::Keep);
         return change.or_else(|| in_place_change(observed, job));
     }
-    // The claim was deleted because `storage` was corrected. The next one is created together with
-    // the next Job.
+
+    // The Job waits for a claim that was deleted because `storage` was corrected. The next claim is
+    // created together with the next Job.
     if job.pending_reason.is_some() && !observed.claims.contains_key(&0) {
         return Some(job.change(JobAction::Delete));
     }
-    // An earlier operator did not record the request. Its Job must not lose its work for that
-    // reason.
+
+    // An earlier operator did not record the request in its Job. Such a Job must not be replaced,
+    // and lose its work, for that reason.
     let desired = match job.inputs.request {
         Some(_) => JobInputs::for_bootstrap(cluster),
         None => JobInputs::for_cluster(cluster),
@@ -47,8 +52,8 @@ fn next_change(observed: &ObservedCluster, job: &BackupJob) -> Option<JobChange>
     job.next_change(&desired, AfterFailure::Retry)
 }
 
-/// Returns the change that the Job of an in-place restore needs, for which the members are stopped:
-/// it starts again if its volume is lost, and fails if it does not start.
+/// Returns the change that the Job of an in-place restore needs. The members are stopped for this
+/// Job, so it starts again if its volume is lost, and is aborted if it does not start in time.
 fn in_place_change(observed: &ObservedCluster, job: &BackupJob) -> Option<JobChange> {
     let task = observed.task.as_ref()?;
     if task.spec.restore.is_none()
@@ -57,13 +62,18 @@ fn in_place_change(observed: &ObservedCluster, job: &BackupJob) -> Option<JobCha
     {
         return None;
     }
-    // The claim of a new Job may have been created after the claims were read.
+
+    // Only a Job that waits or has succeeded is deleted, because the claim of a new Job may have
+    // been created after the claims were read.
     let is_idle = job.pending_reason.is_some() || job.result == Some(Ok(()));
     if is_idle && !keeps_first_volume(observed) {
         return Some(job.change(JobAction::Delete));
     }
-    let is_overdue = observed.seconds_since(job.created) >= START_TIMEOUT_SECONDS;
-    let cause = job.pending_reason.clone().filter(|_| is_overdue)?;
+
+    if observed.seconds_since(job.created) < START_TIMEOUT_SECONDS {
+        return None;
+    }
+    let cause = job.pending_reason.clone()?;
     Some(job.change(JobAction::Abort { cause }))
 }
 

@@ -1,5 +1,10 @@
-//! Rollout of a pod template. If all members run it, it is recorded. If a member fails with it, the
-//! StatefulSet returns to the template that was recorded last
+//! Decides about the rollout of a pod template: which pods are outdated, whether a member has
+//! failed with the new template, and when the template may change. `stage/rolling_update.rs`
+//! proposes the steps, and three of the safety rules are defined here. Templates are identified by
+//! their hashes.
+//!
+//! When all members run a template, the cluster's status records it. If a member fails with a later
+//! template, the StatefulSet returns to the recorded one
 //! (docs/decisions/0033-last-stable-template.md).
 
 pub mod approval;
@@ -18,8 +23,8 @@ use crate::{
     VolumeContent,
 };
 
-/// Returns the pods that were created from another template than the StatefulSet has now, or before
-/// a request to restart them.
+/// Returns the pods that have to restart: those that were created from another template than the
+/// StatefulSet has now, and those that a user has asked to restart. Terminating pods are left out.
 pub(crate) fn outdated_pods(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &Pod)> {
     let is_outdated = move |pod: &Pod| {
         let set = observed.set.as_ref();
@@ -39,24 +44,25 @@ pub(crate) fn is_rolled_out(observed: &ObservedCluster) -> bool {
     })
 }
 
-/// Returns the template to revert to and the failure that requires it; `None` without a failure or
-/// a recorded template.
+/// Returns the template to revert to, and the failure that requires it. The result is `None` if no
+/// member has failed, or no other template is recorded.
 pub(crate) fn revert_target(observed: &ObservedCluster) -> Option<(String, FailedTemplate)> {
     let set = observed.set.as_ref()?;
     let rollout = &observed.record.rollout;
-    let former = rollout
-        .template
-        .clone()
-        .filter(|former| *former != set.template)?;
-    // The failure is recorded already, but the template was not reverted yet.
-    let recorded = rollout
-        .failed
-        .clone()
-        .filter(|failed| failed.template == set.template);
-    let failed = recorded.or_else(|| first_failure(observed, set))?;
+    let former = rollout.template.clone()?;
+    if former == set.template {
+        return None;
+    }
+
+    let failed = match &rollout.failed {
+        // The failure is recorded already, but the template was not reverted yet.
+        Some(recorded) if recorded.template == set.template => recorded.clone(),
+        _ => first_failure(observed, set)?,
+    };
     Some((former, failed))
 }
 
+/// Returns the failure of the first member that does not run because of the StatefulSet's template.
 fn first_failure(observed: &ObservedCluster, set: &StatefulSetState) -> Option<FailedTemplate> {
     let failing = observed
         .pods
@@ -72,13 +78,15 @@ fn first_failure(observed: &ObservedCluster, set: &StatefulSetState) -> Option<F
     })
 }
 
-/// Returns whether the state of its node explains why a pod does not run, with any template.
+/// Returns whether the state of its node explains why a pod does not run. It would not run with any
+/// other template either.
 fn is_held_up_by_node(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> bool {
     let claim = observed.claims.get(&ordinal);
     let lacks_path = claim.is_some_and(|claim| claim.has_missing_path);
     if pod.is_node_down || lacks_path || observed.is_volume_gone(ordinal) {
         return true;
     }
+
     let Some(node) = observed
         .node_of(ordinal)
         .and_then(|name| observed.node(name))
@@ -95,8 +103,8 @@ fn is_held_up_by_node(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -
     node.not_ready_since.is_some() || has_just_returned || is_drained
 }
 
-/// Returns the members whose missing pods the API server refuses, with its response. The pod of an
-/// additional member does not count: a quota may refuse it with any template.
+/// Returns the members whose missing pods the API server refuses, each with its response. The pod
+/// of an additional member does not count, because a quota may refuse it with any template.
 fn refused_members(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &str)> {
     let last_members = &observed.record.members;
     refused_pods(observed).filter(move |(ordinal, _)| match &observed.members {
@@ -131,8 +139,8 @@ pub(crate) fn was_removed(observed: &ObservedCluster, ordinal: Ordinal, pod: &Po
     pod.has_data() && !is_member
 }
 
-/// Returns whether the members serve although the operator cannot reach them: a ready member has a
-/// quorum.
+/// Returns whether the members serve although the operator cannot reach a quorum of them. A ready
+/// pod shows that, because a member is ready only while it has a quorum.
 pub(crate) fn is_operator_partitioned(observed: &ObservedCluster) -> bool {
     observed.members.is_none() && observed.pods.values().any(|pod| pod.is_ready)
 }
@@ -140,26 +148,29 @@ pub(crate) fn is_operator_partitioned(observed: &ObservedCluster) -> bool {
 /// Where the content of a template can be found if the StatefulSet has only its hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TemplateSource {
-    /// It follows from the spec.
+    /// The template follows from the spec.
     Spec,
-    /// It is the recorded template that all members ran last.
+    /// The template is the recorded one, which all members ran last.
     Record,
 }
 
-/// Returns where to find the template with the StatefulSet's current hash; `None` if that template
-/// is about to change and unknown. Call this with the result of [`defer_operator_change`].
+/// Returns where to find the content of the StatefulSet's current template. The result is `None` if
+/// that content is unknown; such a template is about to change. `observed` must be the result of
+/// [`defer_operator_change`].
 pub fn template_source(observed: &ObservedCluster) -> Option<TemplateSource> {
     let current = Some(&observed.set.as_ref()?.template);
     let rollout = &observed.record.rollout;
     if rollout.wanted.as_ref() == current {
         Some(TemplateSource::Spec)
+    } else if rollout.template.as_ref() == current {
+        Some(TemplateSource::Record)
     } else {
-        (rollout.template.as_ref() == current).then_some(TemplateSource::Record)
+        None
     }
 }
 
-/// Returns the record to keep when the spec requests a template: the failure of any other template
-/// is removed.
+/// Returns the record of rollouts to keep when the spec requests the template `desired`. A recorded
+/// failure of any other template is removed.
 pub fn retained_status(rollout: &RolloutStatus, desired: &str) -> RolloutStatus {
     let failed = rollout.failed.clone();
     RolloutStatus {
@@ -168,10 +179,13 @@ pub fn retained_status(rollout: &RolloutStatus, desired: &str) -> RolloutStatus 
     }
 }
 
-/// Returns an earlier revision if an operator has created the template for the current spec with
-/// it. Such a cluster keeps that template until its spec requests another one. A deferred change
-/// would not wait that long: it is applied as soon as any member fails, and after a change that was
-/// taken back. `current` is the hash of the StatefulSet's template.
+/// Returns the revision of the code with which a cluster's template is built. `current` is the hash
+/// of the StatefulSet's template.
+///
+/// The result is an earlier revision if an operator has created the template for the current spec
+/// with that revision. Such a cluster keeps its template until its spec requests another one.
+/// [`defer_operator_change`] would not wait that long: a deferred change is applied as soon as any
+/// member fails, and after a change that was taken back.
 pub fn template_revision(
     cluster: &ClusterObject,
     current: Option<&str>,
@@ -182,6 +196,7 @@ pub fn template_revision(
         .as_ref()
         .map(|failed| failed.template.as_str());
     let known = [current, rollout.template.as_deref(), failed];
+
     let is_known = |revision: &TemplateRevision| {
         let former = template_hash(&ClusterObject {
             template_revision: *revision,
@@ -189,6 +204,7 @@ pub fn template_revision(
         });
         known.contains(&Some(&former))
     };
+
     let earlier = [
         TemplateRevision::FixedInitResources,
         TemplateRevision::OpenPasswordPort,
@@ -210,16 +226,22 @@ pub fn defer_operator_change(
 ) -> ObservedCluster {
     let image = &observed.cluster.default_image;
     let operator = format!("{version}+{} {image}", TemplateRevision::Current as u32);
-    // The phases of a change to another issuer rely on their templates. Only these have that of the
-    // previous phase. They last until the user approves the next one.
+
+    // Nothing is deferred while the issuer of certificates changes, because each phase relies on
+    // its own template. These two phases are the exception: they have the template of the previous
+    // phase, and they last until the user approves the next one.
     let awaits_clients = [
         IssuerPhase::ReplaceClientCertificates,
         IssuerPhase::RestoreClientCertificates,
     ];
     let phase = observed.cluster.issuer_change.phase;
     let is_changing_issuer = phase.is_some_and(|phase| !awaits_clients.contains(&phase));
-    let deferred = deferred_template(&observed, &operator, same_spec);
-    let deferred = deferred.filter(|_| !is_changing_issuer);
+    let deferred = if is_changing_issuer {
+        None
+    } else {
+        deferred_template(&observed, &operator, same_spec)
+    };
+
     let desired = observed.template.clone();
     observed.record.rollout = RolloutStatus {
         operator: Some(operator),
@@ -233,6 +255,8 @@ pub fn defer_operator_change(
     observed
 }
 
+/// Returns the template that the members keep instead of the desired one; `None` if no change is
+/// deferred. `operator` identifies the running operator.
 fn deferred_template(
     observed: &ObservedCluster,
     operator: &str,
@@ -243,6 +267,7 @@ fn deferred_template(
     // A StatefulSet that is being recreated keeps its template.
     let set = observed.set.as_ref().map(|set| &set.template);
     let current = set.or(previous.held.as_ref())?;
+
     let was_deferred = previous.held.as_ref() == Some(current);
     let is_deferred = if previous.wanted.as_ref() == Some(desired) {
         was_deferred
@@ -255,10 +280,15 @@ fn deferred_template(
             .is_some_and(|last| last != operator);
         is_new && same_spec && was_applied
     };
-    // A failing member may run with the new template, unless its data is corrupt.
+
+    // A failure ends the deferral, because the failing member may run with the new template. That
+    // does not apply to a member whose data is corrupt.
     let mut pods = observed.pods.values();
     let all_run = pods.all(|pod| pod.failure.is_none() || pod.has_corrupt_data);
-    (is_deferred && all_run && current != desired).then(|| current.clone())
+    if !is_deferred || !all_run || current == desired {
+        return None;
+    }
+    Some(current.clone())
 }
 
 /// Returns the failure of the requested template, if it has failed before.
@@ -267,16 +297,22 @@ pub(crate) fn rejected_change(observed: &ObservedCluster) -> Option<&FailedTempl
     failed.filter(|failed| failed.template == observed.template)
 }
 
-/// Returns whether this pod, the last one to be updated, waits for approval of a supervised
-/// rollout. The leader is always the last. Reverting a change needs no approval.
+/// Returns whether the pod of this ordinal is the last one to be updated in a supervised rollout,
+/// and waits for the user's approval. The leader is always the last. Reverting a change needs no
+/// approval.
 pub(crate) fn awaits_approval(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
-    let (Some(set), Some(pod)) = (&observed.set, observed.pods.get(&ordinal)) else {
+    let Some(set) = &observed.set else {
         return false;
     };
+    let Some(pod) = observed.pods.get(&ordinal) else {
+        return false;
+    };
+
     let cluster = &observed.cluster;
     let is_new_template = observed.record.rollout.template.as_ref() != Some(&set.template);
     let approval = approval(&observed.record.rollout, &set.template);
     let is_approved = cluster.rollout_approval.as_ref() == Some(&approval);
+
     let is_leader = observed
         .member(ordinal)
         .is_some_and(|member| member.is_leader);
@@ -296,16 +332,19 @@ pub(crate) fn records_stable_template(observed: &ObservedCluster, step: &Step) -
     let Step::RecordTemplate { template } = step else {
         return false;
     };
-    let members = observed.members.as_ref();
-    members.is_some_and(|members| {
-        members
-            .iter()
-            .all(|member| is_stable_member(observed, member))
-    }) && observed.pods.values().all(|pod| pod.template == *template)
+    let Some(members) = &observed.members else {
+        return false;
+    };
+
+    let are_stable = members
+        .iter()
+        .all(|member| is_stable_member(observed, member));
+    are_stable && observed.pods.values().all(|pod| pod.template == *template)
 }
 
-/// Returns whether another template may repair a pod: it has a problem with the StatefulSet's
-/// current one, or is not stable with one that is just as untested as the next.
+/// Returns whether another template may repair a pod that is not stable. That is so if the pod has
+/// a failure or a problem with the StatefulSet's current template, or if no pod has shown yet that
+/// this template works, so that it is just as untested as the next one.
 fn may_need_other_template(
     observed: &ObservedCluster,
     set: &StatefulSetState,
@@ -315,7 +354,7 @@ fn may_need_other_template(
     let runs_it = |pod: &Pod| pod.template == set.template && pod.is_ready && pod.is_available;
     let is_tested = observed.record.rollout.template.as_ref() == Some(&set.template)
         || observed.pods.values().any(runs_it);
-    let is_stuck = pod.problem.is_some() || !is_tested && !pod.is_halted;
+    let is_stuck = pod.problem.is_some() || (!is_tested && !pod.is_halted);
     (pod.failure.is_some() || is_stuck) && depends_on_template(observed, set, ordinal, pod)
 }
 
@@ -324,31 +363,37 @@ fn may_need_other_template(
 /// server refuses, do not count: the change may repair them. A return to the template that all
 /// members ran last is always allowed.
 pub(crate) fn changes_when_members_healthy(observed: &ObservedCluster, step: &Step) -> bool {
-    let (Step::SetTemplate { template }, Some(set)) = (step, &observed.set) else {
+    let Step::SetTemplate { template } = step else {
+        return false;
+    };
+    let Some(set) = &observed.set else {
         return false;
     };
     if observed.record.rollout.template.as_ref() == Some(template) {
         return true;
     }
+
     let fails = |ordinal: &Ordinal| {
         let pod = observed.pods.get(ordinal);
         pod.is_some_and(|pod| may_need_other_template(observed, set, *ordinal, pod))
     };
     let is_refused =
         |ordinal: Ordinal| refused_members(observed).any(|(refused, _)| refused == ordinal);
+
     match &observed.members {
         Some(members) => members.iter().all(|member| {
             let ordinal = member.ordinal;
             is_stable_member(observed, member) || fails(&ordinal) || is_refused(ordinal)
         }),
-        // Pods that still run the former template may restore the quorum when they restart from the
-        // current one, unless the API server refuses that one.
+        // Without a quorum, the change waits while pods still run a former template: they may
+        // restore the quorum when they restart from the current one. It does not wait if the API
+        // server refuses the pods of the current template.
         None => {
             let all_run_current = outdated_pods(observed).next().is_none();
-            let is_needed = all_run_current && observed.pods.keys().any(fails)
+            let is_needed = (all_run_current && observed.pods.keys().any(fails))
                 || refused_members(observed).next().is_some();
             !observed.record.is_bootstrapped()
-                || is_needed && !is_operator_partitioned(observed)
+                || (is_needed && !is_operator_partitioned(observed))
                 || starts_with_new_certificates(observed)
         }
     }

@@ -1,4 +1,6 @@
-//! Rules that can reject a step, whichever stage proposed it.
+//! The safety rules. Each can reject a step, whichever stage has proposed it. [`crate::plan`]
+//! checks every proposal against the rules that `cost.rs` lists for its step, and then against
+//! `preconditions.rs`. The rules themselves are in `safety.rs` and `guards.rs`.
 
 pub(crate) mod cost;
 mod guards;
@@ -12,7 +14,8 @@ use crate::{ObservedCluster, Reason, Step};
 pub struct Rule {
     /// What the rule guarantees.
     pub name: &'static str,
-    /// The reason to report if it rejects a step.
+    /// The reason to report if the rule rejects a step.
     pub reason: Reason,
+    /// Returns whether the step may be taken in this state of the cluster.
     pub allows: fn(&ObservedCluster, &Step) -> bool,
 }

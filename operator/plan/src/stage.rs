@@ -1,4 +1,6 @@
-//! The stages of planning, in order of priority.
+//! The stages of planning, in order of priority. [`crate::plan`] asks one stage after another for
+//! its proposals, and takes the first one that the safety rules allow. A stage that has nothing to
+//! do proposes nothing. A stage can also propose to wait, which keeps all later stages from acting.
 
 mod alarm;
 mod bootstrap;
@@ -33,29 +35,29 @@ pub const STAGES: &[Stage] = &[
     bootstrap::wait_for_domain,
     stop_copy::stop_copy,
     recover::recover_quorum,
-    // Must run before the stages that use the result of a Job.
+    // This stage must run before the stages that use the result of a Job.
     crate::restore::change_jobs,
     restored_data::restart_on_restored_data,
-    // Must run before stages that would restart the members that it stops.
+    // An urgent task stops members, so it must run before the stages that would restart them.
     task::urgent_steps,
-    // Must run before data is written to a volume that does not match the spec.
+    // This stage must run before data is written to a volume that does not match the spec.
     replace_volumes::correct_empty_claims,
     restore::restore_initial_data,
     bootstrap::create_stateful_set,
     force_delete::force_delete_pods,
-    // A terminating pod has only a few seconds left.
+    // This stage comes early, because a terminating pod has only a few seconds left.
     rolling_update::transfer_before_shutdown,
     rolling_update::revert_rollout,
     bootstrap::bootstrap_cluster,
     bootstrap::assign_volumes,
     scale::restore_missing_pods,
     leave_nodes::make_room_for_members,
-    // Must run before the stage that would replace the member's volume.
+    // This stage must run before the stage that would replace the halted member's volume.
     halt::halt_member,
     replace::replace_lost_members,
     replace::promote_learners,
     alarm::resolve_alarms,
-    // Must run before lengthy changes: a task needs only a few steps.
+    // A task needs only a few steps, so it runs before lengthy changes.
     task::steps,
     alarm::wait_for_consistent_data,
     leave_nodes::replace_stranded_members,
@@ -65,11 +67,13 @@ pub const STAGES: &[Stage] = &[
     enable_tls::enable_tls,
     change_issuer::change_issuer,
     defragment::defragment,
-    // Must run before expansion: a volume that is about to be replaced need not grow.
+    // This stage must run before the expansion: a volume that is about to be replaced need not
+    // grow.
     replace_volumes::replace_volumes,
     expand_volumes::expand_volumes,
     claim_metadata::update_claim_template,
-    // Must run after all stages that take leadership from a member, or it could return at once.
+    // These two must run after all stages that take leadership from a member. Otherwise leadership
+    // could return to that member at once.
     leave_nodes::transfer_from_cordoned_node,
     leader_zone::transfer_leadership_to_preferred_zone,
     // The remaining stages only report what the cluster waits for.
@@ -86,7 +90,8 @@ pub const STAGES: &[Stage] = &[
     bootstrap::explain_bootstrap_wait,
 ];
 
-/// Returns the proposals of all stages, after the wait for a conflict that blocks the cluster.
+/// Returns the proposals of all stages, in order. If a conflict blocks the cluster, a wait for that
+/// conflict comes first.
 pub(crate) fn proposals(input: PlanInput<'_>) -> impl Iterator<Item = Plan> {
     // If the first volume cannot be expanded, the others remain unchanged.
     let can_expand = input.rejections.expansion.is_none();

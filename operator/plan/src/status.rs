@@ -1,4 +1,6 @@
-//! What statuses and events report, derived from the observed state and the plan.
+//! Derives from the observation and the plan what the operator tells users: the conditions and the
+//! current operation in a status, and the texts of events. Nothing in these modules changes which
+//! step is taken.
 
 pub(crate) mod conditions;
 pub(crate) mod details;

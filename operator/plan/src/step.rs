@@ -1,4 +1,6 @@
-//! The result of planning: one step and its reason.
+//! The result of planning: one [`Step`] with its [`Reason`], together a [`Plan`]. The stages
+//! propose steps, the safety rules check them, and the operator carries out the one that is
+//! selected.
 
 mod condition;
 mod job_change;
@@ -19,10 +21,11 @@ pub use reason::Reason;
 
 /// One change to a cluster. The cluster is observed again after each step.
 ///
-/// A `member` or `volume` is an ID, a `pod` or `claim` a UID, and a `template` a hash.
+/// In the fields, a `member` or a `volume` is an ID, a `pod` or a `claim` is a UID, and a
+/// `template` is a hash. A step that "records" something writes it into the cluster's status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// No change.
+    /// Change nothing.
     NoOp,
     /// Create the StatefulSet, which adopts existing pods.
     CreateStatefulSet { replicas: i32 },
@@ -69,15 +72,15 @@ pub enum Step {
     /// Evict a pod, so that it restarts from the current template. An unready pod is deleted
     /// instead if the budget refuses all evictions ([`crate::budget::is_short`]).
     EvictPod { ordinal: Ordinal, pod: String },
-    /// Record from which member the cluster is recovered, and the UIDs of the others' claims that
-    /// are retained.
+    /// Record from which member the cluster is recovered. `retained` has the UIDs of the other
+    /// members' claims, which are kept.
     RecordSurvivor {
         survivor: Ordinal,
         retained: Vec<String>,
     },
     /// Create the pod in which a survivor becomes the only member. A scheduling gate holds it back.
     CreateIsolationPod { survivor: Ordinal },
-    /// Remove the scheduling gate of that pod.
+    /// Remove the scheduling gate of the isolation pod, so that it starts.
     StartIsolationPod { pod: String },
     /// Record that the survivor is the only member.
     RecordRecovery { survivor: Ordinal },
@@ -105,12 +108,12 @@ pub enum Step {
     /// Create the Job that gives the data on the first member's copied volume a new identity, next
     /// to the current data.
     PrepareDetach { incarnation: i64 },
-    /// Give a copy whose data is replaced its own keys and pod template, and mark its claims as its
-    /// own.
+    /// Give a copy whose data has been replaced its own keys and pod template, and mark its claims
+    /// as its own.
     DetachVolumes,
     /// Defragment a member.
     Defragment { ordinal: Ordinal },
-    /// Compact the history.
+    /// Compact the old revisions.
     Compact { revision: i64 },
     /// Disarm an alarm whose cause is resolved.
     DisarmAlarm { alarm: Alarm },
@@ -156,7 +159,8 @@ macro_rules! step_names {
     };
 }
 
-// These names are public. If a variant is renamed, its name remains.
+// These names are public, and therefore differ from the variants. If a variant is renamed, its name
+// remains.
 step_names! {
     NoOp => "Nothing",
     CreateStatefulSet => "Create",
@@ -212,9 +216,9 @@ impl fmt::Display for Step {
 /// How a member with an empty volume starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StartMode {
-    /// As one of this number of initial members.
+    /// The member starts as one of this number of initial members.
     NewCluster(i32),
-    /// As a new member of an existing cluster with these members, including itself. They reject a
-    /// new member with a different list.
+    /// The member joins an existing cluster. These are the ordinals of all members, including its
+    /// own. The others reject a new member that has a different list.
     ExistingCluster(BTreeSet<Ordinal>),
 }

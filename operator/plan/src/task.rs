@@ -1,12 +1,14 @@
-//! Tasks: one-time operations that users request with a MetaStoreTask.
+//! Decides the steps and the condition of a task, which is a one-time operation that a user
+//! requests with a MetaStoreTask. [`steps`] and [`urgent_steps`] are stages, and the operator
+//! writes [`task_condition`] into the task's status.
 //!
-//! Each kind has its own module, which determines a task's state: finished, or running with
-//! proposed steps. Steps and condition both derive from that state, so they cannot contradict each
-//! other.
+//! Each kind of task has its own module, which determines the task's state: finished, or running
+//! with proposed steps. The steps and the condition both derive from that state, so they cannot
+//! contradict each other.
 //!
-//! A task can be interrupted at any point, and the next operator continues it: the cluster or a
-//! status contains everything that shows what is done. The target of a task, such as a member or a
-//! revision, is recorded before its first step.
+//! A task can be interrupted at any point, and the next operator continues it, because the cluster
+//! or a status shows everything that is done. The target of a task, such as a member or a revision,
+//! is recorded before its first step.
 //!
 //! Tasks come after repairs, and wait until all members are stable. A task that has not finished
 //! within an hour fails with its current message, so that the next one can start. Tasks that rescue
@@ -29,10 +31,17 @@ use crate::{ConditionUpdate, ObservedCluster, Plan, Reason, Task, TaskKind};
 /// Time limit of a task, in seconds. Tasks that rescue a cluster have none.
 const TIMEOUT_SECONDS: i64 = 3600;
 
+/// How a task has ended.
+#[derive(Clone, Copy)]
+enum Outcome {
+    Succeeded,
+    Failed,
+}
+
 /// State of a task.
 struct State {
     /// `None` while the task is running, or waits for its turn.
-    succeeded: Option<bool>,
+    outcome: Option<Outcome>,
     reason: Reason,
     message: String,
     /// Proposed steps, the best first; none once the task has finished.
@@ -40,16 +49,16 @@ struct State {
 }
 
 impl State {
-    fn finished(succeeded: bool, reason: Reason, message: impl Into<String>) -> Self {
+    fn finished(outcome: Outcome, reason: Reason, message: impl Into<String>) -> Self {
         Self {
-            succeeded: Some(succeeded),
+            outcome: Some(outcome),
             ..Self::in_progress(reason, message, Vec::new())
         }
     }
 
     fn in_progress(reason: Reason, message: impl Into<String>, steps: Vec<Plan>) -> Self {
         Self {
-            succeeded: None,
+            outcome: None,
             reason,
             message: message.into(),
             steps,
@@ -57,11 +66,11 @@ impl State {
     }
 
     fn succeeded(message: impl Into<String>) -> Self {
-        Self::finished(true, Reason::AsWanted, message)
+        Self::finished(Outcome::Succeeded, Reason::AsWanted, message)
     }
 
     fn rejected(message: impl Into<String>) -> Self {
-        Self::finished(false, Reason::Refused, message)
+        Self::finished(Outcome::Failed, Reason::Refused, message)
     }
 
     fn running(message: impl Into<String>, steps: Vec<Plan>) -> Self {
@@ -69,12 +78,10 @@ impl State {
     }
 
     fn into_condition(self) -> ConditionUpdate {
-        ConditionUpdate::new(
-            ConditionType::Succeeded,
-            self.succeeded,
-            self.reason,
-            self.message,
-        )
+        let status = self
+            .outcome
+            .map(|outcome| matches!(outcome, Outcome::Succeeded));
+        ConditionUpdate::new(ConditionType::Succeeded, status, self.reason, self.message)
     }
 
     /// Returns the state of a task that has to wait.
@@ -90,9 +97,10 @@ impl State {
     }
 }
 
-/// Returns the condition of a task without a matching cluster: there is none with this name, or it
-/// was created after the task. A task for a deleted cluster must not affect the next one of the
-/// same name. Both creation times are Unix times.
+/// Returns the condition of a task without a matching cluster; `None` if the task has one. Either
+/// no cluster has the name in the task, or that cluster was created after the task: a task for a
+/// deleted cluster must not affect the next cluster of the same name. Both creation times are Unix
+/// times.
 pub fn unassigned_task_condition(
     task: &MetaStoreTaskSpec,
     task_created: i64,
@@ -109,15 +117,18 @@ pub fn unassigned_task_condition(
     Some(State::rejected(message).into_condition())
 }
 
-/// Returns the task with all that must be recorded before its first step.
+/// Returns the task with everything that must be recorded before its first step: its start time and
+/// its target.
 pub fn start_task(observed: &ObservedCluster, task: &Task) -> Task {
     let mut started = task.clone();
     started.started_at = task.started_at.or(Some(observed.maintenance.now));
+
     match task.kind() {
         TaskKind::ReplaceMember(request) => {
             let member = || replace_member::target_member_id(observed, request);
             started.member = task.member.or_else(member);
-            // Only at the start: a later pod of that name may be on another node.
+            // The fenced pod is determined only at the start, because a later pod of that name may
+            // be on another node.
             if task.started_at.is_none() {
                 started.fenced = replace_member::fenced_pod(observed, request, task.created);
             }
@@ -133,57 +144,66 @@ pub fn start_task(observed: &ObservedCluster, task: &Task) -> Task {
         | TaskKind::MoveLeader(_)
         | TaskKind::Unsupported => {}
     }
+
     started
 }
 
+/// Returns the condition `Succeeded` of a task.
 pub fn task_condition(observed: &ObservedCluster, task: &Task) -> ConditionUpdate {
     task_state(observed, task).into_condition()
 }
 
-/// Returns a warning about a rescue task that waits: it has no time limit, so it can stop the
-/// members long after it was forgotten.
+/// Returns a warning if a task that rescues the cluster is waiting while a quorum responds. Such a
+/// task has no time limit, so it can stop the members long after it was forgotten.
 pub(crate) fn waiting_rescue_message(observed: &ObservedCluster) -> Option<String> {
     let task = observed.task.as_ref()?;
     let state = task_state(observed, task);
-    let waits = state.succeeded.is_none() && state.steps.is_empty();
-    (waits && task.kind().is_emergency() && observed.members.is_some()).then(|| {
-        format!(
-            "an unfinished task can stop all members: see `kubectl get metastoretasks -n {}`",
-            observed.cluster.namespace
-        )
-    })
+    let waits = state.outcome.is_none() && state.steps.is_empty();
+    if !waits || !task.kind().is_emergency() || observed.members.is_none() {
+        return None;
+    }
+    Some(format!(
+        "an unfinished task can stop all members: see `kubectl get metastoretasks -n {}`",
+        observed.cluster.namespace
+    ))
 }
 
-/// Returns the proposed steps of the active task.
+/// Returns the proposed steps of the active task, unless it rescues the cluster.
 pub(crate) fn steps(observed: &ObservedCluster) -> Vec<Plan> {
     steps_if(observed, |task| !task.kind().is_emergency())
 }
 
-/// Returns them for a task that rescues the cluster.
+/// Returns the proposed steps of the active task if it rescues the cluster.
 pub(crate) fn urgent_steps(observed: &ObservedCluster) -> Vec<Plan> {
     steps_if(observed, |task| task.kind().is_emergency())
 }
 
 fn steps_if(observed: &ObservedCluster, is_included: fn(&Task) -> bool) -> Vec<Plan> {
-    let task = observed.task.as_ref();
-    let started = task.filter(|task| task.started_at.is_some() && is_included(task));
-    started.map_or_else(Vec::new, |task| task_state(observed, task).steps)
+    match &observed.task {
+        Some(task) if task.started_at.is_some() && is_included(task) => {
+            task_state(observed, task).steps
+        }
+        _ => Vec::new(),
+    }
 }
 
+/// Returns the state of a task, including what applies to all kinds: a pause, and the time limit.
 fn task_state(observed: &ObservedCluster, task: &Task) -> State {
     let mut state = state_by_kind(observed, task);
-    if state.succeeded.is_some() {
+    if state.outcome.is_some() {
         return state;
     }
+
     if observed.cluster.spec.paused || observed.cluster.spec.hibernated {
         state = State::waiting(observed);
     }
     // An unreachable node may be what the task waits for.
     state.message = append_unreachable_node(observed, state.message);
+
     let since = task.started_at.unwrap_or(observed.maintenance.now);
     if !task.kind().is_emergency() && observed.seconds_since(since) > TIMEOUT_SECONDS {
         let message = format!("not finished within an hour: {}", state.message);
-        return State::finished(false, Reason::TimedOut, message);
+        return State::finished(Outcome::Failed, Reason::TimedOut, message);
     }
     state
 }

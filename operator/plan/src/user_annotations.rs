@@ -1,8 +1,10 @@
-//! Annotations that users set on a cluster. Each has a former name, which keeps working.
+//! The annotations that users set on a MetaStoreCluster in order to approve or to request
+//! something. Most of them were renamed once, and their former names keep working.
 
 use std::collections::BTreeMap;
 
-/// Approves the update of the last member; its value is the change's `rollout::approval::approval`.
+/// Approves the update of the last member in a supervised rollout. Its value is what
+/// `rollout::approval::approval` returns for the change.
 pub const APPROVE_ROLLOUT: UserAnnotation = UserAnnotation {
     name: "metastore.io/approve-rollout",
     former_name: "metastore.io/proceed",

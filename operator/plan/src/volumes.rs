@@ -1,5 +1,8 @@
-//! Volume sizes in Kubernetes' notation, and volumes whose size or storage class differs from the
-//! spec.
+//! Compares the members' volumes with `storage` in the spec: which are too small and have to be
+//! expanded, which have another class or are too large and have to be replaced, and which have no
+//! data and can simply be deleted. The stages in `stage/expand_volumes.rs` and
+//! `stage/replace_volumes.rs` act on the answers. This module also parses sizes in Kubernetes'
+//! notation.
 
 pub mod copied;
 pub(crate) mod leftover;
@@ -21,6 +24,7 @@ pub fn parse_quantity(size: &str) -> Option<i64> {
     let (number, unit) = size.split_at(end);
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let digits: i128 = format!("{whole}{fraction}").parse().ok()?;
+
     // Kubernetes writes a size with a fraction of a byte, such as `1.8Ti`, in thousandths.
     let (unit, shift) = if unit == "m" { ("", 3) } else { (unit, 0) };
     let scale = 10_i128.checked_pow(u32::try_from(fraction.len() + shift).ok()?)?;
@@ -28,9 +32,11 @@ pub fn parse_quantity(size: &str) -> Option<i64> {
     i64::try_from((scaled + scale - 1) / scale).ok()
 }
 
+/// Returns the factor for a unit such as `Gi`, or for an exponent such as `e9`.
 fn unit_factor(unit: &str) -> Option<i128> {
     let binary = 1024_i128;
     let decimal = 10_i128;
+
     match unit {
         "" => Some(1),
         "Ki" => Some(binary),
@@ -54,11 +60,15 @@ pub(crate) fn desired_bytes(cluster: &ClusterObject) -> i64 {
     parse_quantity(&cluster.spec.storage.size).unwrap_or(0)
 }
 
-/// Returns the claims of pods, by ordinal.
+/// Returns the claims that the StatefulSet's pods, or the Job for the initial data, use. They are
+/// ordered by ordinal.
 fn claims_in_use(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &Claim)> {
-    // A Job fills the first claim before the StatefulSet exists.
-    let jobs = i32::from(observed.restoration.is_some());
-    let pods = observed.set.as_ref().map_or(jobs, |set| set.replicas);
+    let pods = match &observed.set {
+        Some(set) => set.replicas,
+        // A Job fills the first claim before the StatefulSet exists.
+        None if observed.restoration.is_some() => 1,
+        None => 0,
+    };
     let claims = observed.claims.iter();
     let claims = claims.map(|(ordinal, claim)| (*ordinal, claim));
     claims.filter(move |(ordinal, _)| *ordinal < pods)
@@ -74,8 +84,8 @@ pub(crate) fn undersized_volumes(
     claims.filter(move |(_, claim)| claim.capacity > 0 && claim.capacity < desired)
 }
 
-/// Returns the claim to expand next, by its ordinal. A dry run checks whether this one can be
-/// expanded ([`crate::Rejections::expansion`]).
+/// Returns the claim whose requested size has to change next, with its ordinal. A dry run checks
+/// whether the API server allows that (see [`crate::Rejections::expansion`]).
 pub fn next_to_expand(observed: &ObservedCluster) -> Option<(Ordinal, &Claim)> {
     let first = undersized_volumes(observed).next();
     let desired = desired_bytes(&observed.cluster);
@@ -83,21 +93,22 @@ pub fn next_to_expand(observed: &ObservedCluster) -> Option<(Ordinal, &Claim)> {
     first.filter(|(_, claim)| claim.requested < desired || has_former_size(observed, claim))
 }
 
-/// Returns whether a claim has the size of an earlier spec. One that a user has expanded or
-/// prepared keeps its size.
+/// Returns whether a claim has the size that an earlier spec has requested. A claim that a user has
+/// expanded or prepared does not count, and keeps its size.
 fn has_former_size(observed: &ObservedCluster, claim: &Claim) -> bool {
     claim.recorded_size == Some(claim.requested)
         && claim.requested != desired_bytes(&observed.cluster)
 }
 
-/// Returns whether a claim has to record that its size follows the spec. Only the StatefulSet shows
-/// that the spec has changed, until it is recreated.
+/// Returns whether an annotation of a claim has to record that its size came from the spec. Without
+/// that record, only the StatefulSet shows that the spec has changed, and only until it is
+/// recreated.
 pub(crate) fn needs_size_record(observed: &ObservedCluster, claim: &Claim) -> bool {
     let desired = desired_bytes(&observed.cluster);
     let is_affected = |set: &StatefulSetState| {
         let is_reduced = set.storage > desired && claim.requested > desired;
         let is_unbound = claim.capacity == 0 && claim.requested == set.storage;
-        is_reduced || is_unbound && set.storage != desired
+        is_reduced || (is_unbound && set.storage != desired)
     };
     observed.set.as_ref().is_some_and(is_affected) && claim.recorded_size != Some(claim.requested)
 }
@@ -110,8 +121,8 @@ fn is_oversized(observed: &ObservedCluster, claim: &Claim) -> bool {
     follows_spec && claim.requested > desired && claim.capacity >= desired
 }
 
-/// Returns why the volumes are not replaced with smaller ones: the data would not fit. A member
-/// needs its size again for a snapshot or a defragmentation.
+/// Returns why the volumes are not replaced with smaller ones, if the data would not fit. A member
+/// needs room for its data a second time, for a snapshot or a defragmentation.
 pub(crate) fn too_small_message(observed: &ObservedCluster) -> Option<String> {
     let desired = desired_bytes(&observed.cluster);
     let is_set_reduced = observed
@@ -121,9 +132,12 @@ pub(crate) fn too_small_message(observed: &ObservedCluster) -> Option<String> {
     let is_reduced = claims_in_use(observed).any(|(_, claim)| {
         claim.capacity > desired && (is_set_reduced || is_oversized(observed, claim))
     });
+    if !is_reduced {
+        return None;
+    }
+
     let mut sizes = observed.maintenance.database_sizes.iter();
-    let (ordinal, _) =
-        sizes.find(|(_, size)| is_reduced && 2 * size.total + LOG_RESERVE_BYTES > desired)?;
+    let (ordinal, _) = sizes.find(|(_, size)| 2 * size.total + LOG_RESERVE_BYTES > desired)?;
     Some(format!(
         "volumes of {} are too small for {}, which needs twice the size of its data and 256Mi: raise `storage.size`",
         observed.cluster.spec.storage.size,
@@ -131,11 +145,13 @@ pub(crate) fn too_small_message(observed: &ObservedCluster) -> Option<String> {
     ))
 }
 
-/// Returns whether a claim is known to have no data that a member needs.
+/// Returns whether a claim is known to have no data that a member needs. Such a claim may be
+/// deleted without a quorum.
 pub(crate) fn has_no_data(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let Some(claim) = observed.claims.get(&ordinal) else {
         return false;
     };
+
     let is_new = !observed.record.is_bootstrapped() && observed.members.is_none();
     let is_empty = match observed.pods.get(&ordinal) {
         None => claim.capacity == 0 || awaits_initial_data(observed, claim),
@@ -148,12 +164,13 @@ pub(crate) fn has_no_data(observed: &ObservedCluster, ordinal: Ordinal) -> bool 
                 let has_no_member =
                     observed.members.is_some() && observed.member(ordinal).is_none();
                 let is_free = (is_new || has_no_member) && is_unused(observed, claim);
-                claim.capacity == 0 || cannot_mount && is_free
+                claim.capacity == 0 || (cannot_mount && is_free)
             }
             VolumeContent::Copied(_) => false,
             VolumeContent::Blank(_) | VolumeContent::Member(_) => is_new && !pod.has_data(),
         },
     };
+
     is_empty && !claim.has_source
 }
 
@@ -166,7 +183,7 @@ fn is_unused(observed: &ObservedCluster, claim: &Claim) -> bool {
 }
 
 /// Returns whether the operator has created a claim for the initial data, and the next Job would
-/// write it from the start.
+/// write that data from the start anyway.
 fn awaits_initial_data(observed: &ObservedCluster, claim: &Claim) -> bool {
     let starts_again = match observed.restoration {
         Some(RestoreProgress::Ready(_)) => true,
@@ -193,8 +210,9 @@ pub(crate) fn outdated_empty_claims(
     })
 }
 
-/// Returns whether new claims would have the class of the spec. `is_recorded` is whether an earlier
-/// spec has named `class`.
+/// Returns whether a claim, or a claim template, with this `class` matches the spec. `is_recorded`
+/// is whether an earlier spec has named that class. If the spec names no class, only such a class
+/// is outdated.
 pub(crate) fn matches_class(
     observed: &ObservedCluster,
     class: Option<&String>,
@@ -222,8 +240,8 @@ fn is_of_class(observed: &ObservedCluster, class: Option<&String>) -> bool {
     desired.is_none() || class == desired
 }
 
-/// Returns a message about a volume whose actual class differs from the requested one. It is not
-/// replaced, since the next one would have the same class.
+/// Returns a message about a volume whose actual class differs from the requested one. Such a
+/// volume is not replaced, because the next one would get the same class.
 pub(crate) fn changed_class_message(observed: &ObservedCluster) -> Option<String> {
     let desired = observed.cluster.spec.storage.class_name.as_ref()?;
     let matching =

@@ -1,12 +1,13 @@
 //! Decides what a reconcile pass writes in addition to its step: the objects of the cluster, its
-//! certificates, and the annotations of its claims.
+//! certificates, and the annotations of its claims. The operator calls [`writes`] after it has
+//! observed the cluster, and carries out the result.
 //!
 //! ```text
 //! ObservedCluster, ObservedObjects ─► proposed writes ─► rules ─► Vec<Write>
 //! ```
 //!
-//! As for steps, the [rules](WRITE_RULES) are independent of what proposes a write, and reject all
-//! that could disconnect members or mix the data of two clusters.
+//! As with steps, the [rules](WRITE_RULES) are independent of the code that proposes a write. They
+//! reject every write that could disconnect members or mix the data of two clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,8 @@ use crate::rollout::{TemplateSource, template_source};
 use crate::volumes::next_to_expand;
 use crate::{ClusterObject, ConflictCause, ObservedCluster, Ordinal};
 
-/// One write. Each is independent of the others: if one is rejected, the next ones follow.
+/// One write. Each is independent of the others: if the API server rejects one, the next ones are
+/// still carried out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
     CreateCa {
@@ -43,10 +45,11 @@ pub enum Write {
         peer: bool,
         phase: RotationPhase,
     },
-    /// Write this for the other issuer, while the issuer of the certificates is being changed.
+    /// Carry out the inner write for the other issuer, while the issuer of the certificates is
+    /// being changed.
     ForOtherIssuer(Box<Self>),
-    /// Store the CAs of both issuers, which members, the operator and clients trust during such a
-    /// change.
+    /// Store the CAs of both issuers, which members, the operator and clients trust while the
+    /// issuer is being changed.
     StoreTrust,
     /// Copy the client certificate for applications from the Secret of its issuer.
     CopyClientCertificate,
@@ -73,7 +76,7 @@ pub enum Write {
     /// Check with a dry run whether a claim can be expanded. Nothing is stored.
     CheckExpansion {
         ordinal: Ordinal,
-        /// Its UID.
+        /// The claim's UID.
         claim: String,
     },
     /// Revert changes that another client made to the StatefulSet's pod template.
@@ -115,9 +118,10 @@ pub struct ObservedObjects {
     /// The CAs of the other issuer that exist, if the operator issues its certificates; `true` is
     /// the peer CA.
     pub other_cas: BTreeSet<bool>,
-    /// Whether the CAs of both issuers are known, and have to be stored.
+    /// Whether the CAs of both issuers are known, and still have to be stored.
     pub lacks_trust: bool,
-    /// Whether applications need another client certificate than the current one, and it exists.
+    /// Whether applications need another client certificate than the current one, and that
+    /// certificate exists already.
     pub lacks_client_certificate: bool,
     /// Names of Secrets whose certificate is correct and need not be renewed yet.
     pub current_certificates: BTreeSet<String>,
@@ -127,8 +131,8 @@ pub struct ObservedObjects {
     pub may_have_obsolete: bool,
     /// The metadata of the claims, by ordinal.
     pub claim_metadata: BTreeMap<Ordinal, ObjectMeta>,
-    /// The metadata of the Secrets that the operator has created; none unless their owners or
-    /// `extraMetadata` may be outdated.
+    /// The metadata of the Secrets that the operator has created. The list is empty unless their
+    /// owners or their `extraMetadata` may be outdated.
     pub secret_metadata: Vec<ObjectMeta>,
     /// Whether the StatefulSet is known to be as the operator has written it.
     pub is_template_verified: bool,
@@ -195,6 +199,7 @@ pub fn maintained_objects(observed: &ObservedCluster, runbooks: &str) -> Vec<Val
     objects
 }
 
+/// Returns the requests to cert-manager that are missing or outdated.
 fn certificate_requests(cluster: &ClusterObject, objects: &ObservedObjects) -> Vec<Write> {
     let requests = certificate_objects(cluster).into_iter();
     let outdated = requests.filter(|object| objects.is_outdated(object));
@@ -207,24 +212,30 @@ fn propose_certificates(observed: &ObservedCluster, objects: &ObservedObjects) -
     if !issues_certificates(&cluster.spec) {
         return writes;
     }
-    // Until the bootstrap the issuer changes without phases. cert-manager would replace the
-    // certificates that the operator issues.
+
+    // Until the bootstrap, the issuer changes without phases. If the spec has requested
+    // cert-manager before, cert-manager would replace the certificates that the operator issues.
     if objects.may_have_obsolete && !observed.record.is_bootstrapped() {
         let competing = competing_certificate_objects(cluster).into_iter();
         writes.extend(competing.map(Write::Delete));
     }
+
     let missing = [false, true]
         .into_iter()
         .filter(|peer| !objects.has_ca(*peer));
     writes.extend(missing.map(|peer| Write::CreateCa { peer }));
     writes.extend(outdated_certificates(observed, objects).map(Write::IssueCertificate));
-    // Members trust the CAs of both issuers until they have moved to the next one.
-    let rotates = cluster.issuer_change.phase.is_none();
-    writes.extend(objects.cas.iter().filter(|_| rotates).filter_map(|ca| {
-        let phase = ca_rotation::next(&ca.state, &ca.unconfirmed)?;
-        let peer = ca.peer;
-        Some(Write::RotateCa { peer, phase })
-    }));
+
+    // No CA is rotated while the issuer changes. Members trust the CAs of both issuers until they
+    // have moved to the next one.
+    if cluster.issuer_change.phase.is_none() {
+        for ca in &objects.cas {
+            if let Some(phase) = ca_rotation::next(&ca.state, &ca.unconfirmed) {
+                let peer = ca.peer;
+                writes.push(Write::RotateCa { peer, phase });
+            }
+        }
+    }
     writes
 }
 
@@ -234,12 +245,13 @@ fn propose_issuer_change(observed: &ObservedCluster, objects: &ObservedObjects) 
     if let Some(other) = observed.cluster.with_other_issuer() {
         if observed.cluster.issuer_change.phase.is_none() && issues_certificates(&other.spec) {
             // The user may have requested cert-manager before. Until a change starts, the next
-            // issuer keeps its number.
+            // issuer keeps its number, so cert-manager would fill the same Secrets.
             let competing = competing_certificate_objects(&other).into_iter();
             writes.extend(competing.map(Write::Delete));
         }
         if observed.cluster.issuer_change.is_other_unused() {
-            // Clients mount the Secret of the first issuer, so that one remains.
+            // Clients mount the Secret of the first issuer, so its `Certificate` is not deleted.
+            // Marking that issuer as the former one leaves it out of the list.
             let mut unused = other;
             unused.issuer_change.is_former = unused.issuer_change.number == 0;
             writes.extend(certificate_objects(&unused).into_iter().map(Write::Delete));
@@ -248,9 +260,13 @@ fn propose_issuer_change(observed: &ObservedCluster, objects: &ObservedObjects) 
             writes.extend(writes_for_other.map(|write| Write::ForOtherIssuer(Box::new(write))));
         }
     }
-    writes.extend(objects.lacks_trust.then_some(Write::StoreTrust));
-    let lacks_client_certificate = objects.lacks_client_certificate;
-    writes.extend(lacks_client_certificate.then_some(Write::CopyClientCertificate));
+
+    if objects.lacks_trust {
+        writes.push(Write::StoreTrust);
+    }
+    if objects.lacks_client_certificate {
+        writes.push(Write::CopyClientCertificate);
+    }
     writes
 }
 
@@ -268,8 +284,8 @@ fn other_issuer_writes(other: &ClusterObject, objects: &ObservedObjects) -> Vec<
     writes
 }
 
-/// Returns the certificates to issue, the operator's own first: it is valid for a day only, and
-/// without it the operator cannot reach any member.
+/// Returns the certificates to issue. The operator's own certificate comes first: it is valid for a
+/// day only, and without it the operator cannot reach any member.
 fn outdated_certificates(
     observed: &ObservedCluster,
     objects: &ObservedObjects,
@@ -281,6 +297,7 @@ fn outdated_certificates(
     all.into_iter()
 }
 
+/// Returns the writes for everything other than certificates.
 fn propose_objects(
     observed: &ObservedCluster,
     objects: &ObservedObjects,
@@ -288,15 +305,19 @@ fn propose_objects(
 ) -> Vec<Write> {
     let cluster = &observed.cluster;
     let mut writes = Vec::new();
+
     if objects.may_have_obsolete {
         writes.extend(obsolete_objects(cluster).into_iter().map(Write::Delete));
     }
     let is_outdated = |object: &Value| objects.is_outdated(object);
     let desired = desired_objects(observed).into_iter().filter(is_outdated);
     writes.extend(desired.map(Write::Apply));
-    if let Some(secret) = token_secret(cluster).filter(|_| objects.lacks_token_key) {
+    if objects.lacks_token_key
+        && let Some(secret) = token_secret(cluster)
+    {
         writes.push(Write::CreateTokenKey { secret });
     }
+
     let patches = claim_owner_patches(observed).into_iter();
     let patches = patches.chain(claim_annotation_patches(observed));
     writes.extend(patches.map(|(ordinal, patch)| Write::PatchClaim { ordinal, patch }));
@@ -306,6 +327,7 @@ fn propose_objects(
         let patch = owner_patch(cluster, metadata)?;
         Some(Write::PatchSecret { secret, patch })
     }));
+
     let monitoring = monitoring_objects(cluster, runbooks).into_iter();
     writes.extend(monitoring.filter(is_outdated).map(Write::ApplyIfKnown));
     if !objects.is_template_verified {
@@ -337,8 +359,9 @@ fn propose_extra_metadata(observed: &ObservedCluster, objects: &ObservedObjects)
     claims.chain(secrets).collect()
 }
 
-/// Members would reject each other after their certificates have expired, so these are renewed
-/// during a pause, too. Such a cluster gets no new CA.
+/// Returns whether a write is allowed with regard to a pause. Members would reject each other after
+/// their certificates have expired, so certificates are renewed during a pause, too. But a paused
+/// cluster gets no new CA.
 fn respects_pause(observed: &ObservedCluster, objects: &ObservedObjects, write: &Write) -> bool {
     let has_cas = objects.has_ca(false) && objects.has_ca(true);
     match write {
@@ -362,7 +385,8 @@ pub fn needs_certificates(observed: &ObservedCluster) -> bool {
     observed.record.is_bootstrapped() || are_names_free
 }
 
-/// The certificates of running members are renewed even if the StatefulSet is blocked.
+/// Returns whether a write is allowed with regard to conflicts. The certificates of running members
+/// are renewed even if the StatefulSet is blocked.
 fn waits_for_conflicts(observed: &ObservedCluster, _: &ObservedObjects, write: &Write) -> bool {
     match write {
         Write::CreateCa { .. }
@@ -383,8 +407,9 @@ fn waits_for_conflicts(observed: &ObservedCluster, _: &ObservedObjects, write: &
     }
 }
 
-/// Members are checked, but clients are not: they would be locked out if the certificates of a
-/// phase were not stored before the next one starts.
+/// Returns whether a CA may enter its next phase. The operator checks the members, but not the
+/// clients. They would be locked out if the certificates of a phase were not stored before the next
+/// phase starts.
 fn rotates_confirmed_phase(
     observed: &ObservedCluster,
     objects: &ObservedObjects,

@@ -1,4 +1,6 @@
-//! Jobs that work with backups. `backup/job.rs` derives their state and decides about them.
+//! The observed state of the operator's Jobs, which write, copy, restore and delete backups.
+//! `backup/job/state.rs` derives it from Kubernetes' objects, and `backup/job.rs` decides when a
+//! Job is stopped or replaced.
 
 use std::collections::BTreeMap;
 
@@ -9,24 +11,27 @@ use serde::{Deserialize, Serialize};
 pub struct BackupJob {
     pub name: String,
     pub uid: String,
-    /// Unix time.
+    /// The Unix time of the Job's creation.
     pub created: i64,
+    /// What the Job was created from.
     pub inputs: JobInputs,
-    /// Whether it is being deleted. Nothing else is known about it then.
+    /// Whether the Job is being deleted. The fields below are not filled in then.
     pub is_terminating: bool,
-    /// Its result, if its work has ended: an error has the cause.
+    /// The result of the Job; `None` until its work has ended. An error has the cause.
     pub result: Option<Result<(), String>>,
-    /// Results of its terminated containers by name, from the newest pod that has one.
+    /// The results of the terminated containers, by name. They come from the newest pod that has
+    /// any.
     pub container_results: BTreeMap<String, ContainerResult>,
     /// Whether a container runs, or the next one is about to start.
     pub is_working: bool,
-    /// Whether its container is ready, for a Job that runs continuously.
+    /// Whether the Job's container is ready. This matters for a Job that runs continuously.
     pub is_ready: bool,
-    /// Whether its pod is on a node that is down, or is being deleted and has no successor yet.
+    /// Whether the Job's pod is on a node that is down, or is being deleted and has no successor
+    /// yet.
     pub has_lost_pod: bool,
-    /// A pod that only a sidecar keeps running.
+    /// The name of a pod whose work has ended, and that only a sidecar keeps running.
     pub lingering_pod: Option<String>,
-    /// What prevents it from starting, if known, and what the user can do.
+    /// What prevents the Job from starting, if that is known, and what the user can do.
     pub pending_reason: Option<String>,
 }
 
@@ -34,11 +39,12 @@ pub struct BackupJob {
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub struct ContainerResult {
     pub succeeded: bool,
-    /// Its termination message.
+    /// The container's termination message.
     pub message: String,
 }
 
-/// Identifies the specs from which a Job is created.
+/// Identifies the specs from which a Job is created. The operator compares the inputs of a Job with
+/// the current ones to find out whether the Job is outdated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JobInputs {
     /// Hash of the cluster's settings for pods; `None` if unknown.

@@ -1,10 +1,12 @@
-//! State that maintenance needs: the time, alarms, database sizes and earlier maintenance.
+//! The part of the observation that maintenance needs: the time, the alarms, the sizes of the
+//! databases, and when the cluster was last compacted and defragmented. This module also defines
+//! when members count as stable, which most maintenance waits for.
 
 use std::collections::BTreeMap;
 
 use crate::{Health, Member, ObservedCluster, Ordinal};
 
-/// The members' default for the size of a request.
+/// The members' default for the maximum size of a request.
 const MAX_REQUEST_BYTES: i64 = 1536 << 10;
 
 /// Input of the maintenance decisions. Times are Unix times.
@@ -18,8 +20,8 @@ pub struct MaintenanceState {
     pub revision: i64,
     /// Database sizes of the reachable members.
     pub database_sizes: BTreeMap<Ordinal, DatabaseSize>,
-    /// It is requested only for `defragment.reclaimablePercent`. Members of earlier versions do not
-    /// report it.
+    /// The disk usage of each member. The operator requests it only if the spec has
+    /// `defragment.reclaimablePercent`. Members of earlier versions do not report it.
     pub disk_usage: BTreeMap<Ordinal, DiskUsage>,
     /// Memory in bytes that each reachable member needs for its current data and clients. Members
     /// of earlier versions do not report it.
@@ -35,12 +37,13 @@ pub struct MaintenanceState {
     pub defragmented: BTreeMap<Ordinal, i64>,
     /// The operator's last compaction.
     pub compacted: Option<RevisionAt>,
-    /// Sampled revisions, oldest first (`members::history_retention::revisions_to_record`).
+    /// Samples of the cluster's revision, the oldest first. See
+    /// `members::history_retention::revisions_to_record`.
     pub revisions: Vec<RevisionAt>,
 }
 
-/// A revision with the time at which it was the newest, or at which the cluster was compacted to
-/// it.
+/// A revision with a time. For a sample, that is the time at which the revision was the newest. For
+/// a compaction, it is the time at which the cluster was compacted to the revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RevisionAt {
     pub revision: i64,
@@ -61,7 +64,7 @@ pub struct DiskUsage {
 pub struct DatabaseSize {
     /// Allocated size. The quota applies to it.
     pub total: i64,
-    /// Size without the history that a compaction removes.
+    /// Size without the old revisions that a compaction removes.
     pub in_use: i64,
     /// Size at which the member rejects writes; `None` without a quota.
     pub quota: Option<i64>,
@@ -84,23 +87,23 @@ impl DatabaseSize {
 }
 
 impl ObservedCluster {
-    /// Returns the seconds that count for a deadline which has started at this time. While the API
-    /// server is away, Kubernetes can neither act nor report, so each deadline starts again when it
-    /// returns.
+    /// Returns how many seconds of a deadline have passed that started at `time`. While the API
+    /// server is away, Kubernetes can neither act nor report, so each deadline starts again when
+    /// the API server returns.
     pub(crate) fn seconds_since(&self, time: i64) -> i64 {
         self.maintenance.now - time.max(self.maintenance.observed_since)
     }
 
-    /// Returns whether every member is a voter, up to date and recorded in the status, and has a
-    /// stable pod. Steps that can wait are taken only then. Their results are recorded in the
-    /// status as well.
+    /// Returns whether every member is a voter, is up to date, is recorded in the status, and has a
+    /// stable pod. Steps that can wait are taken only then. The results of such steps are recorded
+    /// in the status as well.
     pub(crate) fn is_stable(&self) -> bool {
         let members = self.members.as_ref();
         members.is_some_and(|members| members.iter().all(|member| self.is_member_stable(member)))
     }
 
-    /// Returns whether this holds for all members but one, so that a step for that one can only
-    /// help.
+    /// Returns whether all members except the one with this ordinal are stable in the sense of
+    /// [`Self::is_stable`]. A step for that member can then only help.
     pub(crate) fn is_stable_except(&self, ordinal: Ordinal) -> bool {
         let are_others_stable = |members: &Vec<Member>| {
             let mut peers = members.iter().filter(|member| member.ordinal != ordinal);

@@ -1,4 +1,7 @@
-//! The nodes of Kubernetes, as the members of one cluster see them.
+//! The part of the observation that describes the nodes of Kubernetes, as far as they matter to the
+//! members of one cluster, and the methods that tell where a member's pod and volume are. Nodes are
+//! observed only if the operator may read them. A *hand-made* volume is one that an administrator
+//! has created in advance, and not a provisioner.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +20,8 @@ pub struct Nodes {
     /// Name of the only node that can mount the backup of an in-place restore, if that is on a
     /// local volume.
     pub of_backup: Option<String>,
-    /// For each storage class with hand-made local volumes, those that a new claim could get. They
-    /// are observed only if a member has a hand-made volume.
+    /// The free volumes that a new claim could get, for each storage class with hand-made local
+    /// volumes. They are observed only if a member has a hand-made volume.
     pub free_volumes: BTreeMap<String, Vec<FreeVolume>>,
 }
 
@@ -26,42 +29,45 @@ pub struct Nodes {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FreeVolume {
     pub node: String,
-    /// Its size in bytes.
+    /// The size of the volume in bytes.
     pub capacity: i64,
-    /// Namespace and name of the only claim that can get it, such as `shop/data-orders-0`.
+    /// Namespace and name of the only claim that can get the volume, such as `shop/data-orders-0`.
     pub reserved_for: Option<String>,
 }
 
+/// One node, as it appears to the next pod of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Node {
     pub zone: Option<String>,
-    /// Whether it matches the node selector and the required node affinity of the members.
+    /// Whether the node matches the node selector and the required node affinity of the members.
     pub is_selected: bool,
-    /// Whether it is cordoned, or has another taint that the members do not tolerate.
+    /// Whether the node is cordoned, or has another taint that the members do not tolerate.
     pub is_cordoned: bool,
-    /// Whether it has the taint with which a user confirms that it is shut down.
+    /// Whether the node has the taint with which a user confirms that it is shut down.
     pub is_out_of_service: bool,
-    /// Whether the operator cannot tell if the scheduler would accept a member here. The other
-    /// fields assume that it would, so no member leaves such a node for that reason. No volume is
-    /// given up in the hope of moving there, either.
+    /// Whether the operator cannot tell if the scheduler would accept a member on this node. The
+    /// other fields then assume that it would, so no member leaves the node because of the doubt.
+    /// But no volume is given up in the hope of moving to such a node, either.
     pub is_uncertain: bool,
-    /// Whether an annotation forbids autoscalers to remove it.
+    /// Whether an annotation forbids autoscalers to remove the node.
     pub is_kept: bool,
-    /// Unix time.
+    /// The Unix time since which the node is not ready; `None` while it is ready.
     pub not_ready_since: Option<i64>,
-    /// Unix time.
+    /// The Unix time since which the node is ready; `None` while it is not.
     pub ready_since: Option<i64>,
 }
 
 impl Node {
-    /// Returns whether a new pod of a member could run here, if there were no others.
+    /// Returns whether a new pod of a member could run on this node, leaving aside the pods of the
+    /// other members.
     pub fn accepts_pods(&self) -> bool {
         self.is_selected && !self.is_cordoned && self.not_ready_since.is_none()
     }
 }
 
-/// Returns whether Kubernetes has marked a pod as not ready because its node is not. The kubelet
-/// would also have changed `ContainersReady`, or named a readiness gate.
+/// Returns whether Kubernetes has marked a pod as not ready because its node is not ready. If the
+/// kubelet had marked the pod, it would also have changed `ContainersReady`, or named a readiness
+/// gate.
 pub fn is_node_down(pod: &Pod) -> bool {
     let condition = |type_: &str| {
         let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
@@ -94,7 +100,8 @@ impl ObservedCluster {
             .or_else(|| self.node_of_volume(ordinal))
     }
 
-    /// Returns the zone of that node. Since Kubernetes 1.35 the pod has it, too.
+    /// Returns the zone of the node that [`Self::node_of`] names. If the node has none or is
+    /// unknown, the pod's zone is used, which pods have since Kubernetes 1.35.
     pub fn zone_of(&self, ordinal: Ordinal) -> Option<&str> {
         let of_node = self
             .node_of(ordinal)
@@ -108,8 +115,8 @@ impl ObservedCluster {
         self.nodes.is_some() && name.is_some_and(|name| self.node(name).is_none())
     }
 
-    /// Returns whether Kubernetes has also deleted the pod there, which it does when the kubelet
-    /// has not registered again.
+    /// Returns whether the volume of an ordinal was on a deleted node, and Kubernetes has also
+    /// deleted the pod there. It does that when the node's kubelet has not registered again.
     pub(crate) fn is_volume_lost_with_node(&self, ordinal: Ordinal) -> bool {
         self.is_volume_gone(ordinal) && self.node_of_pod(ordinal).is_none()
     }

@@ -1,4 +1,6 @@
-//! The source and the progress of a restore or migration.
+//! The part of the observation that describes the source and the progress of a restore or a
+//! migration. The operator derives it from the backup and from the Jobs that do the work.
+//! `stage/restore.rs` acts on it for a new cluster, and `task/restore.rs` for a running one.
 
 use metastore_crd::{Destination, RecoveryTarget};
 
@@ -26,9 +28,9 @@ pub enum RestoreProgress {
 /// Progress of an in-place restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InPlaceRestore {
-    /// The test that restores the backup and discards the result.
+    /// Progress of the Job that tests the backup: it restores the backup and discards the result.
     pub trial: RestoreProgress,
-    /// The restore next to the first member's data.
+    /// Progress of the Job that restores the backup next to the first member's data.
     pub restoration: RestoreProgress,
 }
 
@@ -43,15 +45,16 @@ impl InPlaceRestore {
     }
 }
 
+/// The file of a backup that is to be restored or copied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupFile {
-    /// Its location; `path` includes the file name, unless there is a `search`.
+    /// The location of the file. Its `path` includes the file name, unless there is a `search`.
     pub file: Destination,
     /// What to search for in the directory `file`, if the file is not known yet.
     pub search: Option<BackupSearch>,
-    /// Its SHA-256 in hexadecimal, if known.
+    /// The SHA-256 of the file in hexadecimal, if known.
     pub sha256: Option<String>,
-    /// Recovery target in the change archive, if that is to be used.
+    /// How far the change archive is replayed; `None` if the archive is not used.
     pub until: Option<RecoveryTarget>,
 }
 
@@ -60,14 +63,14 @@ pub struct BackupFile {
 pub struct BackupSearch {
     /// Namespace and name of the cluster that was backed up, separated by a slash.
     pub origin: String,
-    /// Time after which backups are ignored.
+    /// The Unix time after which backups are ignored.
     pub before: Option<i64>,
 }
 
-/// The pod that replicates the source.
+/// The pod of a migration, which replicates the source cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MigrationPod {
-    /// Its unique name; `None` while it does not run.
+    /// The pod's unique name; `None` while it does not run.
     pub pod: Option<String>,
     /// Whether the pod was informed that the source's clients are stopped.
     pub has_switch_over_annotation: bool,
@@ -77,7 +80,8 @@ pub struct MigrationPod {
 /// Report of a migration pod.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MigrationReport {
-    /// None of those below: the initial copy is not complete, or the migration is finished.
+    /// The pod reports none of the states below: the initial copy is not complete, or the migration
+    /// is finished.
     #[default]
     Other,
     /// All changes up to this revision are replicated.

@@ -1,4 +1,6 @@
-//! The task that a user requests.
+//! The part of the observation that describes the active task, and the kinds of tasks with their
+//! priorities. The operator selects the task to run by these priorities, and `task.rs` decides its
+//! steps.
 
 use metastore_crd::{
     Compact, DefragmentMembers, DetachCopy, MetaStoreTaskSpec, MoveLeader, RecoverQuorum,
@@ -10,17 +12,17 @@ use serde::Deserialize;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Task {
     pub spec: MetaStoreTaskSpec,
-    /// Unix time.
+    /// The Unix time of the task's creation.
     pub created: i64,
-    /// Unix time.
+    /// The Unix time at which the task started; `None` until then.
     pub started_at: Option<i64>,
-    /// ID of the member that it changes.
+    /// ID of the member that the task replaces.
     pub member: Option<u64>,
     /// UID of the pod whose node is shut down according to the task.
     pub fenced: Option<String>,
-    /// Revision that it compacts to.
+    /// The revision to which the task compacts.
     pub revision: Option<i64>,
-    /// Revision that the survivor of a recovery has reported before it.
+    /// The revision that the survivor of a recovery has reported before the recovery.
     pub survivor_revision: Option<i64>,
 }
 
@@ -58,8 +60,8 @@ pub enum TaskKind<'a> {
     Unsupported,
 }
 
-/// The order in which tasks run: a task that waits for a quorum or a member must not block one that
-/// restores it. Tasks with the same priority run in order of their age.
+/// The order in which tasks run. A task that waits for a quorum or a member must not block a task
+/// that brings them back. Tasks with the same priority run in order of their age.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TaskPriority {
     /// The task rescues the cluster. It neither waits for stable members nor times out.
@@ -70,7 +72,7 @@ pub enum TaskPriority {
 
 impl<'a> TaskKind<'a> {
     pub fn of(spec: &'a MetaStoreTaskSpec) -> Self {
-        // Without `..`, so that a new field does not compile until it has a kind.
+        // The pattern has no `..`, so that a new field does not compile until it has a kind.
         let MetaStoreTaskSpec {
             cluster_name: _,
             ttl_seconds_after_finished: _,
@@ -82,6 +84,7 @@ impl<'a> TaskKind<'a> {
             move_leader,
             replace_member,
         } = spec;
+
         let kinds = [
             recover_quorum.as_ref().map(Self::RecoverQuorum),
             restore.as_ref().map(Self::Restore),
@@ -142,8 +145,8 @@ impl<'a> TaskKind<'a> {
     }
 }
 
-/// The kinds of tasks that destroy data or members, so that their runs must stay recorded. The
-/// history names a kind by its field in the spec, and so does this type.
+/// The kinds of tasks that destroy data or members, so that their runs must stay recorded. The task
+/// history names a kind by its field in the spec, and this type is deserialized from those names.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum DestructiveKind {

@@ -1,5 +1,7 @@
-//! Which of TLS and plaintext the members use. `certificates/tls_rollout.rs` describes how TLS is
-//! enabled.
+//! The part of the observation that says whether the members use TLS, plaintext or both. They use
+//! both while TLS is being enabled in a running cluster, which `certificates/tls_rollout.rs`
+//! describes. The operator derives the progress from the flags in the pod template and from the
+//! members' peer URLs.
 
 use metastore_crd::MetaStoreClusterSpec;
 
@@ -20,12 +22,12 @@ pub enum TlsRollout {
 /// How the other members connect to a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PeerScheme {
-    /// With TLS.
+    /// They connect with TLS.
     #[default]
     Https,
-    /// With plaintext. The operator has verified that the member accepts TLS as well.
+    /// They connect with plaintext. The operator has verified that the member accepts TLS as well.
     HttpAcceptsTls,
-    /// With plaintext.
+    /// They connect with plaintext.
     Http,
 }
 
@@ -41,7 +43,8 @@ pub enum AcceptedSchemes {
 }
 
 impl AcceptedSchemes {
-    /// Reads this from a member's flags; `None` if the flags are not those of a member.
+    /// Reads the accepted schemes from a member's flags; `None` if the flags are not those of a
+    /// member.
     pub fn read<'a>(flags: impl IntoIterator<Item = &'a str>) -> Option<Self> {
         let mut flags = flags.into_iter();
         let urls = flags.find_map(|flag| flag.strip_prefix("--listen-peer-urls="))?;
@@ -55,22 +58,26 @@ impl AcceptedSchemes {
 }
 
 impl TlsRollout {
-    /// Returns the progress according to the pod template. `was_secure` is whether all peer URLs
-    /// were `https` before.
+    /// Returns the progress according to the schemes that the pod `template` accepts. `was_secure`
+    /// is whether all peer URLs were `https` before.
     pub fn of(
         spec: &MetaStoreClusterSpec,
         template: Option<AcceptedSchemes>,
         was_secure: bool,
     ) -> Self {
-        match template.filter(|_| spec.tls.enabled) {
+        if !spec.tls.enabled {
+            return Self::Complete;
+        }
+        match template {
             Some(AcceptedSchemes::Http) => Self::WaitingForCertificates,
             Some(AcceptedSchemes::Both) if !was_secure => Self::InProgress,
             _ => Self::Complete,
         }
     }
 
-    /// Returns the next state. `members` is `None` without a quorum. A cluster that is not
-    /// bootstrapped yet has no clients that TLS could disconnect, so it starts with TLS.
+    /// Returns the progress after the certificates and the members have been observed. `members` is
+    /// `None` without a quorum. A cluster that is not bootstrapped yet has no clients that TLS
+    /// could disconnect, so it starts with TLS.
     pub fn next(
         self,
         is_bootstrapped: bool,

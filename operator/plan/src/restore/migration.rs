@@ -1,6 +1,9 @@
-//! Migration of another cluster's data into a new cluster (`bootstrap.migrate`) while the source
-//! remains in use. A pod replicates the source into the first member's volume until a user declares
-//! that the source's clients are stopped. After that the new cluster starts as after a restore.
+//! The condition message for the migration of another cluster's data into a new cluster
+//! (`bootstrap.migrate`). The steps are proposed in `stage/restore.rs`.
+//!
+//! The source remains in use during a migration. A pod replicates it into the first member's volume
+//! until a user declares that the source's clients are stopped. After that the new cluster starts
+//! as it does after a restore.
 
 use crate::user_annotations::FINISH_MIGRATION;
 use crate::{MigrationReport, ObservedCluster, RestoreProgress};
@@ -11,6 +14,7 @@ pub(crate) fn migration_message(observed: &ObservedCluster) -> Option<String> {
     let Some(RestoreProgress::Migrating(migration)) = &observed.restoration else {
         return None;
     };
+
     let name = &observed.cluster.name;
     let is_switch_over_requested = observed.cluster.switch_over;
     Some(match migration.report {

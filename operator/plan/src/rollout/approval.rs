@@ -1,7 +1,9 @@
-//! The approval of a supervised change: the value of
-//! [`APPROVE_ROLLOUT`](crate::user_annotations::APPROVE_ROLLOUT). Each value is valid for one
-//! change. It may stay in a manifest, and the spec may return to an earlier state, so the status
-//! records the used values.
+//! Computes the value with which a user approves the last step of a supervised rollout. The user
+//! writes it into the annotation [`APPROVE_ROLLOUT`](crate::user_annotations::APPROVE_ROLLOUT).
+//!
+//! Each value is valid for one change only. A value may stay in a manifest, and the spec may return
+//! to an earlier state and thus to an earlier template. So the status records the values that were
+//! used.
 
 use metastore_crd::RolloutStatus;
 
@@ -9,10 +11,11 @@ use crate::ObservedCluster;
 
 /// Maximum number of recorded values. The oldest are removed first.
 const MAX_USED: usize = 32;
-/// Longest value that can be an approval.
+/// Maximum length of a value that can be an approval.
 const MAX_BYTES: usize = 16;
 
-/// Returns the value that approves the next change to this template.
+/// Returns the value that approves the next change to this template. It is the start of the
+/// template's hash, followed by a number if that value was used before.
 pub fn approval(rollout: &RolloutStatus, template: &str) -> String {
     let first = short_template_hash(template).to_owned();
     let next = (2..=MAX_USED + 2).map(|number| format!("{first}-{number}"));
@@ -21,17 +24,20 @@ pub fn approval(rollout: &RolloutStatus, template: &str) -> String {
     unused.unwrap_or(first)
 }
 
-/// Returns the values that approve no change any more. The current one is among them unless it is
-/// for a change that has not reached all members yet.
+/// Returns the values that the status records as used, so that they approve no change any more. The
+/// annotation's current value is added, unless it approves a change that has not reached all
+/// members yet.
 pub fn used_approvals(observed: &ObservedCluster) -> Vec<String> {
     let rollout = &observed.record.rollout;
     let mut used = rollout.used_approvals.clone();
+
     let current = observed.set.as_ref().map(|set| &set.template);
     let templates = [current, Some(&observed.template), rollout.wanted.as_ref()];
     let mut pending = templates
         .into_iter()
         .flatten()
         .filter(|template| rollout.template.as_ref() != Some(*template));
+
     let value = observed.cluster.rollout_approval.as_ref();
     let value = value.filter(|value| value.len() <= MAX_BYTES && !used.contains(value));
     if let Some(value) = value

@@ -1,5 +1,6 @@
 //! Problems that prevent a change of the pod template. Each check returns its problem as a message,
-//! or `None`.
+//! or `None`. `rules/preconditions.rs` holds the change back while a check finds a problem, and the
+//! cluster's conditions show the message.
 
 use crate::build::token_secret;
 use crate::{AlarmKind, DatabaseSize, ObservedCluster, PlanInput, object_conflict};
@@ -7,8 +8,8 @@ use crate::{AlarmKind, DatabaseSize, ObservedCluster, PlanInput, object_conflict
 /// The members' default quota in bytes, which is also etcd's.
 const DEFAULT_QUOTA: i64 = 2 << 30;
 
-/// Returns what is wrong with the Secret that contains the key for JWTs. Without it a deleted pod
-/// could not start again.
+/// Returns what is wrong with the Secret that contains the key for JWTs. Without that Secret a
+/// deleted pod could not start again.
 pub(crate) fn missing_key(input: PlanInput<'_>) -> Option<String> {
     let secret = token_secret(&input.observed.cluster)?;
     let mut conflicts = input.conflicts();
@@ -22,26 +23,38 @@ fn desired_quota(observed: &ObservedCluster) -> i64 {
     quota.unwrap_or(DEFAULT_QUOTA)
 }
 
+/// Returns a message if the alarm NOSPACE is active, and the change does not raise the quota.
 pub(crate) fn quota_exceeded(observed: &ObservedCluster) -> Option<String> {
     let sizes = &observed.maintenance.database_sizes;
     let desired = desired_quota(observed);
     let is_increased = |size: &DatabaseSize| size.quota.is_some_and(|quota| quota < desired);
     let increases_quota = !sizes.is_empty() && sizes.values().all(is_increased);
     let is_full = observed.has_alarm(AlarmKind::NoSpace);
-    (is_full && !increases_quota).then(|| {
+
+    if !is_full || increases_quota {
+        return None;
+    }
+    Some(
         "the alarm NOSPACE is active: increase quotaBackendBytes, or free space (compact, defragment) and disarm it"
-            .into()
-    })
+            .into(),
+    )
 }
 
+/// Returns a message if a pod runs another major version than the spec requests, or is more than
+/// one minor version away from it.
 pub(crate) fn unsupported_version_step(observed: &ObservedCluster) -> Option<String> {
+    if !observed.record.is_bootstrapped() {
+        return None;
+    }
+
     let version = &observed.cluster.spec.version;
-    let (major, minor) = major_and_minor(version).filter(|_| observed.record.is_bootstrapped())?;
+    let (major, minor) = major_and_minor(version)?;
     let is_unsupported =
         |(its_major, its_minor): (u32, u32)| its_major != major || its_minor.abs_diff(minor) > 1;
     let mut pods = observed.pods.iter();
     let (ordinal, pod) =
         pods.find(|(_, pod)| major_and_minor(&pod.version).is_some_and(is_unsupported))?;
+
     Some(format!(
         "{} runs {}, and the spec requests {version}: update by one minor version at a time",
         observed.name_of(*ordinal),
@@ -54,8 +67,9 @@ fn major_and_minor(version: &str) -> Option<(u32, u32)> {
     Some((parts.next()?.ok()?, parts.next()?.ok()?))
 }
 
-/// Members that recover from a full store exceed their quota without an alarm. That prevents only a
-/// change that lowers the quota: another one may be the remedy, such as a limit for a prefix.
+/// Returns a message if a member has more data than the requested quota allows. Members that
+/// recover from a full store exceed their quota without an alarm. That prevents only a change that
+/// lowers the quota, because another change may be the remedy, such as a limit for a prefix.
 pub(crate) fn quota_below_data_size(observed: &ObservedCluster) -> Option<String> {
     let quota = desired_quota(observed);
     let has_alarm = observed.has_alarm(AlarmKind::NoSpace);
@@ -63,6 +77,7 @@ pub(crate) fn quota_below_data_size(observed: &ObservedCluster) -> Option<String
     let mut members = observed.maintenance.database_sizes.iter();
     let (ordinal, _) =
         members.find(|(_, size)| size.total >= quota && (has_alarm || is_lowered(size)))?;
+
     // The message omits the database size: it changes with every write, and the status would be
     // written as often.
     Some(format!(

@@ -1,7 +1,9 @@
-//! Restarts that a user requests with `kubectl rollout restart`, which writes the time into an
-//! annotation of the StatefulSet's pod template. The status records the request and the pods that
-//! existed at that time, and these pods count as outdated. So each of them restarts once, even if
-//! the StatefulSet is recreated or the operator crashes in between.
+//! Tracks the restarts that a user requests with `kubectl rollout restart`. That command writes the
+//! time into an annotation of the StatefulSet's pod template.
+//!
+//! The cluster's status records the request and the pods that existed at that time. These pods
+//! count as outdated, so a rollout restarts them. Each of them restarts exactly once, even if the
+//! StatefulSet is recreated or the operator crashes in between.
 
 use metastore_crd::RestartStatus;
 
@@ -10,11 +12,11 @@ use crate::{ClusterObject, ObservedCluster, Pod};
 /// Annotation of the pod template that requests a restart whenever it gets another value. The
 /// template's hash does not include it.
 pub const RESTART_ANNOTATION: &str = "kubectl.kubernetes.io/restartedAt";
-/// Length at which a request is cut. A time is shorter.
+/// Length at which the value of a request is cut. A time is shorter than this.
 const MAX_REQUEST_CHARS: usize = 64;
 
-/// Returns whether a value of [`RESTART_ANNOTATION`] is a request. One from the spec is part of the
-/// template, and is rolled out with it.
+/// Returns whether a value of [`RESTART_ANNOTATION`] requests a restart. A value that comes from
+/// the cluster's spec does not: it is part of the template, and is rolled out with it.
 pub fn is_request(cluster: &ClusterObject, value: &str) -> bool {
     let from_spec = cluster.spec.pod.annotations.get(RESTART_ANNOTATION);
     from_spec.is_none_or(|from_spec| from_spec != value)
@@ -30,11 +32,14 @@ pub fn restart_status(
 ) -> RestartStatus {
     let request = value.filter(|value| is_request(&observed.cluster, value));
     let request = request.map(|value| value.chars().take(MAX_REQUEST_CHARS).collect());
-    // An earlier operator has ignored the annotation, perhaps months ago.
+
+    // If nothing is recorded yet, no pod restarts: an earlier operator has ignored the annotation,
+    // perhaps months ago.
     let Some(recorded) = &observed.record.rollout.restart else {
         let pods = Vec::new();
         return RestartStatus { request, pods };
     };
+
     let new_request = request.filter(|request| recorded.request.as_ref() != Some(request));
     let pending = observed.pods.values().filter(|pod| {
         if new_request.is_some() {

@@ -1,15 +1,18 @@
-//! What each step can cost, and the rule that prevents it. A new step does not compile without a
-//! row, nor a cost without a rule. A rule that reads the fields of a step rejects the steps that it
-//! does not know.
+//! Lists for each step what it can cost if it is taken at the wrong moment, and the safety rule
+//! that prevents that. [`crate::plan`] checks each proposed step against these rules.
+//!
+//! The table fails closed. A new step does not compile without a row, and a cost does not compile
+//! without a rule. A rule that reads the fields of a step rejects the steps that it does not know.
 
 use super::{Rule, guards, safety};
 use crate::Step;
 
-/// What a step can cost at the wrong moment.
+/// What a step can cost if it is taken at the wrong moment. Each cost holds the rule that prevents
+/// it.
 pub(crate) enum Cost {
     /// The cluster stops serving.
     Quorum(Rule),
-    /// Acknowledged writes, or history that clients need, are lost.
+    /// Acknowledged writes, or old revisions that clients need, are lost.
     Data(Rule),
     /// A member or a cluster exists twice, or votes without its log.
     Identity(Rule),
@@ -61,16 +64,26 @@ pub(crate) fn costs(step: &Step) -> &'static [Cost] {
         Step::DisarmAlarm { .. } => &[Data(guards::CONSISTENT_DATA)],
 
         Step::NoOp => &[],
-        Step::AddLearner { .. } => &[], // A learner does not count for the quorum.
-        Step::RevertTemplate { .. } => &[], // All members have run that template.
-        Step::SetHaltedMember { ordinal: None } => &[], // It only lets a member start.
-        Step::CreateIsolationPod { .. } => &[], // A scheduling gate holds the pod back.
-        Step::DeleteIsolationPod { .. } => &[], // It serves no clients, and can be created again.
-        Step::ChangeJob { .. } => &[], // No member uses the result of an unfinished Job.
-        Step::TryRestore { .. } => &[], // The Job changes no data of a member.
-        Step::PrepareRestore { .. } => &[], // The Job writes next to the member's data.
-        Step::PrepareDetach { .. } => &[], // Likewise.
-        Step::ExpandVolume { .. } => &[], // The volume keeps its data, and the pod keeps running.
-        Step::OrphanPods => &[], // The pods keep running.
+        // A learner does not count for the quorum.
+        Step::AddLearner { .. } => &[],
+        // All members have run the template to which this step returns.
+        Step::RevertTemplate { .. } => &[],
+        // This step only lets a member start.
+        Step::SetHaltedMember { ordinal: None } => &[],
+        // A scheduling gate holds the pod back.
+        Step::CreateIsolationPod { .. } => &[],
+        // The pod serves no clients, and can be created again.
+        Step::DeleteIsolationPod { .. } => &[],
+        // No member uses the result of an unfinished Job.
+        Step::ChangeJob { .. } => &[],
+        // The Job changes no data of a member.
+        Step::TryRestore { .. } => &[],
+        // These Jobs write next to the member's data.
+        Step::PrepareRestore { .. } => &[],
+        Step::PrepareDetach { .. } => &[],
+        // The volume keeps its data, and the pod keeps running.
+        Step::ExpandVolume { .. } => &[],
+        // The pods keep running.
+        Step::OrphanPods => &[],
     }
 }

@@ -1,5 +1,7 @@
-//! The rules of `cost.rs` that the simulation does not remove one by one. Most repeat what the
-//! stage of their step checks, so that no other stage can take the step without that.
+//! The safety rules that are a second line of defence. Most of them repeat what the stage of their
+//! step checks anyway, so that no other stage can take the step without that check. Unlike the
+//! rules in `safety.rs`, the simulation does not remove them one by one. `cost.rs` says to which
+//! step each rule applies.
 
 use crate::certificates::{issuer_change, tls_rollout};
 use crate::members::alarm::{CorruptionVerdict, resolve_corruption};
@@ -97,6 +99,8 @@ pub(super) const CONSISTENT_DATA: Rule = Rule {
     },
 };
 
+/// Returns whether a new StatefulSet has a pod for each member, or all members are meant to stop.
+/// The StatefulSet deletes the existing pods for which it has no replica.
 fn adopts_pods(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::CreateStatefulSet { replicas } = step else {
         return false;
@@ -112,6 +116,7 @@ fn compacts_expired_history(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::Compact { revision } = step else {
         return false;
     };
+    let is_within = |limit: Option<i64>| limit.is_some_and(|limit| *revision <= limit);
     let requested = observed.task.as_ref().and_then(|task| task.revision);
-    Some(*revision) <= requested.max(max_compact_revision(observed))
+    is_within(requested) || is_within(max_compact_revision(observed))
 }

@@ -1,4 +1,6 @@
-//! What must wait in an unusual state, such as an alarm. `status/details.rs` tells users about it.
+//! The rules that hold steps back while the cluster is in an unusual state, such as an alarm or a
+//! terminating volume. [`crate::plan`] checks every proposed step against all of them, after the
+//! step's own rules from `cost.rs`. `status/details.rs` tells users why a step waits.
 
 use crate::build::patch_error;
 use crate::members::alarm::removal_keeps_consistent_majority;
@@ -10,7 +12,7 @@ use crate::rules::Rule;
 use crate::volumes::{copied, leftover, terminating};
 use crate::{ObservedCluster, PlanInput, Reason, Step, object_conflict};
 
-/// Each holds back the steps that it names, in addition to their rules in `cost.rs`, and has a
+/// Each of these rules holds back the steps that it names, and allows all others. Each has a
 /// scenario test.
 const PRECONDITIONS: &[Rule] = &[
     Rule {
@@ -92,13 +94,18 @@ pub(crate) fn first_unmet(input: PlanInput<'_>, step: &Step) -> Option<Reason> {
     if let Some(rule) = rules.find(|rule| !(rule.allows)(input.observed, step)) {
         return Some(rule.reason);
     }
-    // A template changes only if the key for its tokens exists, which a write of this pass may have
-    // failed to create.
-    (changes_template(step) && missing_key(input).is_some()).then_some(Reason::SecretMissing)
+
+    // A template changes only if the key for its tokens exists. This check is not in the list
+    // because it needs more than the observation: a write of this pass may have failed to create
+    // the key.
+    if changes_template(step) && missing_key(input).is_some() {
+        return Some(Reason::SecretMissing);
+    }
+    None
 }
 
-/// Returns whether pods that write to a member's volume follow from the spec, and not from the
-/// recorded template.
+/// Returns whether a step leads to pods that write to a member's volume, and whose template follows
+/// from the spec instead of the recorded template.
 fn uses_spec_template(observed: &ObservedCluster, step: &Step) -> bool {
     match step {
         Step::CreateStatefulSet { .. } => observed.record.rollout.template.is_none(),

@@ -1,4 +1,11 @@
-//! The rules of `cost.rs` on which the stages rely. The simulation fails if any of them is removed.
+//! The safety rules on which the stages rely: a stage may propose a step that is not safe yet, and
+//! these rules hold it back. The simulation fails if any of them is removed. `cost.rs` says to
+//! which step each rule applies.
+//!
+//! The `name` of each rule says what it guarantees. Its function returns whether a step may be
+//! taken now, and rejects the steps that it does not know. `observed.members` is `None` while no
+//! quorum responds, and `observed.record` is what the operator has recorded in the cluster's
+//! status.
 
 use crate::members::alarm::is_corrupt_member;
 use crate::members::recovery::{lost_members, recovery_blocker};
@@ -12,6 +19,7 @@ use crate::{
     Health, Member, ObservedCluster, Pod, Reason, StartMode, Step, VolumeContent, rollout,
 };
 
+/// All rules of this module.
 pub const SAFETY_RULES: &[Rule] = &[
     BOOTSTRAPS_ONCE,
     FREE_ORDINAL,
@@ -110,7 +118,7 @@ fn bootstraps_once(observed: &ObservedCluster, step: &Step) -> bool {
     let blank = |pod: &Pod| matches!(pod.volume, VolumeContent::Blank(_));
     let is_new = !observed.record.is_bootstrapped() && observed.members.is_none();
     match step {
-        // A cluster with initial data must not be bootstrapped without it.
+        // A cluster whose spec names initial data must not be bootstrapped without that data.
         Step::RecordInitialVolumes { .. } => {
             let empty = observed.cluster.spec.bootstrap.is_none();
             is_new && empty && observed.pods.values().all(blank)
@@ -139,7 +147,7 @@ fn assigns_recorded_volume(observed: &ObservedCluster, step: &Step) -> bool {
     else {
         return false;
     };
-    let recorded = observed.record.volumes.get(ordinal);
+
     // An initial member that was removed before it started must not bootstrap the cluster again
     // while no other member runs.
     let last_members = &observed.record.members;
@@ -147,6 +155,8 @@ fn assigns_recorded_volume(observed: &ObservedCluster, step: &Step) -> bool {
         Some(_) => observed.member(*ordinal).is_some(),
         None => last_members.is_empty() || last_members.contains(ordinal),
     };
+
+    let recorded = observed.record.volumes.get(ordinal);
     recorded.is_some_and(|identity| {
         let is_recorded_mode = match (mode, identity.initial_members) {
             (StartMode::NewCluster(initial_members), Some(recorded)) => {
@@ -163,11 +173,17 @@ fn deletes_unused_volume_only(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::DeleteVolume { ordinal, .. } = step else {
         return false;
     };
-    // A restore needs no quorum beside it: it replaces the data of all members.
-    let is_lost = observed.is_volume_lost_with_node(*ordinal);
-    if has_no_data(observed, *ordinal) || is_lost && is_data_being_replaced(observed) {
+
+    if has_no_data(observed, *ordinal) {
         return true;
     }
+    // An in-place restore may delete a lost volume without a quorum, because it replaces the data
+    // of all members.
+    if observed.is_volume_lost_with_node(*ordinal) && is_data_being_replaced(observed) {
+        return true;
+    }
+
+    // Only a quorum can confirm that no member uses the volume.
     let Some(members) = &observed.members else {
         return false;
     };
@@ -176,14 +192,16 @@ fn deletes_unused_volume_only(observed: &ObservedCluster, step: &Step) -> bool {
             volume: VolumeContent::Member(id),
             ..
         }) => members.iter().all(|member| member.id != *id),
-        // A ready pod is a member's, even if the other members know it under another name.
+        // A ready pod runs a member, even if the other members know that member under another name.
         Some(pod) if pod.is_ready => false,
         _ => observed.member(*ordinal).is_none(),
     }
 }
 
-/// A learner, or a member that lost its data, does not count for the quorum, so it can be removed
-/// while other pods are terminating: on an unreachable node they may do so forever.
+/// Returns whether enough of the remaining voters are reachable for a quorum. Voters with
+/// terminating pods usually do not count. But a learner, or a member that has lost its data, adds
+/// nothing to the quorum. So it can be removed even while other pods are terminating, which may
+/// last forever on an unreachable node.
 fn removal_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::RemoveMember { member } = step else {
         return false;
@@ -192,6 +210,7 @@ fn removal_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
         .voters()
         .filter(|voter| voter.id != *member)
         .count();
+
     let has_data = |voter: &Member| lost_members(observed).all(|lost| lost != voter.ordinal);
     let mut voters = observed.voters();
     let reachable = if voters.any(|voter| voter.id == *member && has_data(voter)) {
@@ -199,26 +218,33 @@ fn removal_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
     } else {
         reachable_or_terminating_peers(observed, Some(*member)).count()
     };
+
     remaining > 0 && reachable >= quorum_size(remaining)
 }
 
-/// A voter must be recorded first: if the quorum is lost, only the record shows that its pod is
-/// needed.
+/// Returns whether a learner is up to date, and the reachable voters together with it form a
+/// quorum. The status must have recorded the learner first: if the quorum is lost, only the record
+/// shows that its pod is needed.
 fn promotion_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::PromoteLearner { member } = step else {
         return false;
     };
+
     let mut members = observed.known_members();
     let may_vote = members.any(|learner| {
         let is_recorded = observed.record.members.contains(&learner.ordinal);
         learner.id == *member && learner.health == Health::Healthy && is_recorded
     });
+
     may_vote && reachable_peers(observed, None) + 1 >= quorum_size(observed.voters().count() + 1)
 }
 
-/// Restarting an unavailable member repairs it. A running member is restarted only if all others
-/// are stable, so that the quorum survives one more failure. Clusters of one or two have no spare
-/// member and are interrupted briefly; larger clusters with a missing member wait until it exists.
+/// Returns whether a pod may be restarted, or leadership may be transferred.
+///
+/// An unavailable member may always be restarted, because that repairs it. A running member is
+/// restarted only if all others are stable, so that the quorum survives one more failure. Clusters
+/// of one or two members have no spare member, and are interrupted briefly. A larger cluster with a
+/// missing member waits until that member exists.
 fn restart_waits_for_peers(observed: &ObservedCluster, step: &Step) -> bool {
     let ordinal = match step {
         Step::EvictPod { ordinal, .. } => Some(*ordinal),
@@ -228,29 +254,35 @@ fn restart_waits_for_peers(observed: &ObservedCluster, step: &Step) -> bool {
         {
             return true;
         }
-        // Leadership is transferred only if the restart may follow.
+        // Any other transfer happens only if a restart of the leader could follow.
         Step::TransferLeadership { from, .. } => {
             observed.member_by_id(*from).map(|leader| leader.ordinal)
         }
         _ => return false,
     };
-    let Some((ordinal, pod)) =
-        ordinal.and_then(|ordinal| Some((ordinal, observed.pods.get(&ordinal)?)))
-    else {
+    let Some(ordinal) = ordinal else {
         return false;
     };
-    // The member may be unreachable only for the operator, so its pod must be unready as well. A
-    // damaged member is unready, but votes.
+    let Some(pod) = observed.pods.get(&ordinal) else {
+        return false;
+    };
+
+    // The member may be unreachable only for the operator, so it counts as unavailable only if its
+    // pod is unready as well. A damaged member is unready, but still votes.
     let is_reachable = observed
         .member(ordinal)
         .is_some_and(|member| member.health != Health::Unreachable);
     let is_unavailable = !is_reachable && !pod.is_ready && pod.damage.is_none();
+    if is_unavailable {
+        return true;
+    }
+
     let can_tolerate_restart = observed.voters().count() > 2 || !observed.tolerates_failure();
     let mut others = observed
         .known_members()
         .filter(|member| member.ordinal != ordinal);
     let are_others_stable = others.all(|member| is_stable_member(observed, member));
-    is_unavailable || observed.members.is_some() && can_tolerate_restart && are_others_stable
+    observed.members.is_some() && can_tolerate_restart && are_others_stable
 }
 
 /// Returns whether the leader is about to be removed. The removal does not wait for unavailable
@@ -265,36 +297,40 @@ fn is_leader_being_removed(observed: &ObservedCluster, leader: u64, next: u64) -
     let ordinals = ordinal_of(leader).zip(ordinal_of(next));
     let is_surplus = ordinals
         .is_some_and(|(leader, next)| leader >= observed.desired_members() && next < leader);
+
     let task = observed.task.as_ref();
     let is_replaced = task.is_some_and(|task| task.member == Some(leader));
     is_surplus || is_replaced || is_corrupt_member(observed, leader)
 }
 
-/// Returns whether leadership moves off a node that is about to go, which does not wait for the
-/// other members either.
+/// Returns whether leadership moves from a node that is about to go to one that stays. Such a
+/// transfer does not wait for the other members to be stable.
 fn escapes_drain(observed: &ObservedCluster, leader: u64, next: u64) -> bool {
     let is_leaving = |id| Some(is_on_leaving_node(observed, observed.member_by_id(id)?));
     is_leaving(leader) == Some(true) && is_leaving(next) == Some(false)
 }
 
 fn scale_in_keeps_members(observed: &ObservedCluster, step: &Step) -> bool {
-    match step {
-        Step::Scale { to: 0, .. } if is_data_being_replaced(observed) || is_copy(observed) => true,
-        Step::Scale { from, to } if to < from && !observed.cluster.spec.hibernated => {
-            match &observed.members {
-                Some(members) => members.iter().all(|member| member.ordinal < *to),
-                // There is no quorum that scaling in could break.
-                None if observed.record.pending_survivor().is_some() => true,
-                None => {
-                    !observed.record.is_bootstrapped()
-                        && observed
-                            .pods
-                            .values()
-                            .all(|pod| !matches!(pod.volume, VolumeContent::Member(_)))
-                }
-            }
+    let Step::Scale { from, to } = step else {
+        return false;
+    };
+    // A restore, a copy and hibernation stop members on purpose.
+    if *to == 0 && (is_data_being_replaced(observed) || is_copy(observed)) {
+        return true;
+    }
+    if to >= from || observed.cluster.spec.hibernated {
+        return true;
+    }
+
+    match &observed.members {
+        Some(members) => members.iter().all(|member| member.ordinal < *to),
+        // During a recovery there is no quorum that scaling in could break.
+        None if observed.record.pending_survivor().is_some() => true,
+        None => {
+            let mut pods = observed.pods.values();
+            !observed.record.is_bootstrapped()
+                && pods.all(|pod| !matches!(pod.volume, VolumeContent::Member(_)))
         }
-        step => matches!(step, Step::Scale { .. }),
     }
 }
 

@@ -1,5 +1,5 @@
-//! Resolves the cause of an alarm and then disarms it. The cluster rejects writes until then, so
-//! only the repair of members has priority.
+//! The stages that resolve the cause of an alarm and then disarm it. The cluster rejects writes
+//! until then, so only the repair of members has priority over them.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::members::alarm::{
 };
 use crate::members::history_retention;
 use crate::proposals::{defragment_one, remove, scale};
-use crate::{Alarm, AlarmKind, ObservedCluster, Plan, Reason, Step};
+use crate::{Alarm, AlarmKind, Member, ObservedCluster, Plan, Reason, Step};
 
 /// Minimum time between two defragmentations of a member to free quota, in seconds.
 const MIN_DEFRAGMENT_INTERVAL: i64 = 3600;
@@ -25,23 +25,30 @@ pub(super) fn resolve_alarms(observed: &ObservedCluster) -> Vec<Plan> {
     }
 }
 
-/// Blocks membership changes while data is inconsistent: the consistent members must remain a
-/// majority, and all must run to be compared. Members without a pod get one, and pods that fail
-/// with a former template restart from the current one.
+/// Keeps the later stages from changing the membership while the data is inconsistent. The
+/// consistent members must remain a majority, and all members must run so that they can be
+/// compared. So members without a pod get one, and pods that fail with a former template restart
+/// from the current one.
 pub(super) fn wait_for_consistent_data(observed: &ObservedCluster) -> Vec<Plan> {
     if !observed.has_alarm(AlarmKind::Corrupt) {
         return Vec::new();
     }
-    // Each pass makes all members hash all their data, so passes are rare.
-    let wait = Plan {
+
+    let mut plans = Vec::new();
+    let pods = observed.record.required_pods();
+    if let Some(set) = &observed.set
+        && set.replicas < pods
+    {
+        plans.push(Plan::new(scale(set, pods), Reason::Corrupt));
+    }
+    plans.extend(restart_failed_pods(observed));
+
+    // Each pass makes all members hash all their data, so the next pass comes late.
+    plans.push(Plan {
         requeue_after: Duration::from_secs(60),
         ..Plan::wait(Reason::Corrupt)
-    };
-    let pods = observed.record.required_pods();
-    let set = observed.set.as_ref().filter(|set| set.replicas < pods);
-    let add_pods = set.map(|set| Plan::new(scale(set, pods), Reason::Corrupt));
-    let steps = add_pods.into_iter().chain(restart_failed_pods(observed));
-    steps.chain([wait]).collect()
+    });
+    plans
 }
 
 fn resolve_corrupt_alarm(observed: &ObservedCluster, alarms: Vec<Alarm>) -> Vec<Plan> {
@@ -52,8 +59,8 @@ fn resolve_corrupt_alarm(observed: &ObservedCluster, alarms: Vec<Alarm>) -> Vec<
     }
 }
 
-/// Compacts as much history as the spec allows. If that frees enough space, members are
-/// defragmented and the alarm is disarmed. Otherwise nothing happens until more history is old
+/// Compacts as many old revisions as the spec allows. If that frees enough space, the members are
+/// defragmented and the alarm is disarmed. Otherwise nothing happens until more revisions are old
 /// enough, or a user frees space.
 fn free_quota(observed: &ObservedCluster, alarms: Vec<Alarm>) -> Vec<Plan> {
     if observed.members.is_none() {
@@ -61,34 +68,30 @@ fn free_quota(observed: &ObservedCluster, alarms: Vec<Alarm>) -> Vec<Plan> {
     }
     let maintenance = &observed.maintenance;
     let reason = Reason::NoSpace;
+
     if !has_quota_headroom(observed) {
-        let is_new = |limit: &i64| {
-            maintenance
-                .compacted
-                .is_none_or(|last| last.revision < *limit)
+        let Some(revision) = history_retention::max_compact_revision(observed) else {
+            return Vec::new();
         };
-        let compact = |revision| Plan::new(Step::Compact { revision }, reason);
-        return history_retention::max_compact_revision(observed)
-            .filter(is_new)
-            .map(compact)
-            .into_iter()
-            .collect();
+        let is_compacted = maintenance
+            .compacted
+            .is_some_and(|last| last.revision >= revision);
+        if is_compacted {
+            return Vec::new();
+        }
+        return vec![Plan::new(Step::Compact { revision }, reason)];
     }
-    let defragment = maintenance.compacted.map(|compacted| {
-        let is_due =
-            |last: &i64| *last < compacted.at && maintenance.now - last >= MIN_DEFRAGMENT_INTERVAL;
-        let last = |ordinal| maintenance.defragmented.get(&ordinal);
-        defragment_one(
-            observed,
-            |member| last(member.ordinal).is_none_or(is_due),
-            reason,
-        )
-    });
-    let defragment = defragment.unwrap_or_default();
-    defragment
-        .into_iter()
-        .chain(disarm(alarms, reason))
-        .collect()
+
+    let mut plans = Vec::new();
+    if let Some(compacted) = maintenance.compacted {
+        let is_due = |member: &Member| match maintenance.defragmented.get(&member.ordinal) {
+            Some(last) => *last < compacted.at && maintenance.now - last >= MIN_DEFRAGMENT_INTERVAL,
+            None => true,
+        };
+        plans.extend(defragment_one(observed, is_due, reason));
+    }
+    plans.extend(disarm(alarms, reason));
+    plans
 }
 
 fn disarm(alarms: Vec<Alarm>, reason: Reason) -> Vec<Plan> {

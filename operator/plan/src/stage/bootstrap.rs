@@ -1,4 +1,10 @@
-//! Bootstraps a new cluster.
+//! The stages that bootstrap a new cluster, and those that keep a cluster from starting while it is
+//! paused, hibernated or blocked.
+//!
+//! The bootstrap has three steps. The StatefulSet is created, and its pods report their empty
+//! volumes and wait. The status records these volumes as those of the initial members. Then each
+//! pod is assigned its volume, and starts its member. The pods of members that join later are
+//! assigned their volumes in the same way.
 
 use super::change_issuer::replace_certificates_while_stopped;
 use super::rolling_update::restart_pod;
@@ -17,19 +23,21 @@ pub(super) fn wait_for_conflicts(input: PlanInput<'_>) -> Option<Plan> {
     })
 }
 
-/// Waits while the cluster is paused or hibernated.
+/// Keeps the later stages from acting while the cluster is paused or hibernated. A hibernated
+/// cluster is first scaled to no pods.
 pub(super) fn respect_pause(observed: &ObservedCluster) -> Vec<Plan> {
     let spec = &observed.cluster.spec;
     if spec.paused {
-        // A recreation that has started must be finished: without a StatefulSet a failed pod would
-        // not restart.
-        let recreation = observed
-            .record
-            .has_orphaned_pods
-            .then(|| create_stateful_set(observed));
-        let wait = Plan::wait(Reason::Paused);
-        return recreation.into_iter().flatten().chain([wait]).collect();
+        let mut plans = Vec::new();
+        // A recreation of the StatefulSet that has started must be finished: without a StatefulSet
+        // a failed pod would not restart.
+        if observed.record.has_orphaned_pods {
+            plans.extend(create_stateful_set(observed));
+        }
+        plans.push(Plan::wait(Reason::Paused));
+        return plans;
     }
+
     match &observed.set {
         Some(set) if spec.hibernated && set.replicas > 0 => {
             vec![Plan::new(scale(set, 0), Reason::Hibernated)]
@@ -43,27 +51,35 @@ pub(super) fn respect_pause(observed: &ObservedCluster) -> Vec<Plan> {
     }
 }
 
-/// Does not start a new cluster in a domain that does not exist: its members would store names that
-/// never resolve.
+/// Keeps a new cluster from starting in a domain that does not exist. Its members would store names
+/// that never resolve.
 pub(super) fn wait_for_domain(observed: &ObservedCluster) -> Vec<Plan> {
-    let waits = !observed.record.is_bootstrapped() && observed.actual_domain.is_some();
-    let wait = waits.then(|| Plan::wait(Reason::DomainUnknown));
-    wait.into_iter().collect()
+    if !observed.record.is_bootstrapped() && observed.actual_domain.is_some() {
+        return vec![Plan::wait(Reason::DomainUnknown)];
+    }
+    Vec::new()
 }
 
-/// Creates a missing StatefulSet: with the members' pods if the cluster is bootstrapped.
+/// Creates the StatefulSet if it is missing. It gets a pod for each existing member, or the
+/// requested number of pods if the cluster is new.
 pub(super) fn create_stateful_set(observed: &ObservedCluster) -> Vec<Plan> {
     if observed.set.is_some() {
         return Vec::new();
     }
-    // Pods without a StatefulSet are adopted. Terminating ones may belong to a deleted cluster.
+
+    // Pods without a StatefulSet are adopted. Terminating pods are not counted, because they may
+    // belong to a deleted cluster.
     let mut orphaned = observed.pods.iter().filter(|(_, pod)| !pod.is_terminating);
     let orphaned = orphaned.next_back().map_or(0, |(last, _)| last + 1);
+    let existing = observed.record.required_pods().max(orphaned);
+
     let spec = &observed.cluster.spec;
-    let replicas = match observed.record.required_pods().max(orphaned) {
-        _ if spec.hibernated && !spec.paused => 0,
-        0 => observed.desired_members(),
-        size => size,
+    let replicas = if spec.hibernated && !spec.paused {
+        0
+    } else if existing == 0 {
+        observed.desired_members()
+    } else {
+        existing
     };
     vec![Plan::new(
         Step::CreateStatefulSet { replicas },
@@ -73,13 +89,18 @@ pub(super) fn create_stateful_set(observed: &ObservedCluster) -> Vec<Plan> {
 
 /// Bootstraps a new cluster when all its pods have an empty volume.
 pub(super) fn bootstrap_cluster(observed: &ObservedCluster) -> Vec<Plan> {
-    let (Some(set), None) = (&observed.set, &observed.members) else {
+    let Some(set) = &observed.set else {
         return Vec::new();
     };
+    if observed.members.is_some() {
+        return Vec::new();
+    }
+
     let replicas = observed.desired_members();
     if !observed.record.is_bootstrapped() && set.replicas != replicas {
         return vec![Plan::new(scale(set, replicas), Reason::Beginning)];
     }
+
     let blank: Vec<_> = observed
         .pods
         .values()
@@ -90,26 +111,27 @@ pub(super) fn bootstrap_cluster(observed: &ObservedCluster) -> Vec<Plan> {
         .collect();
     let is_complete =
         i32::try_from(blank.len()) == Ok(replicas) && !are_volumes_recorded(observed, &blank);
-    let bootstrap = is_complete.then(|| {
-        Plan::new(
-            Step::RecordInitialVolumes { volumes: blank },
-            Reason::Beginning,
-        )
-    });
-    bootstrap
-        .into_iter()
-        .chain(replace_terminating_volumes(observed))
-        .collect()
+
+    let mut plans = Vec::new();
+    if is_complete {
+        let step = Step::RecordInitialVolumes { volumes: blank };
+        plans.push(Plan::new(step, Reason::Beginning));
+    }
+    plans.extend(replace_terminating_volumes(observed));
+    plans
 }
 
-/// Before the bootstrap, deletes pods on empty volumes that are terminating, so that the next pods
-/// get new volumes.
+/// Before the bootstrap, deletes the pods whose empty volumes are terminating, so that the next
+/// pods get new volumes.
 fn replace_terminating_volumes(observed: &ObservedCluster) -> Vec<Plan> {
+    if observed.record.is_bootstrapped() {
+        return Vec::new();
+    }
+
     let terminating = observed.pods.iter().filter(|(ordinal, pod)| {
-        let is_terminating = !pod.is_terminating && observed.is_volume_terminating(**ordinal);
-        is_terminating
+        !pod.is_terminating
+            && observed.is_volume_terminating(**ordinal)
             && matches!(pod.volume, VolumeContent::Blank(_))
-            && !observed.record.is_bootstrapped()
     });
     terminating
         .flat_map(|(ordinal, pod)| restart_pod(observed, *ordinal, pod, Reason::VolumeLeaving))
@@ -124,6 +146,7 @@ pub(super) fn explain_bootstrap_wait(observed: &ObservedCluster) -> Vec<Plan> {
     if observed.record.is_bootstrapped() || observed.members.is_some() {
         return Vec::new();
     }
+
     let mut pods = observed.pods.values();
     let used =
         pods.any(|pod| !pod.is_terminating && matches!(pod.volume, VolumeContent::Member(_)));
@@ -145,40 +168,46 @@ fn are_volumes_recorded(observed: &ObservedCluster, volumes: &[String]) -> bool 
 
 /// Assigns the recorded volumes, so that waiting pods can start their members.
 pub(super) fn assign_volumes(observed: &ObservedCluster) -> Vec<Plan> {
-    let blank = observed
-        .pods
-        .iter()
-        .filter_map(|(ordinal, pod)| match &pod.volume {
-            VolumeContent::Blank(volume) if !pod.is_terminating => Some((*ordinal, pod, volume)),
-            _ => None,
-        });
-    blank
-        .filter_map(|(ordinal, pod, volume)| {
-            let mode = start_mode(observed, ordinal)?;
-            if pod.assigned_volume.as_ref() == Some(volume)
-                && !has_outdated_peers(observed, ordinal, pod, &mode)
-            {
-                return None;
-            }
-            let step = Step::AssignVolume {
-                ordinal,
-                pod: pod.uid.clone(),
-                volume: volume.clone(),
-                mode,
-            };
-            Some(Plan::new(step, Reason::Beginning))
-        })
-        .collect()
+    let mut plans = Vec::new();
+    for (&ordinal, pod) in &observed.pods {
+        let VolumeContent::Blank(volume) = &pod.volume else {
+            continue;
+        };
+        if pod.is_terminating {
+            continue;
+        }
+        let Some(mode) = start_mode(observed, ordinal) else {
+            continue;
+        };
+        let is_assigned = pod.assigned_volume.as_ref() == Some(volume);
+        if is_assigned && !has_outdated_peers(observed, ordinal, pod, &mode) {
+            continue;
+        }
+
+        let step = Step::AssignVolume {
+            ordinal,
+            pod: pod.uid.clone(),
+            volume: volume.clone(),
+            mode,
+        };
+        plans.push(Plan::new(step, Reason::Beginning));
+    }
+    plans
 }
 
-/// Returns the recorded way to start the member of an ordinal; `None` if it cannot start yet.
+/// Returns how the member of an ordinal starts on its recorded volume; `None` if it cannot start
+/// yet.
 fn start_mode(observed: &ObservedCluster, ordinal: Ordinal) -> Option<StartMode> {
     match observed.record.volumes.get(&ordinal)?.initial_members {
         Some(initial_members) => Some(StartMode::NewCluster(initial_members)),
-        None => observed.member(ordinal).map(|_| {
+        None if observed.member(ordinal).is_some() => {
             let members = observed.known_members();
-            StartMode::ExistingCluster(members.map(|member| member.ordinal).collect())
-        }),
+            Some(StartMode::ExistingCluster(
+                members.map(|member| member.ordinal).collect(),
+            ))
+        }
+        // A later member starts only after it has been added to the cluster.
+        None => None,
     }
 }
 

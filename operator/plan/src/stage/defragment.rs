@@ -1,5 +1,5 @@
-//! Defragments members one by one: followers first, the leader last and after it has transferred
-//! its leadership.
+//! The stage that defragments members as `defragment` in the spec requests. It takes one member at
+//! a time: the followers first, and the leader last, after it has transferred its leadership.
 
 use crate::proposals::defragment_one;
 use crate::{DiskUsage, Member, ObservedCluster, Plan, Reason, cron};
@@ -7,7 +7,7 @@ use crate::{DiskUsage, Member, ObservedCluster, Plan, Reason, cron};
 /// Minimum number of reclaimable bytes that is worth the interruption.
 const MIN_RECLAIMABLE_BYTES: u64 = 8 << 20;
 /// Minimum time between two defragmentations of a member that are triggered by reclaimable space,
-/// in seconds. In a busy cluster each compaction would trigger one.
+/// in seconds. Without this limit, each compaction would trigger one in a busy cluster.
 const MIN_INTERVAL: i64 = 86_400;
 
 /// Defragments members according to the schedule, or if a large part of their files is reclaimable.
@@ -20,14 +20,20 @@ fn needs_defragment(observed: &ObservedCluster, member: &Member) -> bool {
     let settings = &observed.cluster.spec.defragment;
     let maintenance = &observed.maintenance;
     let last = maintenance.defragmented.get(&member.ordinal).copied();
+
     let is_scheduled = |schedule: &String| cron::is_due(schedule, last, maintenance.now);
+    if settings.schedule.as_ref().is_some_and(is_scheduled) {
+        return true;
+    }
+
     let is_interval_over = last.is_none_or(|last| maintenance.now - last >= MIN_INTERVAL);
     let size = maintenance.disk_usage.get(&member.ordinal);
     let is_exceeded = |percent: i32| size.is_some_and(|size| exceeds_threshold(size, percent));
-    settings.schedule.as_ref().is_some_and(is_scheduled)
-        || is_interval_over && settings.reclaimable_percent.is_some_and(is_exceeded)
+    is_interval_over && settings.reclaimable_percent.is_some_and(is_exceeded)
 }
 
+/// Returns whether at least `percent` of a member's files is reclaimable, and that is worth a
+/// defragmentation.
 fn exceeds_threshold(size: &DiskUsage, percent: i32) -> bool {
     let threshold = size.total.saturating_mul(percent.unsigned_abs().into());
     size.reclaimable >= MIN_RECLAIMABLE_BYTES && size.reclaimable.saturating_mul(100) >= threshold

@@ -1,6 +1,6 @@
-//! Changes the peer URLs to `https`, one member at a time, while TLS is being enabled
-//! (`tls_rollout.rs`). What members accept is part of the pod template, which is rolled out like
-//! any other change.
+//! The stage that changes the members' peer URLs to `https`, one at a time, while TLS is being
+//! enabled in a running cluster (`certificates/tls_rollout.rs`). What members accept is part of the
+//! pod template, which is rolled out like any other change.
 
 use crate::{Member, ObservedCluster, PeerScheme, Plan, Reason, Step, TlsRollout};
 
@@ -9,6 +9,7 @@ pub(super) fn enable_tls(observed: &ObservedCluster) -> Vec<Plan> {
     if observed.cluster.tls_rollout != TlsRollout::InProgress {
         return Vec::new();
     }
+
     let encrypt = |member: &Member| {
         let ordinal = member.ordinal;
         let member = member.id;
@@ -24,8 +25,9 @@ pub(super) fn enable_tls(observed: &ObservedCluster) -> Vec<Plan> {
 
 /// Reports that TLS cannot be enabled without certificates.
 pub(super) fn explain_missing_certificates(observed: &ObservedCluster) -> Vec<Plan> {
-    let waits = observed.cluster.tls_rollout == TlsRollout::WaitingForCertificates
-        && observed.members.is_some();
-    let wait = waits.then(|| Plan::wait(Reason::SecretMissing));
-    wait.into_iter().collect()
+    let lacks_certificates = observed.cluster.tls_rollout == TlsRollout::WaitingForCertificates;
+    if lacks_certificates && observed.members.is_some() {
+        return vec![Plan::wait(Reason::SecretMissing)];
+    }
+    Vec::new()
 }

@@ -1,13 +1,14 @@
-//! Expands volumes to the size in the spec, one by one, while their members run. Afterwards the
-//! StatefulSet is recreated, because its claim templates are immutable.
+//! The stage that expands volumes to the size in the spec, one by one, while their members run.
+//! Afterwards the StatefulSet is recreated with the new size, because its claim templates are
+//! immutable.
 
 use super::rolling_update::restart_pod;
 use crate::rollout::{awaits_approval, forbids_interruption};
 use crate::volumes::{desired_bytes, next_to_expand, undersized_volumes};
-use crate::{Claim, ObservedCluster, Ordinal, Plan, Pod, Reason, StatefulSetState, Step};
+use crate::{Claim, ObservedCluster, Ordinal, Plan, Reason, StatefulSetState, Step};
 
-/// Time in which a kubelet resizes the file system of a mounted volume, if it supports that, in
-/// seconds.
+/// Seconds within which a kubelet resizes the file system of a mounted volume, if it can do that at
+/// all.
 const ONLINE_RESIZE_TIMEOUT: i64 = 300;
 
 /// What to expand next.
@@ -18,19 +19,23 @@ enum Expansion<'a> {
 }
 
 fn next(observed: &ObservedCluster) -> Option<Expansion<'_>> {
-    let set = observed
-        .set
-        .as_ref()
-        .filter(|_| observed.record.is_bootstrapped())?;
+    let set = observed.set.as_ref()?;
+    if !observed.record.is_bootstrapped() {
+        return None;
+    }
+
     if let Some((ordinal, claim)) = undersized_volumes(observed).next() {
         return Some(Expansion::Volume(ordinal, claim));
     }
     let is_small = set.storage < desired_bytes(&observed.cluster);
-    (is_small && can_recreate_stateful_set(observed, set)).then_some(Expansion::Set)
+    if is_small && can_recreate_stateful_set(observed, set) {
+        return Some(Expansion::Set);
+    }
+    None
 }
 
-/// Returns whether the StatefulSet can be recreated: only from the template that all members run,
-/// so that the recreation does not start, finish or revert a rollout.
+/// Returns whether the StatefulSet can be recreated. That is allowed only if it has the template
+/// that all members run, so that the recreation does not start, finish or revert a rollout.
 pub(super) fn can_recreate_stateful_set(
     observed: &ObservedCluster,
     set: &StatefulSetState,
@@ -46,8 +51,10 @@ pub(super) fn expand_volumes(observed: &ObservedCluster) -> Vec<Plan> {
             let claim = claim.uid.clone();
             plan(Step::ExpandVolume { ordinal, claim })
         }
+        // The claim requests the new size already, and its volume has not grown yet.
         Some(Expansion::Volume(ordinal, claim)) => restart_to_resize(observed, ordinal, claim),
-        // Until the StatefulSet exists again, a failed pod does not restart.
+        // All members must be stable, because a failed pod does not restart until the StatefulSet
+        // exists again.
         Some(Expansion::Set) if observed.is_stable() => plan(Step::OrphanPods),
         Some(Expansion::Set) | None => Vec::new(),
     }
@@ -55,24 +62,30 @@ pub(super) fn expand_volumes(observed: &ObservedCluster) -> Vec<Plan> {
 
 /// Reports that volumes are still being expanded.
 pub(super) fn explain_expansion(observed: &ObservedCluster) -> Vec<Plan> {
-    let is_growing = observed.members.is_some() && next(observed).is_some();
-    let wait = is_growing.then(|| Plan::wait(Reason::GrowingVolumes));
-    wait.into_iter().collect()
+    if observed.members.is_some() && next(observed).is_some() {
+        return vec![Plan::wait(Reason::GrowingVolumes)];
+    }
+    Vec::new()
 }
 
-/// Restarts a pod whose file system can only be resized when it is mounted. A pod that was created
-/// after the expansion has mounted it already.
+/// Restarts a pod whose file system is resized only when it is mounted again. A pod that was
+/// created after the expansion is not restarted, because it has done that already.
 fn restart_to_resize(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Vec<Plan> {
-    let is_late = |since: &i64| observed.seconds_since(*since) >= ONLINE_RESIZE_TIMEOUT;
-    let Some(since) = claim.pending_since.filter(is_late) else {
+    let Some(since) = claim.pending_since else {
         return Vec::new();
     };
-    let pod = observed.pods.get(&ordinal);
-    let pod = pod.filter(|pod| !pod.is_terminating && pod.created <= since);
-    let may_restart =
-        |pod: &&Pod| !awaits_approval(observed, ordinal) && !forbids_interruption(observed, pod);
-    let Some(pod) = pod.filter(may_restart) else {
+    if observed.seconds_since(since) < ONLINE_RESIZE_TIMEOUT {
+        return Vec::new();
+    }
+
+    let Some(pod) = observed.pods.get(&ordinal) else {
         return Vec::new();
     };
+    if pod.is_terminating || pod.created > since {
+        return Vec::new();
+    }
+    if awaits_approval(observed, ordinal) || forbids_interruption(observed, pod) {
+        return Vec::new();
+    }
     restart_pod(observed, ordinal, pod, Reason::GrowingVolumes)
 }

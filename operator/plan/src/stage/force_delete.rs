@@ -1,7 +1,10 @@
-//! Force-deletes pods on unreachable nodes. Such a pod keeps its name, so the StatefulSet cannot
-//! create a new one. The operator cannot know whether its member still runs, so it waits for a
-//! user's confirmation that the node is shut down. If the node has the taint
-//! `node.kubernetes.io/out-of-service`, Kubernetes deletes the pod itself.
+//! The stage that force-deletes pods on unreachable nodes. Such a pod cannot terminate and keeps
+//! its name, so the StatefulSet cannot create a new one.
+//!
+//! The operator cannot know whether the pod's member still runs. So a safety rule holds the step
+//! back until a user confirms that the node is shut down, or the member and its volume are given
+//! up. If the node has the taint `node.kubernetes.io/out-of-service`, Kubernetes deletes the pod
+//! itself.
 
 use crate::{ObservedCluster, Ordinal, Plan, Pod, Reason, Step};
 

@@ -1,5 +1,5 @@
-//! Stops one member so that a user can inspect its volume, for as long as the others have a quorum
-//! without it.
+//! The stage that halts the member which `haltedMember` names, so that a user can inspect its
+//! volume. The member stays halted for as long as the others have a quorum without it.
 //!
 //! The StatefulSet's template names the pod, and a pod with this name waits before it starts its
 //! member, even if no operator runs. The hash of the template does not include the name, so no
@@ -17,19 +17,26 @@ pub(super) fn halt_member(observed: &ObservedCluster) -> Vec<Plan> {
     let Some(set) = &observed.set else {
         return Vec::new();
     };
-    let requested = observed.cluster.spec.halted_member;
-    let desired =
-        requested.filter(|_| !has_no_serving_member(observed) && !is_needed_now(observed, set));
-    let set_halted = (set.halted != desired).then(|| {
-        // A halted member restarts before the next one halts.
-        let ordinal = desired.filter(|_| set.halted.is_none());
-        Plan::new(Step::SetHaltedMember { ordinal }, REASON)
-    });
-    let pods = observed.pods.iter();
-    let outdated = pods
-        .filter(|(ordinal, pod)| !pod.is_terminating && has_wrong_halt_state(set, **ordinal, pod));
-    let restarts = outdated.flat_map(|(ordinal, pod)| restart_pod(observed, *ordinal, pod, REASON));
-    set_halted.into_iter().chain(restarts).collect()
+
+    let must_run = has_no_serving_member(observed) || is_needed_now(observed, set);
+    let desired = if must_run {
+        None
+    } else {
+        observed.cluster.spec.halted_member
+    };
+
+    let mut plans = Vec::new();
+    if set.halted != desired {
+        // A halted member is started again before the next one halts.
+        let ordinal = if set.halted.is_some() { None } else { desired };
+        plans.push(Plan::new(Step::SetHaltedMember { ordinal }, REASON));
+    }
+    for (&ordinal, pod) in &observed.pods {
+        if !pod.is_terminating && has_wrong_halt_state(set, ordinal, pod) {
+            plans.extend(restart_pod(observed, ordinal, pod, REASON));
+        }
+    }
+    plans
 }
 
 /// Returns whether a pod runs although the template halts it, or the reverse.
@@ -42,22 +49,28 @@ fn has_wrong_halt_state(set: &StatefulSetState, ordinal: Ordinal, pod: &Pod) -> 
 }
 
 /// Returns whether the template names a member that is not halted yet, and that the others need
-/// now: it would halt at its next restart, whatever the cause. Unknown while no quorum responds.
+/// now. The name must then be removed, because the member would halt at its next restart, whatever
+/// the cause. While no quorum responds, the need is unknown and the result is false.
 fn is_needed_now(observed: &ObservedCluster, set: &StatefulSetState) -> bool {
-    let has_halted = |ordinal: &Ordinal| {
-        let pod = observed.pods.get(ordinal);
-        pod.is_some_and(|pod| pod.is_halted)
+    let Some(ordinal) = set.halted else {
+        return false;
     };
-    let ordinal = set.halted.filter(|ordinal| !has_halted(ordinal));
-    let has_quorum = observed.members.is_some();
-    has_quorum
-        && ordinal.is_some()
-        && !halt_keeps_quorum(observed, &Step::SetHaltedMember { ordinal })
+    let has_halted = observed.pods.get(&ordinal).is_some_and(|pod| pod.is_halted);
+    if has_halted || observed.members.is_none() {
+        return false;
+    }
+
+    let halt = Step::SetHaltedMember {
+        ordinal: Some(ordinal),
+    };
+    !halt_keeps_quorum(observed, &halt)
 }
 
 /// Reports which member is halted, or why it is not halted yet.
 pub(super) fn explain_halt(observed: &ObservedCluster) -> Vec<Plan> {
     let is_named = observed.cluster.spec.halted_member.is_some();
-    let wait = (is_named && observed.members.is_some()).then(|| Plan::wait(REASON));
-    wait.into_iter().collect()
+    if is_named && observed.members.is_some() {
+        return vec![Plan::wait(REASON)];
+    }
+    Vec::new()
 }

@@ -1,6 +1,6 @@
-//! Takes leadership and members away from nodes that are about to go, or cannot run them. A
-//! stranded member is removed, and its volume deleted. The rest is the same as after a volume loss
-//! (`stage/replace.rs`).
+//! The stages that take leadership and members away from nodes that are about to go, or cannot run
+//! them. A stranded member is removed, and its volume is deleted. A new member then joins in the
+//! same way as after the loss of a volume (`stage/replace.rs`).
 
 use crate::members::placement::is_displaced_by;
 use crate::members::recovery::is_blank;
@@ -8,7 +8,7 @@ use crate::members::stranded::{Stranded, is_abandoned, stranded_members};
 use crate::members::zones::{is_on_leaving_node, leader_zone_rank};
 use crate::observed::is_stable_member;
 use crate::proposals::remove;
-use crate::{ObservedCluster, Ordinal, Plan, Pod, Reason, Step};
+use crate::{ObservedCluster, Ordinal, Plan, Reason, Step};
 
 const REASON: Reason = Reason::MovingMembers;
 
@@ -19,6 +19,7 @@ pub(super) fn replace_stranded_members(observed: &ObservedCluster) -> Vec<Plan> 
         .filter(|stranded| observed.cluster.spec.halted_member != Some(stranded.ordinal))
         .collect();
     leaving.sort_by_key(|stranded| stranded.member().map(|member| member.is_leader));
+
     let steps = |stranded: Stranded<'_>| match stranded.member() {
         Some(member) => remove(observed, member, REASON),
         None => release_volume(observed, stranded).into_iter().collect(),
@@ -26,6 +27,8 @@ pub(super) fn replace_stranded_members(observed: &ObservedCluster) -> Vec<Plan> 
     leaving.into_iter().flat_map(steps).collect()
 }
 
+/// Proposes the next step that frees the volume of a stranded member which has been removed; `None`
+/// while its claim and its pod are terminating.
 fn release_volume(observed: &ObservedCluster, stranded: Stranded<'_>) -> Option<Plan> {
     let ordinal = stranded.ordinal;
     let pod = stranded.pod;
@@ -45,28 +48,28 @@ fn release_volume(observed: &ObservedCluster, stranded: Stranded<'_>) -> Option<
 /// Without a quorum, evicts a pod that cannot vote if it has taken the node or zone of a member.
 /// The scheduler then places the member's pod first, because that has waited longer.
 pub(super) fn make_room_for_members(observed: &ObservedCluster) -> Vec<Plan> {
+    if observed.members.is_some() {
+        return Vec::new();
+    }
+
     let is_member = |ordinal: &Ordinal| {
         observed.record.members.contains(ordinal)
             && !observed.pods.get(ordinal).is_some_and(is_blank)
     };
-    let is_in_the_way = |(other, pod): &(&Ordinal, &Pod)| {
+    let displaces_member = |other: Ordinal| {
         let mut members = observed.pods.keys().filter(|ordinal| is_member(ordinal));
-        observed.members.is_none()
-            && !pod.is_terminating
-            && (!is_member(other) || observed.record.learners.contains(other))
-            && members.any(|ordinal| is_displaced_by(observed, *ordinal, **other))
+        members.any(|ordinal| is_displaced_by(observed, *ordinal, other))
     };
-    let evict = |(ordinal, pod): (&Ordinal, &Pod)| {
-        let ordinal = *ordinal;
-        let pod = pod.uid.clone();
-        Plan::new(Step::EvictPod { ordinal, pod }, Reason::NoQuorum)
-    };
-    observed
-        .pods
-        .iter()
-        .filter(is_in_the_way)
-        .map(evict)
-        .collect()
+
+    let mut plans = Vec::new();
+    for (&ordinal, pod) in &observed.pods {
+        let has_no_vote = !is_member(&ordinal) || observed.record.learners.contains(&ordinal);
+        if !pod.is_terminating && has_no_vote && displaces_member(ordinal) {
+            let pod = pod.uid.clone();
+            plans.push(Plan::new(Step::EvictPod { ordinal, pod }, Reason::NoQuorum));
+        }
+    }
+    plans
 }
 
 /// Transfers leadership from a node that is about to be drained.
@@ -88,8 +91,8 @@ pub(super) fn transfer_from_cordoned_node(observed: &ObservedCluster) -> Vec<Pla
 
 /// Reports members that are not restarted because they could not return to their volumes.
 pub(super) fn explain_misplaced_members(observed: &ObservedCluster) -> Vec<Plan> {
-    let is_waiting =
-        observed.members.is_some() && stranded_members(observed).any(Stranded::is_misplaced);
-    let wait = is_waiting.then(|| Plan::wait(Reason::VolumeStranded));
-    wait.into_iter().collect()
+    if observed.members.is_some() && stranded_members(observed).any(Stranded::is_misplaced) {
+        return vec![Plan::wait(Reason::VolumeStranded)];
+    }
+    Vec::new()
 }

@@ -1,21 +1,30 @@
-//! Reports settings of the members' pods that cannot be applied yet.
+//! The stages that report settings of the members' pods which cannot be applied yet. They propose
+//! no step, only a reason to wait.
 
 use crate::build::patch_error;
 use crate::{ObservedCluster, Plan, Reason};
 
-/// Does not start a new cluster while its `pod.template` is invalid. A running one is still
-/// repaired.
+/// Keeps a new cluster from starting while its `pod.template` is invalid. A running cluster is not
+/// held up, so it is still repaired.
 pub(super) fn wait_for_valid_patch(observed: &ObservedCluster) -> Vec<Plan> {
-    let waits = !observed.record.is_bootstrapped() && patch_error(&observed.cluster).is_some();
-    let wait = waits.then(|| Plan::wait(Reason::PodTemplateInvalid));
-    wait.into_iter().collect()
+    if !observed.record.is_bootstrapped() && patch_error(&observed.cluster).is_some() {
+        return vec![Plan::wait(Reason::PodTemplateInvalid)];
+    }
+    Vec::new()
 }
 
 /// Reports an invalid `pod.template`, or that the port for passwords waits for authentication.
 pub(super) fn explain_pod_settings(observed: &ObservedCluster) -> Vec<Plan> {
+    if observed.members.is_none() {
+        return Vec::new();
+    }
+
     let cluster = &observed.cluster;
-    let invalid = patch_error(cluster).map(|_| Reason::PodTemplateInvalid);
-    let reason = invalid.or(cluster.awaits_auth().then_some(Reason::EnablingAuth));
-    let reason = reason.filter(|_| observed.members.is_some());
-    reason.map(Plan::wait).into_iter().collect()
+    if patch_error(cluster).is_some() {
+        vec![Plan::wait(Reason::PodTemplateInvalid)]
+    } else if cluster.awaits_auth() {
+        vec![Plan::wait(Reason::EnablingAuth)]
+    } else {
+        Vec::new()
+    }
 }

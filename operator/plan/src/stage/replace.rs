@@ -1,5 +1,6 @@
-//! Replaces a member whose volume is lost or corrupt with a new member of the same ordinal. The new
-//! member receives the log before it becomes a voter.
+//! The stages that replace a member whose volume is lost or corrupt with a new member of the same
+//! ordinal. They also add the members of a growing cluster. A new member is a learner until it has
+//! received the log.
 //!
 //! The former member is removed first. Then the new volume is recorded, the new member is added,
 //! and only after that its pod may start. So no volume ever gets the identity of another one, even
@@ -20,6 +21,7 @@ pub(super) fn replace_lost_members(observed: &ObservedCluster) -> Vec<Plan> {
     if observed.members.is_none() {
         return Vec::new();
     }
+
     let pods = observed
         .pods
         .iter()
@@ -27,6 +29,7 @@ pub(super) fn replace_lost_members(observed: &ObservedCluster) -> Vec<Plan> {
     let mut replacements: Vec<_> = pods
         .map(|(ordinal, pod)| add_replacement(observed, *ordinal, pod))
         .collect();
+
     // A permanently lost member still counts for the quorum, so all of them are removed before a
     // new one is added.
     let removes = |plan: &Plan| matches!(plan.step, Step::RemoveMember { .. });
@@ -34,48 +37,60 @@ pub(super) fn replace_lost_members(observed: &ObservedCluster) -> Vec<Plan> {
     replacements.into_iter().flatten().collect()
 }
 
+/// Proposes the next steps that give an ordinal a member with usable data. It proposes nothing if
+/// the ordinal has one.
 fn add_replacement(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> Vec<Plan> {
     let member = observed.member(ordinal);
-    let needs_replacement = |member: &&Member| {
-        has_lost_its_data(observed, member, pod) || can_replace_damaged(observed, member)
-    };
-    if let Some(member) = member.filter(needs_replacement) {
+    if let Some(member) = member
+        && (has_lost_its_data(observed, member, pod) || can_replace_damaged(observed, member))
+    {
         return remove(observed, member, Reason::DataUnreadable);
     }
+
     match &pod.volume {
-        // It is unknown to which member the corrupt data belongs.
+        // The volume has corrupt data. It is unknown to which member that belongs, but the ordinal
+        // has no member any more.
         VolumeContent::Unknown if pod.has_corrupt_data && member.is_none() => {
             delete_volume(observed, ordinal).into_iter().collect()
         }
-        // Data of a removed member, which cannot rejoin.
+        // The volume has the data of a removed member, which cannot rejoin.
         VolumeContent::Member(id) if member.is_none_or(|member| member.id != *id) => {
             delete_volume(observed, ordinal).into_iter().collect()
         }
-        // This includes volumes with unknown content: the kubelet does not mount a terminating
-        // volume, and its pod would wait forever.
+        // A terminating volume is replaced even if its content is unknown: the kubelet does not
+        // mount such a volume, so its pod would wait forever.
         _ if observed.is_volume_terminating(ordinal) => {
             delete_terminating_volume(observed, ordinal)
         }
         VolumeContent::Unknown | VolumeContent::Member(_) | VolumeContent::Copied(_) => Vec::new(),
         // The volume was empty when the pod started, and has been used by its member since.
         VolumeContent::Blank(_) if pod.has_data() => {
-            let unused = delete_volume(observed, ordinal).filter(|_| member.is_none());
-            unused.into_iter().collect()
+            if member.is_some() {
+                return Vec::new();
+            }
+            delete_volume(observed, ordinal).into_iter().collect()
         }
-        // Raft adds one learner at a time.
         VolumeContent::Blank(volume) if is_volume_recorded(observed, ordinal, volume) => {
-            let add = Plan::new(Step::AddLearner { ordinal }, Reason::ScalingOut);
+            // Raft adds one learner at a time.
             let has_learner = observed.known_members().any(|member| member.is_learner);
-            let can_join = member.is_none() && !has_learner;
-            can_join.then_some(add).into_iter().collect()
+            if member.is_some() || has_learner {
+                return Vec::new();
+            }
+            vec![Plan::new(Step::AddLearner { ordinal }, Reason::ScalingOut)]
         }
+        // The volume is new. A safety rule lets it be recorded only after the former member, if
+        // there is one, has been removed.
         VolumeContent::Blank(volume) => {
             let volume = volume.clone();
-            let record = Plan::new(Step::RecordVolume { ordinal, volume }, Reason::ScalingOut);
-            let remove = member.map(|member| {
-                Plan::new(Step::RemoveMember { member: member.id }, Reason::VolumeLost)
-            });
-            std::iter::once(record).chain(remove).collect()
+            let mut plans = vec![Plan::new(
+                Step::RecordVolume { ordinal, volume },
+                Reason::ScalingOut,
+            )];
+            if let Some(member) = member {
+                let step = Step::RemoveMember { member: member.id };
+                plans.push(Plan::new(step, Reason::VolumeLost));
+            }
+            plans
         }
     }
 }
@@ -87,6 +102,7 @@ fn delete_terminating_volume(observed: &ObservedCluster, ordinal: Ordinal) -> Ve
     let Some(member) = observed.member(ordinal) else {
         return delete_volume(observed, ordinal).into_iter().collect();
     };
+
     let is_needed = !member.is_learner && member.health != Health::Unreachable;
     if is_needed && !(has_all_voters(observed) && observed.is_stable_except(ordinal)) {
         return Vec::new();
@@ -102,31 +118,35 @@ fn has_all_voters(observed: &ObservedCluster) -> bool {
 
 /// Reports damaged members that cannot be replaced yet.
 pub(super) fn explain_damage(observed: &ObservedCluster) -> Vec<Plan> {
-    let is_waiting = observed.members.is_some() && has_damaged_member(observed);
-    let wait = is_waiting.then(|| Plan::wait(Reason::DataUnreadable));
-    wait.into_iter().collect()
+    if observed.members.is_some() && has_damaged_member(observed) {
+        return vec![Plan::wait(Reason::DataUnreadable)];
+    }
+    Vec::new()
 }
 
-/// Reports members on terminating volumes. A single member cannot leave its volume.
+/// Reports members on terminating volumes. The member of a cluster of one is not reported here,
+/// because it cannot leave its volume.
 pub(super) fn explain_terminating_volumes(observed: &ObservedCluster) -> Vec<Plan> {
     let mut members = observed.known_members();
     let has_terminating_volume =
         members.any(|member| observed.is_volume_terminating(member.ordinal));
-    let wait = (has_terminating_volume && observed.desired_members() > 1)
-        .then(|| Plan::wait(Reason::VolumeLeaving));
-    wait.into_iter().collect()
+    if has_terminating_volume && observed.desired_members() > 1 {
+        return vec![Plan::wait(Reason::VolumeLeaving)];
+    }
+    Vec::new()
 }
 
-/// Returns whether a member has corrupt data. If its pod runs a former template, it is restarted
-/// first: a change that was reverted since may have been the cause.
+/// Returns whether a member does not run because its data is corrupt. That does not count while its
+/// pod runs a former template. Such a pod is restarted first, because a change that has been
+/// reverted since may have been the cause.
 fn has_lost_its_data(observed: &ObservedCluster, member: &Member, pod: &Pod) -> bool {
     let set = observed.set.as_ref();
     let runs_current_template = set.is_some_and(|set| set.template == pod.template);
     pod.has_corrupt_data && runs_current_template && member.health == Health::Unreachable
 }
 
-/// Returns whether a volume is recorded for the ordinal's next member. That of an initial member
-/// that was removed before it started is not.
+/// Returns whether a volume is recorded for the ordinal's next member. The volume of an initial
+/// member that was removed before it started does not count as recorded.
 fn is_volume_recorded(observed: &ObservedCluster, ordinal: Ordinal, volume: &str) -> bool {
     let may_start = |identity: &VolumeIdentity| {
         identity.initial_members.is_none() || observed.member(ordinal).is_some()

@@ -1,11 +1,12 @@
-//! Replaces volumes that have another storage class than the spec, or are larger. A volume can
-//! neither change its class nor shrink, and its claim must keep the member's name. So the member is
-//! removed and joins again on a new volume, as after a volume loss, one member at a time and the
-//! leader last. A claim without data is just deleted.
+//! The stages that replace volumes which have another storage class than the spec, or are larger. A
+//! volume can neither change its class nor shrink, and its claim must keep the member's name. So
+//! the member is removed and joins again on a new volume, as after the loss of a volume. That
+//! happens to one member at a time, the leader last. A claim without data is just deleted.
 //!
-//! Before that the StatefulSet is recreated with the new settings. The requested class counts, not
-//! the actual one: an admission controller that replaces the class would do the same to the next
-//! volume. Members therefore leave their volumes only when the claims record the requested class.
+//! Before that, the StatefulSet is recreated with the new settings. The spec is compared with the
+//! class that a claim has requested, not with the class that it has got: an admission controller
+//! that replaces the class would do the same to the next volume. Members therefore leave their
+//! volumes only when new claims record the requested class.
 
 use super::expand_volumes::can_recreate_stateful_set;
 use crate::members::placement::can_replace_volume;
@@ -19,61 +20,76 @@ use crate::{Member, ObservedCluster, Plan, Reason, StatefulSetState, Step};
 
 const REASON: Reason = Reason::ReplacingVolumes;
 
-/// Applies a corrected class or size while members wait for their volumes. They cannot become
-/// stable before that.
+/// Applies a corrected class or size while members still wait for their volumes. This does not wait
+/// for stable members, because they cannot become stable without volumes.
 pub(super) fn correct_empty_claims(observed: &ObservedCluster) -> Vec<Plan> {
-    let is_outdated = |set: &&StatefulSetState| {
-        !matches_class(observed, set.class.as_ref(), set.records_class)
-            || set.storage != desired_bytes(&observed.cluster)
-    };
-    let step = match observed.set.as_ref().filter(is_outdated) {
-        Some(set) => {
-            let lacks_volume = (0..set.replicas).any(|ordinal| has_no_data(observed, ordinal));
-            let is_waiting = lacks_volume || has_refused_claims(observed);
-            let has_run = observed.record.rollout.template.is_some();
-            let can_recreate = !has_run || can_recreate_stateful_set(observed, set);
-            let is_needed = is_waiting || !observed.record.is_bootstrapped();
-            (is_needed && can_recreate && too_small_message(observed).is_none())
-                .then_some(Step::OrphanPods)
+    // The StatefulSet is corrected first, or it would create the same claims again.
+    if let Some(set) = &observed.set {
+        let is_outdated = !matches_class(observed, set.class.as_ref(), set.records_class)
+            || set.storage != desired_bytes(&observed.cluster);
+        if is_outdated {
+            return recreate_for_empty_claims(observed, set);
         }
-        None => outdated_empty_claims(observed)
-            .next()
-            .map(|(ordinal, claim)| {
-                let claim = claim.uid.clone();
-                Step::DeleteVolume { ordinal, claim }
-            }),
+    }
+
+    let Some((ordinal, claim)) = outdated_empty_claims(observed).next() else {
+        return Vec::new();
     };
-    step.map(|step| Plan::new(step, REASON))
-        .into_iter()
-        .collect()
+    let claim = claim.uid.clone();
+    vec![Plan::new(Step::DeleteVolume { ordinal, claim }, REASON)]
+}
+
+/// Recreates a StatefulSet with an outdated claim template if the cluster is new, or a member waits
+/// for its volume.
+fn recreate_for_empty_claims(observed: &ObservedCluster, set: &StatefulSetState) -> Vec<Plan> {
+    let lacks_volume = (0..set.replicas).any(|ordinal| has_no_data(observed, ordinal));
+    let is_waiting = lacks_volume || has_refused_claims(observed);
+    let is_needed = is_waiting || !observed.record.is_bootstrapped();
+
+    let has_run = observed.record.rollout.template.is_some();
+    let can_recreate = !has_run || can_recreate_stateful_set(observed, set);
+
+    if is_needed && can_recreate && too_small_message(observed).is_none() {
+        return vec![Plan::new(Step::OrphanPods, REASON)];
+    }
+    Vec::new()
 }
 
 /// Recreates the StatefulSet with the new class or the smaller size, or removes the next member
 /// from its volume.
 pub(super) fn replace_volumes(observed: &ObservedCluster) -> Vec<Plan> {
-    let set = observed.set.as_ref();
-    let can_start = observed.is_stable() && too_small_message(observed).is_none();
-    let Some(set) = set.filter(|_| can_start) else {
+    let Some(set) = &observed.set else {
         return Vec::new();
     };
+    if !observed.is_stable() || too_small_message(observed).is_some() {
+        return Vec::new();
+    }
+
     let lacks_annotations = !set.records_class && volumes_of_other_class(observed).next().is_some();
     if lacks_annotations
         || !matches_class(observed, set.class.as_ref(), set.records_class)
         || set.storage > desired_bytes(&observed.cluster)
     {
-        let can_recreate = can_recreate_stateful_set(observed, set);
-        let recreate = can_recreate.then(|| Plan::new(Step::OrphanPods, REASON));
-        return recreate.into_iter().collect();
+        if can_recreate_stateful_set(observed, set) {
+            return vec![Plan::new(Step::OrphanPods, REASON)];
+        }
+        return Vec::new();
     }
+
     // A replaced member that has not joined yet is not in the list of members, so all members would
     // count as stable without it.
     let has_all_members =
         i32::try_from(observed.voters().count()) == Ok(observed.desired_members());
+    if !has_all_members || observed.desired_members() <= 1 {
+        return Vec::new();
+    }
+
     let members = volumes_to_replace(observed).filter_map(|(ordinal, _)| observed.member(ordinal));
     let members = members.filter(|member| can_replace_volume(observed, member.ordinal));
-    let next = members.min_by_key(|member: &&Member| (member.is_leader, member.ordinal));
-    let next = next.filter(|_| has_all_members && observed.desired_members() > 1);
-    next.map_or_else(Vec::new, |member| remove(observed, member, REASON))
+    match members.min_by_key(|member: &&Member| (member.is_leader, member.ordinal)) {
+        Some(member) => remove(observed, member, REASON),
+        None => Vec::new(),
+    }
 }
 
 /// Reports that volumes are still to be replaced, or why they are not.
@@ -81,9 +97,13 @@ pub(super) fn explain_replacement(observed: &ObservedCluster) -> Vec<Plan> {
     if too_small_message(observed).is_some() {
         return vec![Plan::wait(Reason::VolumeTooSmall)];
     }
+
     let can_replace = observed.members.is_some() && observed.desired_members() > 1;
-    // The cause is more useful than the reason for a member that cannot get its new claim.
+    // If the API server refuses a member's new claim, a later stage reports that, which is more
+    // useful.
     let is_replacing = can_replace && !has_refused_claims(observed);
-    let next = volumes_to_replace(observed).next().filter(|_| is_replacing);
-    next.map(|_| Plan::wait(REASON)).into_iter().collect()
+    if is_replacing && volumes_to_replace(observed).next().is_some() {
+        return vec![Plan::wait(REASON)];
+    }
+    Vec::new()
 }

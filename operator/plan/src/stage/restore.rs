@@ -1,7 +1,7 @@
-//! Creates a new cluster from a backup. It is restored into the first member's volume before any
-//! member's pod exists, and the other members then join as in any scale-out
-//! (docs/decisions/0032-one-member-restores.md). Data of another cluster is migrated in the same
-//! way while that cluster remains in use.
+//! The stage that creates a new cluster from a backup. A Job restores the backup into the first
+//! member's volume before any member's pod exists, and the other members then join as in any
+//! scale-out (docs/decisions/0032-one-member-restores.md). The data of another cluster is migrated
+//! in the same way, while that cluster remains in use.
 
 use crate::proposals::wait_for_termination;
 use crate::restore::blocked_message;
@@ -12,16 +12,16 @@ pub(super) fn restore_initial_data(observed: &ObservedCluster) -> Vec<Plan> {
     let Some(restoration) = &observed.restoration else {
         return Vec::new();
     };
-    // The cluster exists already, but its status was lost. The status is restored when its members
-    // respond.
+
+    // A StatefulSet shows that the cluster exists already, and that its status was lost. Nothing is
+    // restored then. The status is rebuilt when the members respond.
     if observed.set.is_some() {
-        let has_quorum = observed.members.is_some();
-        return (!has_quorum)
-            .then(|| Plan::wait(Reason::VolumeInUse))
-            .into_iter()
-            .collect();
+        if observed.members.is_some() {
+            return Vec::new();
+        }
+        return vec![Plan::wait(Reason::VolumeInUse)];
     }
-    // The same applies to pods whose StatefulSet was deleted, once they have another one.
+    // Running pods without a StatefulSet show the same. A later stage gives them a new StatefulSet.
     if observed.pods.values().any(|pod| !pod.is_terminating) {
         return Vec::new();
     }
@@ -29,6 +29,7 @@ pub(super) fn restore_initial_data(observed: &ObservedCluster) -> Vec<Plan> {
     if !observed.pods.is_empty() {
         return vec![wait_for_termination(observed, Reason::FormerEnding)];
     }
+
     let start = |reason| {
         if observed.is_volume_terminating(0) {
             Plan::wait(Reason::VolumeLeaving)
@@ -59,8 +60,8 @@ pub(super) fn restore_initial_data(observed: &ObservedCluster) -> Vec<Plan> {
 /// automatically.
 fn switch_over(observed: &ObservedCluster, migration: &MigrationPod) -> Plan {
     let is_requested = observed.cluster.switch_over && !migration.has_switch_over_annotation;
-    match migration.pod.clone().filter(|_| is_requested) {
-        Some(pod) => Plan::new(Step::SwitchOver { pod }, Reason::Migrating),
-        None => Plan::wait(Reason::Migrating),
+    if is_requested && let Some(pod) = migration.pod.clone() {
+        return Plan::new(Step::SwitchOver { pod }, Reason::Migrating);
     }
+    Plan::wait(Reason::Migrating)
 }

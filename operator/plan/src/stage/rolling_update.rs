@@ -1,6 +1,6 @@
-//! Rolls out a template change member by member: unavailable members first, the leader last and
-//! after it has transferred its leadership. If a member fails with the change, the template is
-//! reverted before anything else happens.
+//! The stages that roll out a change of the pod template, member by member. Unavailable members
+//! restart first. The leader restarts last, after it has transferred its leadership. If a member
+//! fails with the change, the template is reverted before anything else happens.
 
 use crate::members::stranded::is_misplaced;
 use crate::proposals::transfer_leadership;
@@ -11,11 +11,13 @@ use crate::{Health, Member, ObservedCluster, Ordinal, Plan, Pod, Reason, Step};
 
 /// Reverts a change with which a member fails, before it reaches the others.
 pub(super) fn revert_rollout(observed: &ObservedCluster) -> Vec<Plan> {
-    let step =
-        revert_target(observed).map(|(template, failed)| Step::RevertTemplate { template, failed });
-    step.map(|step| Plan::new(step, Reason::RolloutFailed))
-        .into_iter()
-        .collect()
+    let Some((template, failed)) = revert_target(observed) else {
+        return Vec::new();
+    };
+    vec![Plan::new(
+        Step::RevertTemplate { template, failed },
+        Reason::RolloutFailed,
+    )]
 }
 
 /// Transfers leadership from a member whose pod is terminating, while it still serves.
@@ -30,12 +32,15 @@ pub(super) fn transfer_before_shutdown(observed: &ObservedCluster) -> Vec<Plan> 
         .collect()
 }
 
+/// Proposes to record a template that all pods run, to give the StatefulSet the desired template,
+/// and to restart the outdated pods.
 pub(super) fn roll_out(observed: &ObservedCluster) -> Vec<Plan> {
     let Some(set) = &observed.set else {
         return Vec::new();
     };
     let mut outdated: Vec<_> = outdated_pods(observed).collect();
     outdated.sort_by_key(|(ordinal, _)| restart_order(observed.member(*ordinal)));
+
     let mut steps = Vec::new();
     if outdated.is_empty() && observed.record.rollout.template.as_ref() != Some(&set.template) {
         let template = set.template.clone();
@@ -48,19 +53,19 @@ pub(super) fn roll_out(observed: &ObservedCluster) -> Vec<Plan> {
         let template = observed.template.clone();
         steps.push(Plan::new(Step::SetTemplate { template }, Reason::Updating));
     }
+
     // A rollout in progress continues even if the template must not change yet.
-    let restarts = outdated
-        .into_iter()
-        .filter(|(ordinal, pod)| {
-            !awaits_approval(observed, *ordinal)
-                && !forbids_interruption(observed, pod)
-                && !is_misplaced(observed, *ordinal)
-                // The volume of a removed member is about to be deleted, and the next pod might not
-                // reach it.
-                && (observed.members.is_none() || !was_removed(observed, *ordinal, pod))
-        })
-        .flat_map(|(ordinal, pod)| restart_pod(observed, ordinal, pod, Reason::Updating));
-    steps.extend(restarts);
+    for (ordinal, pod) in outdated {
+        // The volume of a removed member is about to be deleted, and the next pod might not reach
+        // it.
+        let is_removed = observed.members.is_some() && was_removed(observed, ordinal, pod);
+        let must_wait = awaits_approval(observed, ordinal)
+            || forbids_interruption(observed, pod)
+            || is_misplaced(observed, ordinal);
+        if !is_removed && !must_wait {
+            steps.extend(restart_pod(observed, ordinal, pod, Reason::Updating));
+        }
+    }
     steps
 }
 
@@ -97,6 +102,8 @@ pub(super) fn explain_held_rollout(observed: &ObservedCluster) -> Vec<Plan> {
     }
 }
 
+/// Returns the position of a member in the order of restarts: unavailable members, followers, and
+/// the leader.
 fn restart_order(member: Option<&Member>) -> u8 {
     match member {
         Some(member) if member.is_leader => 2,
@@ -105,7 +112,8 @@ fn restart_order(member: Option<&Member>) -> u8 {
     }
 }
 
-/// Restarts a pod after its member has transferred its leadership.
+/// Proposes to restart a pod. If its member is the leader, the transfer of its leadership is
+/// proposed first.
 pub(super) fn restart_pod(
     observed: &ObservedCluster,
     ordinal: Ordinal,

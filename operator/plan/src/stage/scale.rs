@@ -1,16 +1,19 @@
-//! Adjusts the number of members, one at a time.
+//! The stages that adjust the number of members to `replicas` in the spec, one member at a time.
+//! Scaling out only adds a pod: `stage/replace.rs` then adds a member for it.
 
 use crate::proposals::{delete_volume, remove, scale};
 use crate::volumes::copied::copied_volumes;
 use crate::{ObservedCluster, Plan, Reason};
 
-/// Creates missing pods of existing members: after hibernation, or if a user scaled the
-/// StatefulSet.
+/// Creates the missing pods of existing members while no quorum responds. Pods are missing after
+/// hibernation, or if a user has scaled the StatefulSet.
 pub(super) fn restore_missing_pods(observed: &ObservedCluster) -> Vec<Plan> {
     let Some(set) = &observed.set else {
         return Vec::new();
     };
-    // The members below a copied volume may have a quorum without it.
+
+    // No pod is created for a copied volume, or above it. The members below it may have a quorum
+    // without it.
     let copied = copied_volumes(observed).map(|(ordinal, _)| ordinal);
     let size = copied.fold(observed.record.required_pods(), Ord::min);
     if set.replicas >= size || observed.members.is_some() {
@@ -19,16 +22,20 @@ pub(super) fn restore_missing_pods(observed: &ObservedCluster) -> Vec<Plan> {
     vec![Plan::new(scale(set, size), Reason::NoQuorum)]
 }
 
-/// Removes the member with the highest ordinal: first its leadership, then the member, then its
-/// pod. Its volume remains until its name is needed.
+/// Removes the member with the highest ordinal. It first gives up its leadership, then it is
+/// removed from the cluster, and then its pod is deleted. Its volume remains until the name of its
+/// claim is needed again.
 pub(super) fn scale_in(observed: &ObservedCluster) -> Vec<Plan> {
     let Some(set) = &observed.set else {
         return Vec::new();
     };
+
+    // A safety rule holds the deletion of the last pod back until its member is removed.
     let mut proposals = Vec::new();
     if set.replicas > observed.desired_members() {
         proposals.push(Plan::new(scale(set, set.replicas - 1), Reason::ScalingIn));
     }
+
     let members = observed.known_members();
     let mut surplus: Vec<_> = members
         .filter(|member| member.ordinal >= observed.desired_members())
@@ -37,6 +44,7 @@ pub(super) fn scale_in(observed: &ObservedCluster) -> Vec<Plan> {
     for member in surplus {
         proposals.extend(remove(observed, member, Reason::ScalingIn));
     }
+
     proposals
 }
 
@@ -49,6 +57,7 @@ pub(super) fn scale_out(observed: &ObservedCluster) -> Vec<Plan> {
     else {
         return Vec::new();
     };
+
     let next = set.replicas;
     let complete = (0..next).all(|ordinal| {
         observed
@@ -58,11 +67,14 @@ pub(super) fn scale_out(observed: &ObservedCluster) -> Vec<Plan> {
     if !complete && observed.member(next).is_none() {
         return Vec::new();
     }
-    let add_pod = Plan::new(scale(set, next + 1), Reason::ScalingOut);
-    // A claim of a former member must not be reused. It cannot be renamed and the other members
+
+    // The claim of a former member must not be reused. It cannot be renamed and the other members
     // have its data, so it is deleted. Whether its volume is retained depends on the storage class.
+    let mut plans = Vec::new();
     let is_copied = copied_volumes(observed).any(|(ordinal, _)| ordinal == next);
-    let delete =
-        delete_volume(observed, next).filter(|_| !is_copied || observed.member(next).is_none());
-    delete.into_iter().chain([add_pod]).collect()
+    if !is_copied || observed.member(next).is_none() {
+        plans.extend(delete_volume(observed, next));
+    }
+    plans.push(Plan::new(scale(set, next + 1), Reason::ScalingOut));
+    plans
 }

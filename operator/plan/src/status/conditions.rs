@@ -1,4 +1,6 @@
-//! The conditions in a cluster's status, derived from the observed state and the planned step.
+//! Derives the conditions in a cluster's status from the observation and the planned step. The
+//! operator calls [`conditions`] at the end of each reconcile pass. Each condition has a function
+//! that is named after it, and its message says what a user can do.
 
 mod fault_tolerance;
 mod maintenance;
@@ -62,6 +64,7 @@ fn available(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     let condition = |status: bool, reason, message: String| {
         ConditionUpdate::new(ConditionType::Available, status, reason, message)
     };
+
     let voters = observed.voters().count();
     let has_quorum = responding_voters(observed) >= quorum_size(voters);
     let serving = serving_members(observed);
@@ -70,6 +73,7 @@ fn available(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
         let message = format!("{serving} of {voters} voting members serve{advice}");
         return condition(true, Reason::AsWanted, message);
     }
+
     let no_quorum = || append_cause(observed, "no quorum of members is reachable".into());
     let (reason, message) = if observed.cluster.spec.hibernated {
         let message = "no member runs because the cluster is hibernated";
@@ -120,20 +124,26 @@ fn replica_advice(members: i32) -> &'static str {
     }
 }
 
-/// Returns advice about an even number of members if `replicas` has changed since the last status,
-/// whose `ready` is a text such as `3/3`.
+/// Returns advice about an even number of members, if `replicas` has changed since the last status.
+/// `ready` is that field of the last status, a text such as `3/3`.
 pub fn even_members(observed: &ObservedCluster, ready: Option<&str>) -> Option<String> {
     let members = observed.desired_members();
     let last = ready.and_then(|ready| ready.split_once('/'));
     let is_new = last.is_none_or(|(_, last)| last != members.to_string());
     let is_even = members % 2 == 0;
-    (is_new && is_even)
-        .then(|| format!("{members} members are requested{}", replica_advice(members)))
+    if !is_new || !is_even {
+        return None;
+    }
+    Some(format!(
+        "{members} members are requested{}",
+        replica_advice(members)
+    ))
 }
 
 fn progressing(input: PlanInput<'_>, plan: &Plan) -> ConditionUpdate {
     let message = match &plan.step {
-        // The failure is written to the status only by this step.
+        // The details cannot come from the status yet, because only this step writes the failure
+        // there.
         Step::RevertTemplate { failed, .. } => Some(failed_rollout_message(failed)),
         _ => reason_details(input, plan.reason),
     };
@@ -149,18 +159,13 @@ fn progressing(input: PlanInput<'_>, plan: &Plan) -> ConditionUpdate {
     )
 }
 
+/// Returns the condition `Degraded` with the most important fault of the cluster.
 fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     if let Some(condition) = maintenance::alarm_condition(observed) {
         return condition;
     }
-    let members = observed.known_members();
-    let unreachable = members.filter(|member| member.health == Health::Unreachable);
-    let unreachable = observed.names_of(unreachable.map(|member| member.ordinal));
-    let unreachable_message = (!unreachable.is_empty()).then(|| {
-        let message = format!("unreachable: {}", unreachable.join(", "));
-        let message = append_cause(observed, message);
-        append_corrupt_members(observed, append_unreachable_node(observed, message))
-    });
+
+    let unreachable_message = unreachable_members_message(observed);
     if rejected_change(observed).is_some() {
         let failed = reason_details(observed, Reason::RolloutFailed);
         let all: Vec<_> = failed.into_iter().chain(unreachable_message).collect();
@@ -169,18 +174,21 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     if let Some(message) = unreachable_message {
         return degraded_condition(true, plan.reason, message);
     }
+
     let is_unreachable = observed.members.is_none() && observed.record.is_bootstrapped();
     let lost =
         is_unreachable && !observed.cluster.spec.hibernated && !is_first_start(observed, plan);
-    if let Some(message) = damage_message(observed).filter(|_| !lost) {
-        return degraded_condition(true, Reason::DataUnreadable, message);
-    }
-    let terminating_volumes = reason_details(observed, Reason::VolumeLeaving).filter(|_| !lost);
-    if let Some(message) = terminating_volumes {
-        return degraded_condition(true, Reason::VolumeLeaving, message);
-    }
-    if let Some(condition) = maintenance::full_store_condition(observed).filter(|_| !lost) {
-        return condition;
+    // The lack of a quorum is more important than these faults.
+    if !lost {
+        if let Some(message) = damage_message(observed) {
+            return degraded_condition(true, Reason::DataUnreadable, message);
+        }
+        if let Some(message) = reason_details(observed, Reason::VolumeLeaving) {
+            return degraded_condition(true, Reason::VolumeLeaving, message);
+        }
+        if let Some(condition) = maintenance::full_store_condition(observed) {
+            return condition;
+        }
     }
     if let Some(message) = unready_pods_message(observed) {
         return degraded_condition(true, Reason::PodNotReady, message);
@@ -188,15 +196,29 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     if let Some(condition) = missing_members_condition(observed) {
         return condition;
     }
-    let (reason, message) = if lost {
-        let reason = Reason::NoQuorum;
-        let message = append_cause(observed, reason.sentence().into());
+
+    if lost {
+        let message = append_cause(observed, Reason::NoQuorum.sentence().into());
         let message = append_unreachable_node(observed, message);
-        (reason, append_corrupt_members(observed, message))
-    } else {
-        (Reason::AsWanted, Reason::AsWanted.sentence().into())
-    };
-    degraded_condition(lost, reason, message)
+        let message = append_corrupt_members(observed, message);
+        return degraded_condition(true, Reason::NoQuorum, message);
+    }
+    degraded_condition(false, Reason::AsWanted, Reason::AsWanted.sentence().into())
+}
+
+/// Returns which members are unreachable, with the known causes; `None` if no member is.
+fn unreachable_members_message(observed: &ObservedCluster) -> Option<String> {
+    let members = observed.known_members();
+    let unreachable = members.filter(|member| member.health == Health::Unreachable);
+    let names = observed.names_of(unreachable.map(|member| member.ordinal));
+    if names.is_empty() {
+        return None;
+    }
+
+    let message = format!("unreachable: {}", names.join(", "));
+    let message = append_cause(observed, message);
+    let message = append_unreachable_node(observed, message);
+    Some(append_corrupt_members(observed, message))
 }
 
 /// Returns which members respond, and get no clients although they have had the time to start.
@@ -235,7 +257,7 @@ fn append_damage(observed: &ObservedCluster, message: String) -> String {
     }
 }
 
-/// Adds to a message which members have corrupt data.
+/// Adds to a message which members have damaged files or corrupt data.
 fn append_corrupt_members(observed: &ObservedCluster, message: String) -> String {
     let message = append_damage(observed, message);
     let names: Vec<_> = members_with_corrupt_data(observed).collect();
@@ -249,8 +271,9 @@ fn append_corrupt_members(observed: &ObservedCluster, message: String) -> String
     )
 }
 
-/// The quorum is lost if the volumes of most members are deleted or corrupt, not if the members are
-/// merely unreachable. If no pod can mount the volumes, the condition is unknown.
+/// Returns the condition `QuorumLost`. The quorum is lost if the volumes of most members are
+/// deleted or corrupt, not if the members are merely unreachable. If no pod can mount the volumes,
+/// the condition is unknown.
 fn quorum_lost(observed: &ObservedCluster) -> ConditionUpdate {
     if let Some(survivor) = observed.record.pending_survivor() {
         let survivor = observed.name_of(survivor);
@@ -266,6 +289,7 @@ fn quorum_lost(observed: &ObservedCluster) -> ConditionUpdate {
         let message = "enough members have data for a quorum";
         return quorum_condition(Some(false), Reason::AsWanted, message.into());
     }
+
     let lost_names = observed.names_of(lost_members(observed));
     let solution = match most_up_to_date(observed, with_data(observed)) {
         None => no_survivor_advice(observed),
@@ -281,6 +305,7 @@ fn quorum_lost(observed: &ObservedCluster) -> ConditionUpdate {
             name = observed.name_of(survivor),
         ),
     };
+
     let state = match members_with_corrupt_data(observed).next() {
         Some(_) => "are lost or corrupt",
         None => "are lost",
@@ -296,13 +321,15 @@ fn quorum_lost(observed: &ObservedCluster) -> ConditionUpdate {
     )
 }
 
-/// The operator cannot know whether a volume will return. Deleting a claim deletes its data, so the
-/// message must not suggest that for data that may be the last.
+/// Returns the condition `QuorumLost` while the operator cannot know whether some volumes will
+/// return. Deleting a claim deletes its data, so the message must not suggest that for data that
+/// may be the last copy.
 fn possible_quorum_loss(observed: &ObservedCluster) -> ConditionUpdate {
     let unknown: Vec<_> = members_with_unknown_volume(observed).collect();
     let names = observed.names_of(unknown.iter().copied());
     let known = with_data(observed).filter(|ordinal| !unknown.contains(ordinal));
     let survivor = most_up_to_date(observed, known);
+
     let solution = match survivor {
         None => no_survivor_advice(observed),
         Some(survivor) => {
@@ -316,6 +343,7 @@ fn possible_quorum_loss(observed: &ObservedCluster) -> ConditionUpdate {
             )
         }
     };
+
     let message = format!(
         "it is unknown whether the volumes of {} still exist, because no pod can mount them. They may return, for example with \
          their nodes. {solution}",
@@ -330,6 +358,7 @@ fn up_to_date(input: PlanInput<'_>, plan: &Plan) -> ConditionUpdate {
     if let Some(condition) = maintenance::unsatisfied_spec_condition(input) {
         return condition;
     }
+
     let current = |pod: &Pod| pod.template == observed.template;
     let updated = observed.pods.values().filter(|pod| current(pod)).count();
     let pods = observed.pods.len();
@@ -339,6 +368,7 @@ fn up_to_date(input: PlanInput<'_>, plan: &Plan) -> ConditionUpdate {
     } else {
         plan.reason
     };
+
     let message = format!("{updated} of {pods} members run the current spec");
     let notes = deferred_change_message(observed)
         .into_iter()

@@ -1,4 +1,6 @@
-//! Messages that explain a reason for one cluster.
+//! Explains a [`Reason`] for one particular cluster. Each reason has a general sentence. The
+//! messages here replace it in conditions and events: they name the member or the object that is
+//! concerned, and what the user can do.
 
 use metastore_crd::FailedTemplate;
 
@@ -29,8 +31,8 @@ use crate::{
 /// Seconds after which members on existing volumes have usually started.
 const MEMBER_RETURN_SECONDS: i64 = 120;
 
-/// Returns the cause of a reason in this cluster and what the user can do; `None` if the reason's
-/// own message suffices.
+/// Returns the cause of a reason in this cluster, and what the user can do; `None` if the reason's
+/// general sentence suffices.
 pub fn reason_details<'a>(input: impl Into<PlanInput<'a>>, reason: Reason) -> Option<String> {
     let input @ PlanInput { observed, .. } = input.into();
     match reason {
@@ -62,7 +64,8 @@ pub fn reason_details<'a>(input: impl Into<PlanInput<'a>>, reason: Reason) -> Op
             object_conflict::conflict_message(input).map(|(_, message)| message)
         }
         _ => {
-            first_cause(observed).and_then(|(cause, message)| (cause == reason).then_some(message))
+            let (cause, message) = first_cause(observed)?;
+            (cause == reason).then_some(message)
         }
     }
 }
@@ -113,6 +116,7 @@ fn used_volumes_message(observed: &ObservedCluster) -> Option<String> {
     let used =
         pods.filter(|(_, pod)| matches!(pod.volume, VolumeContent::Member(_)) && is_late(pod));
     let names = observed.names_of(used.map(|(ordinal, _)| *ordinal));
+
     let delete = |name: &String| format!("pvc/data-{name} pod/{name}");
     let all: Vec<_> = names.iter().map(delete).collect();
     let first = names.first()?;
@@ -137,7 +141,9 @@ pub(super) fn failed_rollout_message(failed: &FailedTemplate) -> String {
 /// requests it.
 pub(super) fn deferred_change_message(observed: &ObservedCluster) -> Option<String> {
     let rollout = &observed.record.rollout;
-    let desired = rollout.wanted.as_ref().filter(|_| rollout.held.is_some())?;
+    // Without a held template no change is deferred.
+    rollout.held.as_ref()?;
+    let desired = rollout.wanted.as_ref()?;
     Some(format!(
         "this operator version uses another pod template, which is applied together with the next change; to apply it now: \
          `kubectl patch metastorecluster {} --type merge -p '{{\"spec\":{{\"pod\":{{\"annotations\":{{\"renewed\":\"{}\"}}}}}}}}'`",

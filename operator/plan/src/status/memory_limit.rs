@@ -1,4 +1,5 @@
-//! Warns of a memory limit that is too low before the kernel kills members because of it.
+//! Warns of a memory limit that is too low, before the kernel kills members because of it. The
+//! warning is a part of the cluster's condition `UpToDate`.
 
 use crate::ObservedCluster;
 use crate::volumes::parse_quantity;
@@ -10,17 +11,19 @@ pub fn low_limit_message(observed: &ObservedCluster) -> Option<String> {
     let limit = &resources.limits.as_ref()?.get("memory")?.0;
     let allowed = u64::try_from(parse_quantity(limit)?).ok()?;
     let required = observed.maintenance.required_memory.values().max()?;
-    (allowed < *required).then(|| {
-        format!(
-            "the memory limit of {limit} is too low for the current data and clients, and the kernel may kill members: set \
-             `resources.limits.memory` to {}Mi or more",
-            round_up(sufficient_limit(allowed, *required)) >> 20
-        )
-    })
+    if allowed >= *required {
+        return None;
+    }
+
+    Some(format!(
+        "the memory limit of {limit} is too low for the current data and clients, and the kernel may kill members: set \
+         `resources.limits.memory` to {}Mi or more",
+        round_up(sufficient_limit(allowed, *required)) >> 20
+    ))
 }
 
-/// Returns a limit that still suffices after the caches have grown with it. They take less than a
-/// seventh of the additional memory.
+/// Returns a limit that still suffices after the members' caches have grown with it. The caches
+/// take less than a seventh of the additional memory.
 fn sufficient_limit(allowed: u64, required: u64) -> u64 {
     required + (required - allowed) / 6
 }

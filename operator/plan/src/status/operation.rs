@@ -1,6 +1,6 @@
-//! The operation in a cluster's status: several steps with one purpose, such as a new version for
-//! all members. It starts with its first step and lasts until everything is as requested or a user
-//! has to act.
+//! Derives the current operation for a cluster's status, and tells whether a change is in progress.
+//! An operation is a series of steps with one purpose, such as a new version for all members. It
+//! starts with its first step, and lasts until everything is as requested or a user has to act.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use metastore_crd::Operation;
@@ -9,8 +9,9 @@ use crate::members::recovery::is_quorum_lost;
 use crate::members::stranded::{Stranded, stranded_members};
 use crate::{ObservedCluster, Plan, Pod, Reason, Step};
 
-/// Returns the operation that a plan belongs to, which may be the `former` one; `None` if nothing
-/// is in progress. `member` is the one that the step changes.
+/// Returns the operation that a plan belongs to; `None` if nothing is in progress. `former` is the
+/// operation in the last status, which the plan may continue. `member` is the name of the member
+/// that the step changes.
 pub fn current_operation(
     observed: &ObservedCluster,
     plan: &Plan,
@@ -24,6 +25,7 @@ pub fn current_operation(
     if plan.step == Step::NoOp {
         return former.cloned();
     }
+
     let same = former.filter(|former| belongs_to(plan, &former.kind));
     let (kind, started_at) = match same {
         Some(same) => (same.kind.clone(), same.started_at.clone()),
@@ -37,8 +39,8 @@ pub fn current_operation(
     })
 }
 
-/// Returns whether a step belongs to an operation of this kind. Steps such as adding a member or
-/// transferring leadership occur in all kinds.
+/// Returns whether a step belongs to an operation of this kind. Some steps, such as adding a member
+/// or transferring leadership, occur in operations of all kinds.
 fn belongs_to(plan: &Plan, kind: &str) -> bool {
     let serves_any = matches!(
         plan.step,
@@ -58,9 +60,12 @@ fn belongs_to(plan: &Plan, kind: &str) -> bool {
 /// Returns whether a change is in progress, including waiting for something that resolves without a
 /// user.
 pub(crate) fn is_in_progress(observed: &ObservedCluster, plan: &Plan) -> bool {
+    if plan.step != Step::NoOp {
+        return true;
+    }
+
     let resolves_itself = || !needs_intervention(observed);
     match plan.reason {
-        _ if plan.step != Step::NoOp => true,
         Reason::Updating
         | Reason::Restoring
         | Reason::Recovering

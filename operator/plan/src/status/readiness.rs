@@ -1,5 +1,6 @@
-//! Whether the spec of an object is fulfilled, for tools that wait for that: Helm, Flux and others
-//! evaluate the conditions that kstatus (`sigs.k8s.io/cli-utils`) defines.
+//! Tells whether the spec of an object is fulfilled, for each kind of the operator's resources. The
+//! operator turns the answer into the conditions that kstatus (`sigs.k8s.io/cli-utils`) defines.
+//! Helm, Flux and other tools evaluate those conditions when they wait for an object.
 
 use metastore_crd::{BackupStatus, ConditionType};
 
@@ -16,12 +17,12 @@ use crate::{
 /// How far the spec of an object is fulfilled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// It is fulfilled.
+    /// The spec is fulfilled.
     Ready,
-    /// The operator is working on it, or waits for something that resolves without a user.
+    /// The operator is working on the spec, or waits for something that resolves without a user.
     Reconciling,
     /// The operator waits for a user. Another object that is applied at the same time may resolve
-    /// that, so it counts as stalled only after a while.
+    /// that, so the object counts as stalled only after a while.
     Waiting,
     /// The operator does not try again.
     Stalled,
@@ -49,7 +50,8 @@ impl Readiness {
         Self::new(progress, reason, reason.sentence())
     }
 
-    /// Returns this readiness, unless it is `Ready` although a further condition is false.
+    /// Returns this readiness, unless it is `Ready` and the given condition is false. In that case
+    /// the object waits, with the reason and the message of that condition.
     #[must_use]
     pub fn requiring(self, condition: Option<&ConditionUpdate>) -> Self {
         match condition {
@@ -60,7 +62,8 @@ impl Readiness {
         }
     }
 
-    /// Returns the readiness of an operation from its condition `Succeeded`.
+    /// Returns the readiness of an object that runs once, such as a task, from its condition
+    /// `Succeeded`.
     pub fn of_operation(succeeded: &ConditionUpdate) -> Self {
         let progress = progress_of_operation(succeeded.status);
         Self::new(progress, succeeded.reason, &succeeded.message)
@@ -71,7 +74,7 @@ impl Readiness {
         Self {
             progress: match (ready.status, ready.reason) {
                 (Some(true), _) => Progress::Ready,
-                // The cluster may be new.
+                // These reasons pass without a user, because the cluster may be new.
                 (_, Reason::IntroducingTls | Reason::NoQuorum) => Progress::Reconciling,
                 _ => Progress::Waiting,
             },
@@ -80,8 +83,9 @@ impl Readiness {
         }
     }
 
-    /// Returns the readiness of a schedule. It does not depend on the results of its backups: the
-    /// first one may be due in a week. `error` describes what is wrong with its cron expression.
+    /// Returns the readiness of a schedule. It does not depend on the results of the schedule's
+    /// backups, because the first one may be due only in a week. `error` describes what is wrong
+    /// with the cron expression.
     pub fn of_schedule(error: Option<&str>, has_cluster: bool) -> Self {
         match error {
             Some(error) => Self::new(Progress::Stalled, Reason::Refused, error),
@@ -92,12 +96,13 @@ impl Readiness {
         }
     }
 
-    /// Returns the readiness of a backup, whose status contains all other conditions.
+    /// Returns the readiness of a backup. `status` must already contain all its other conditions.
     pub fn of_backup(status: &BackupStatus) -> Self {
         let succeeded = has_succeeded(Some(status));
         // A backup without a comparable hash is complete, although `Verified` is unknown.
         let unfulfilled = file_conditions(status).find(|condition| condition.status != "True");
         let last = unfulfilled.or(file_conditions(status).last());
+
         Self {
             progress: progress_of_operation(succeeded),
             reason: match succeeded {
@@ -112,9 +117,9 @@ impl Readiness {
         }
     }
 
-    /// Returns the readiness of a cluster from its other `conditions`: all requested members vote,
-    /// serve clients and run the current spec. Maintenance, such as a defragmentation, does not
-    /// change it.
+    /// Returns the readiness of a cluster from its other `conditions`. A cluster is ready when all
+    /// requested members vote, serve clients and run the current spec. Maintenance, such as a
+    /// defragmentation, does not change that.
     pub fn of_cluster<'a>(
         input: impl Into<PlanInput<'a>>,
         plan: &Plan,
@@ -127,6 +132,7 @@ impl Readiness {
         if let Some(readiness) = copied(observed, plan) {
             return readiness;
         }
+
         let normal = [
             (ConditionType::Available, true),
             (ConditionType::Degraded, false),
@@ -138,16 +144,22 @@ impl Readiness {
                 actual.condition == *condition && actual.status != Some(*normal)
             })
         });
+
         let voters = observed.voters().count();
         let has_all_votes = i32::try_from(voters) == Ok(observed.desired_members());
         let are_pods_ready = serving_members(observed) == voters;
+
         // Without its pods a cluster fulfils no condition, and only the response of the API server
         // says why.
-        let refusal = has_refused_pods(observed).then(|| conflict_message(input));
+        let refusal = if has_refused_pods(observed) {
+            conflict_message(input)
+        } else {
+            None
+        };
         let cause = first_cause(observed).filter(|(reason, _)| *reason == plan.reason);
-        let (reason, message) = match (refusal.flatten().or(cause), unmet) {
+        let (reason, message) = match (refusal.or(cause), unmet) {
             (Some(cause), _) => cause,
-            // The message of `UpToDate` only counts members.
+            // The message of `UpToDate` only counts members, so the details say more.
             (None, Some(unmet)) if unmet.reason == Reason::VolumeStranded => {
                 let details = reason_details(input, unmet.reason);
                 (unmet.reason, details.unwrap_or(unmet.message.clone()))
@@ -158,6 +170,7 @@ impl Readiness {
             }
             (None, None) => (plan.reason, plan.reason.sentence().into()),
         };
+
         let is_rejected = |conflict: &ObjectConflict| conflict.cause != ConflictCause::Terminating;
         let waits = input.conflicts().any(is_rejected);
         Self {
@@ -172,8 +185,8 @@ impl Readiness {
     }
 }
 
-/// Returns the readiness of a cluster with copied volumes. The other conditions show only the
-/// consequences.
+/// Returns the readiness of a cluster with copied volumes. It comes from the plan, because the
+/// other conditions show only the consequences.
 fn copied(observed: &ObservedCluster, plan: &Plan) -> Option<Readiness> {
     let progress = match plan.reason {
         Reason::VolumeCopied => Progress::Waiting,
@@ -185,7 +198,7 @@ fn copied(observed: &ObservedCluster, plan: &Plan) -> Option<Readiness> {
     Some(Readiness::new(progress, plan.reason, message))
 }
 
-/// A hibernated cluster is as requested when no pod is left.
+/// Returns the readiness of a hibernated cluster, which is as requested when no pod is left.
 fn hibernated(observed: &ObservedCluster) -> Readiness {
     if observed.pods.is_empty() {
         Readiness::for_reason(Progress::Ready, Reason::Hibernated)

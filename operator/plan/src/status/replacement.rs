@@ -1,5 +1,6 @@
-//! Tells the replacement of a member from the growth of a cluster. Both take the same steps, so
-//! this changes only the reason of a plan.
+//! Tells the replacement of a member from the growth of a cluster, so that the status and the
+//! events report the right one. Both take the same steps. [`crate::plan`] calls this after it has
+//! selected a step, and only the reason of the plan is changed.
 
 use crate::{ObservedCluster, Ordinal, Plan, Reason, StartMode, Step};
 
@@ -29,7 +30,9 @@ fn is_replacement(observed: &ObservedCluster, step: &Step) -> bool {
     let Some(ordinal) = joining_ordinal(observed, step) else {
         return false;
     };
-    // A cluster grows at its end. A claim that is left there is deleted before the pod is added.
+
+    // A cluster grows at its end, so a step beyond the last pod is no replacement. It deletes a
+    // claim that is left there, before the pod is added.
     let pods = observed.set.as_ref().map_or(0, |set| set.replicas);
     if ordinal >= pods {
         return false;
@@ -47,9 +50,12 @@ fn is_replacement(observed: &ObservedCluster, step: &Step) -> bool {
         return true;
     }
 
-    // An operation ends while it waits for a user. Then only the former volume shows a replacement.
+    // The operation may have ended while it waited for a user. Then only the former volume shows
+    // that the step belongs to a replacement.
+    if is_operation(&Reason::ScalingOut) {
+        return false;
+    }
     match step {
-        _ if is_operation(&Reason::ScalingOut) => false,
         Step::DeleteVolume { .. } => true,
         Step::RecordVolume { .. } => observed.record.volumes.contains_key(&ordinal),
         _ => false,

@@ -1,5 +1,6 @@
-//! Describes steps for users. The descriptions name members instead of their IDs, and contain no
-//! UIDs or hashes.
+//! Describes each step for users. The operator publishes the description as an event when it takes
+//! a step, or fails to. The descriptions use the names of members instead of their IDs, and contain
+//! no UIDs or hashes.
 
 use metastore_crd::IssuerPhase;
 
@@ -22,6 +23,7 @@ impl Step {
             )
         };
         let first = name(&0);
+
         match self {
             Self::NoOp => "changing nothing".into(),
             Self::CreateStatefulSet { replicas } => {

@@ -1,4 +1,5 @@
-//! A condition with one of the reasons.
+//! A condition as this crate computes it, with a typed [`Reason`]. The operator converts it into a
+//! condition of Kubernetes when it writes a status.
 
 use metastore_crd::ConditionType;
 
@@ -8,7 +9,7 @@ use crate::Reason;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConditionUpdate {
     pub condition: ConditionType,
-    /// `None` is `Unknown`.
+    /// Whether the condition is true. `None` stands for `Unknown`.
     pub status: Option<bool>,
     pub reason: Reason,
     pub message: String,

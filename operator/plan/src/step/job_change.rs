@@ -1,5 +1,7 @@
-//! Changes to Jobs.
+//! The changes that the operator makes to one of its own Jobs, in order to stop or to replace it.
+//! `backup/job.rs` and `restore.rs` decide when a change is needed.
 
+/// A change to one Job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobChange {
     /// The Job's name.
@@ -11,20 +13,20 @@ pub struct JobChange {
 /// What is done to a Job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JobAction {
-    /// Delete it after its pods, so that the next one is created from the current specs.
+    /// Delete the Job after its pods, so that the next Job is created from the current specs.
     Delete,
-    /// Record the results of its containers in `RESULTS_ANNOTATION`, and suspend it, which deletes
-    /// its pod.
+    /// Record the results of the Job's containers in `RESULTS_ANNOTATION`, and suspend the Job,
+    /// which deletes its pod.
     Suspend {
         /// Value of the annotation.
         results: String,
     },
-    /// Make it fail by moving its deadline, so that it cannot start later.
+    /// Make the Job fail by moving its deadline, so that it cannot start later.
     Abort {
-        /// Why it has not started.
+        /// Why the Job has not started.
         cause: String,
     },
-    /// Make a pod fail whose work has failed, so that the Job tries again or fails.
+    /// End a pod whose work has failed, so that the Job tries again or fails.
     FailPod {
         /// The pod's unique name.
         pod: String,

@@ -1,4 +1,5 @@
-//! A step with its reason, and the time until the next reconcile pass.
+//! The type that the stages propose and that planning returns: a step, its reason, and the time
+//! until the next reconcile pass.
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use crate::{Reason, Step};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     pub step: Step,
-    /// Why it is taken, or why no step is taken.
+    /// Why the step is taken, or why no step is taken.
     pub reason: Reason,
     /// Time until the next reconcile pass if no event triggers one earlier.
     pub requeue_after: Duration,
@@ -24,7 +25,7 @@ impl Plan {
         }
     }
 
-    /// Returns a plan without a step: the cluster is as requested.
+    /// Returns the plan for a cluster that is as requested. It has no step.
     pub fn idle() -> Self {
         Self {
             step: Step::NoOp,

@@ -1,4 +1,6 @@
-//! The reasons in events, conditions and metrics.
+//! The reasons that the operator gives in events, conditions and metrics. Each row of the table has
+//! a variant of [`Reason`], its public name, and the sentence that a condition shows unless there
+//! are details for the particular cluster.
 
 macro_rules! reasons {
     ($($variant:ident => $name:literal, $message:literal;)*) => {
@@ -29,7 +31,8 @@ macro_rules! reasons {
     };
 }
 
-// These names are public. If a variant is renamed, its name remains.
+// These names are public, and some therefore differ from their variants. If a variant is renamed,
+// its name remains.
 reasons! {
     AsWanted => "AsWanted",
         "The cluster is as the spec requests.";

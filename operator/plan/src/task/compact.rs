@@ -1,21 +1,29 @@
-//! Compacts the history, to a revision that is computed when the task starts.
+//! The task `compact`. It compacts the old revisions, up to a revision that is computed once, when
+//! the task starts.
 
 use metastore_crd::Compact;
 
 use super::State;
 use crate::{AlarmKind, ObservedCluster, Plan, Reason, Step, Task};
 
-/// Returns the revision to compact to now; 0 if there is too little history.
+/// Returns the revision to compact to now; 0 if the cluster has too few revisions. It is `None`
+/// while no quorum responds, or the current revision is unknown.
 pub(super) fn target_revision(observed: &ObservedCluster, request: &Compact) -> Option<i64> {
-    let newest = Some(observed.maintenance.revision).filter(|newest| *newest > 0);
-    let newest = newest.filter(|_| observed.members.is_some())?;
+    let newest = observed.maintenance.revision;
+    if newest <= 0 || observed.members.is_none() {
+        return None;
+    }
     Some(newest.saturating_sub(request.keep_revisions).max(0))
 }
 
 pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &Compact) -> State {
-    let Some(revision) = task.revision.filter(|_| observed.members.is_some()) else {
+    let Some(revision) = task.revision else {
         return State::waiting(observed);
     };
+    if observed.members.is_none() {
+        return State::waiting(observed);
+    }
+
     if revision == 0 {
         let retained = request.keep_revisions;
         return State::succeeded(format!(
@@ -28,6 +36,7 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &Compact) 
             "the history before revision {revision} is compacted"
         ));
     }
+
     if observed.has_alarm(AlarmKind::Corrupt) {
         return State::running("waiting: members have inconsistent data", Vec::new());
     }

@@ -1,5 +1,5 @@
-//! Defragments members. The task is finished when all of them have been defragmented since it
-//! started.
+//! The task `defragment`. It defragments the requested members one at a time, or all members if it
+//! names none. The task is finished when each of them has been defragmented since the task started.
 
 use metastore_crd::DefragmentMembers;
 
@@ -17,6 +17,7 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &Defragmen
         let cluster = &observed.cluster.name;
         return State::rejected(format!("{name} is no member of {cluster}"));
     }
+
     let is_pending = |member: &Member| {
         let is_requested =
             request.ordinals.is_empty() || request.ordinals.contains(&member.ordinal);
@@ -29,6 +30,7 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &Defragmen
     if remaining.is_empty() {
         return State::succeeded("all requested members are defragmented");
     }
+
     let steps = defragment_one(observed, is_pending, Reason::Requested);
     if steps.is_empty() {
         return State::waiting(observed);

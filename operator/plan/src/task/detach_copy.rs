@@ -1,8 +1,9 @@
-//! Makes a copy of another cluster independent. This is an in-place restore (`restore.rs`) whose
-//! source is not a backup but the stopped first member, so the cluster and its members get new IDs
-//! and their own peer URLs.
+//! The task `detachCopy`, which makes a copy of another cluster independent. It is an in-place
+//! restore (`task/restore.rs`) whose source is not a backup but the data of the stopped first
+//! member. So the cluster and its members get new IDs and their own peer URLs.
 //!
-//! After the new data is recorded, the copy is detached without the task (`stage/stop_copy.rs`,
+//! The start time of the task is the incarnation of the new data. After the status has recorded
+//! that incarnation, the stages finish the work without the task (`stage/stop_copy.rs`,
 //! `stage/restored_data.rs`).
 
 use std::cmp::Ordering;
@@ -16,6 +17,7 @@ use crate::{ObservedCluster, Plan, Reason, RestoreProgress, Step, Task, VolumeCo
 pub(super) fn state(observed: &ObservedCluster, task: &Task) -> State {
     let cluster = &observed.cluster.name;
     let incarnation = task.started_at.unwrap_or(i64::MAX);
+
     match observed.record.incarnation.cmp(&incarnation) {
         Ordering::Less => match wrong_domain_message(observed) {
             Some(message) => State::rejected(message),
@@ -50,7 +52,8 @@ fn are_volumes_unknown(observed: &ObservedCluster) -> bool {
         && (observed.pods.is_empty() || pods.any(|pod| pod.volume == VolumeContent::Unknown))
 }
 
-/// Returns the state before the new data is recorded.
+/// Returns the state of the task until the new data is recorded: the pods are stopped, and then a
+/// Job writes the new data.
 fn replace_identity(observed: &ObservedCluster, incarnation: i64) -> State {
     let first = observed.name_of(0);
     if !observed.claims.contains_key(&0) || observed.is_volume_terminating(0) {
@@ -58,9 +61,11 @@ fn replace_identity(observed: &ObservedCluster, incarnation: i64) -> State {
             "the claim data-{first} is missing or terminating: restore the volume of any member under this name"
         ));
     }
+
     if let Some(step) = stop_pods(observed, Reason::Detaching) {
         return in_progress("members are being stopped", vec![step]);
     }
+
     let job = observed.in_place_restore.as_ref();
     let plan = match job.map(|job| &job.restoration) {
         None => Plan::new(Step::PrepareDetach { incarnation }, Reason::Detaching),
@@ -76,6 +81,7 @@ fn replace_identity(observed: &ObservedCluster, incarnation: i64) -> State {
         }
         Some(_) => Plan::wait(Reason::Detaching),
     };
+
     let message = format!("a Job gives the data of {first} a new identity");
     in_progress(&message, vec![plan])
 }

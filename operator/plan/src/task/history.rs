@@ -1,12 +1,15 @@
-//! The tasks that a cluster has run. A finished task is deleted after some time, and a GitOps tool
-//! such as Flux or Argo CD then creates it again from its manifest. The cluster's status records
-//! the runs, so that such a task does not run twice.
+//! Maintains the task history: the list in a cluster's status of the tasks that have run. A
+//! finished task is deleted after some time, and a GitOps tool such as Flux or Argo CD then creates
+//! it again from its manifest. The task history keeps such a task from running twice. Two task
+//! objects count as the same task if they have the same name and request the same operation.
 //!
 //! Guarantees: a run is recorded before its first step, and a task object is not deleted before its
-//! result is recorded. The history has at most [`MAX_RECORDS`] runs of tasks that destroy data or
-//! members, and as many of all others: a harmless run never displaces a destructive one. The runs
-//! whose objects were deleted first are removed first. A manifest that a GitOps tool applies has an
-//! object at almost all times, so its run is not among them.
+//! result is recorded.
+//!
+//! The task history has at most [`MAX_RECORDS`] runs of tasks that destroy data or members, and as
+//! many harmless runs, so a harmless run never displaces a destructive one. The runs whose objects
+//! were deleted first are removed first. A manifest that a GitOps tool applies has an object at
+//! almost all times, so its run is not among those.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use metastore_crd::{ConditionType, MetaStoreTask, MetaStoreTaskSpec, TaskRecord};
@@ -16,14 +19,14 @@ use crate::hash::hash_of;
 use crate::observed::DestructiveKind;
 use crate::{ConditionUpdate, Reason, TaskKind};
 
-/// Maximum number of recorded runs of each of the two classes. A record has some 250 bytes; names
-/// may add 250 more.
+/// Maximum number of recorded runs of each class, the destructive and the harmless tasks. A record
+/// has some 250 bytes, and long names may add 250 more.
 pub const MAX_RECORDS: usize = 256;
 /// Fields of the spec that do not determine what is done.
 const NOT_HASHED: [&str; 2] = ["clusterName", "ttlSecondsAfterFinished"];
 
-/// Returns the history after this reconcile pass. `tasks` are all tasks of the cluster, the oldest
-/// first; `next` is the one that is carried out.
+/// Returns the task history after this reconcile pass. `tasks` are all tasks of the cluster, the
+/// oldest first, and `next` is the one that is carried out.
 pub fn updated(
     history: &[TaskRecord],
     tasks: &[MetaStoreTask],
@@ -32,31 +35,37 @@ pub fn updated(
 ) -> Vec<TaskRecord> {
     let mut records = history.to_vec();
     let mut existing = Vec::new();
+
     for task in tasks {
         let status = task.status.clone().unwrap_or_default();
         let is_next = next.is_some_and(|next| next.metadata.uid == task.metadata.uid);
         let has_run = status.started_at.is_some() || status.finished_at.is_some();
-        if !is_next && !has_run || !needs_record(task) {
+        if !(is_next || has_run) || !needs_record(task) {
             continue;
         }
+
+        // A record is kept as it is, unless its own task object has finished and has a result.
         let former = position(&records, task).map(|index| records.remove(index));
         existing.push(match former {
             Some(record) if !is_run_of(&record, task) || status.finished_at.is_none() => record,
             _ => record(task, now),
         });
     }
+
+    // The records of existing objects move to the end, so that they are the last to be removed.
     records.extend(existing);
     without_oldest(records)
 }
 
-/// Returns whether the run of this task object is recorded. The task must not start before.
+/// Returns whether the run of this task object is recorded, or needs no record. The task must not
+/// start before that.
 pub fn is_recorded(history: &[TaskRecord], task: &MetaStoreTask) -> bool {
     let record = position(history, task).map(|index| &history[index]);
     !needs_record(task) || record.is_some_and(|record| is_run_of(record, task))
 }
 
-/// Returns whether a finished task object can be deleted: the same task would not run again, or
-/// would do no harm and is too old to be recorded.
+/// Returns whether a finished task object can be deleted. That is so if the same task would not run
+/// again, or if it would do no harm and is too old to be recorded.
 pub fn can_delete(history: &[TaskRecord], task: &MetaStoreTask) -> bool {
     if !needs_record(task) {
         return true;
@@ -70,13 +79,15 @@ pub fn can_delete(history: &[TaskRecord], task: &MetaStoreTask) -> bool {
     }
 }
 
-/// Returns the final condition of a task that has already run as another object. Its status is that
-/// of the first run: tools such as Flux would report a failure as long as the manifest exists.
+/// Returns the final condition of a task that has already run as another object; `None` if it has
+/// not. The condition has the status of the first run. If it were always false, tools such as Flux
+/// would report a failure for as long as the manifest exists.
 pub fn repeated(history: &[TaskRecord], task: &MetaStoreTask) -> Option<ConditionUpdate> {
     let former = &history[position(history, task)?];
     if is_run_of(former, task) {
         return None;
     }
+
     let time = |time: &Option<Time>| {
         time.as_ref()
             .map_or_else(String::new, |time| format!(" at {}", time.0))
@@ -86,6 +97,7 @@ pub fn repeated(history: &[TaskRecord], task: &MetaStoreTask) -> Option<Conditio
         (Some(false), _) => format!("ended without success{}", time(&former.finished_at)),
         (None, started) => format!("began{} and was deleted before its end", time(started)),
     };
+
     Some(ConditionUpdate {
         condition: ConditionType::Succeeded,
         status: Some(former.succeeded == Some(true)),
@@ -98,7 +110,8 @@ pub fn repeated(history: &[TaskRecord], task: &MetaStoreTask) -> Option<Conditio
     })
 }
 
-/// Returns the index of the run of a task with this name and spec, of this or another object.
+/// Returns the index of the recorded run of a task with this name and spec. It may be the run of
+/// this object, or of another one.
 fn position(history: &[TaskRecord], task: &MetaStoreTask) -> Option<usize> {
     let name = task.metadata.name.as_ref()?;
     let hash = spec_hash(&task.spec);
@@ -110,7 +123,8 @@ fn is_run_of(record: &TaskRecord, task: &MetaStoreTask) -> bool {
     task.metadata.uid.as_ref() == Some(&record.uid)
 }
 
-/// Harmless tasks with a generated name are not recorded: the next one gets another name.
+/// Returns whether the run of a task has to be recorded. A harmless task with a generated name is
+/// not recorded, because the next one gets another name.
 fn needs_record(task: &MetaStoreTask) -> bool {
     task.metadata.generate_name.is_none() || TaskKind::of(&task.spec).is_destructive()
 }
@@ -124,6 +138,7 @@ fn record(task: &MetaStoreTask, now: &Time) -> TaskRecord {
     let succeeded = ConditionType::Succeeded.is_true_in(&status.conditions);
     let name = task.metadata.name.clone();
     let uid = task.metadata.uid.clone();
+
     TaskRecord {
         name: name.unwrap_or_default(),
         kind: kind(&task.spec),
@@ -145,14 +160,15 @@ fn kind(spec: &MetaStoreTaskSpec) -> String {
     kind.unwrap_or_default()
 }
 
-/// Returns the hash of the requested operation, 16 hexadecimal digits. It is stored in clusters:
-/// the hash of a spec must never change.
+/// Returns the hash of the requested operation, 16 hexadecimal digits. It is stored in the status
+/// of clusters, so the hash of a spec must never change.
 fn spec_hash(spec: &MetaStoreTaskSpec) -> String {
     let request =
         request(spec).map(|(kind, request)| Value::from_iter([(kind, without_defaults(request))]));
     hash_of(&request.unwrap_or_default())
 }
 
+/// Returns the name and the value of the field that determines what a task does.
 fn request(spec: &MetaStoreTaskSpec) -> Option<(String, Value)> {
     let Ok(Value::Object(fields)) = serde_json::to_value(spec) else {
         return None;
@@ -161,7 +177,8 @@ fn request(spec: &MetaStoreTaskSpec) -> Option<(String, Value)> {
     fields.find(|(name, _)| !NOT_HASHED.contains(&name.as_str()))
 }
 
-/// Removes fields that are absent or false, because later versions may have more of them.
+/// Removes the fields that are absent or false. Later versions may have more such fields, which
+/// must not change the hash.
 fn without_defaults(value: Value) -> Value {
     match value {
         Value::Object(fields) => {
@@ -181,16 +198,19 @@ fn without_defaults(value: Value) -> Value {
 fn without_oldest(records: Vec<TaskRecord>) -> Vec<TaskRecord> {
     let mut destructive = 0;
     let mut harmless = 0;
-    let is_retained = |record: &TaskRecord| {
-        let count = if is_destructive(record) {
+    let mut retained = Vec::new();
+    for record in records.into_iter().rev() {
+        let count = if is_destructive(&record) {
             &mut destructive
         } else {
             &mut harmless
         };
         *count += 1;
-        *count <= MAX_RECORDS
-    };
-    let mut records: Vec<_> = records.into_iter().rev().filter(is_retained).collect();
-    records.reverse();
-    records
+        if *count <= MAX_RECORDS {
+            retained.push(record);
+        }
+    }
+
+    retained.reverse();
+    retained
 }

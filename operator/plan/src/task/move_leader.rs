@@ -1,4 +1,5 @@
-//! Transfers leadership to a chosen member.
+//! The task `moveLeader`, which transfers leadership to the member that a user has chosen. The task
+//! is rejected if another stage would take the leadership away from that member again at once.
 
 use metastore_crd::MoveLeader;
 
@@ -18,6 +19,7 @@ pub(super) fn state(observed: &ObservedCluster, request: &MoveLeader) -> State {
     if next.is_leader {
         return State::succeeded(format!("{name} is the leader"));
     }
+
     let is_leaving = |member| is_on_leaving_node(observed, member);
     if is_leaving(next) && !observed.voters().all(is_leaving) {
         return State::rejected(format!(
@@ -35,6 +37,7 @@ pub(super) fn state(observed: &ObservedCluster, request: &MoveLeader) -> State {
             observed.name_of(other.ordinal),
         ));
     }
+
     if next.is_learner {
         return State::running(format!("waiting: {name} is still a learner"), Vec::new());
     }
@@ -47,6 +50,7 @@ pub(super) fn state(observed: &ObservedCluster, request: &MoveLeader) -> State {
     let Some(leader) = members.iter().find(|member| member.is_leader) else {
         return State::running("waiting: there is no leader", Vec::new());
     };
+
     let from = leader.id;
     let to = next.id;
     let step = Plan::new(Step::TransferLeadership { from, to }, Reason::Requested);

@@ -1,28 +1,34 @@
-//! Recovers a cluster with permanent quorum loss from one member. The steps are those of
-//! `stage/recover.rs`.
+//! The task `recoverQuorum`, which recovers a cluster from one member, the survivor, after the
+//! quorum is lost for good. The task proposes no steps itself. It names the survivor and reports
+//! the progress, and `stage/recover.rs` takes the steps.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use metastore_crd::{ConditionType, RecoverQuorum, RecoveryStatus};
 
-use super::State;
+use super::{Outcome, State};
 use crate::members::recovery::{
     claims_to_retain, members_without_log_id, recovery_blocker, uncertain_survivor_reason,
 };
 use crate::{ClusterObject, ObservedCluster, Ordinal, Reason, Task};
 
-/// The members' default for a store of Kubernetes.
+/// The amount by which members raise the revision in a recovery by default, if they store the data
+/// of Kubernetes.
 const DEFAULT_REVISION_BUMP: i64 = 1_000_000_000;
 
 /// Returns the survivor that a task requests; `None` if the task is a dry run, is meant for another
 /// cluster, or has not started.
 pub fn requested_survivor(cluster: &ClusterObject, task: &Task) -> Option<Ordinal> {
     let request = task.spec.recover_quorum.as_ref()?;
-    (task.started_at.is_some() && !request.dry_run && request.confirm == cluster.uid)
-        .then_some(request.survivor)
+    let is_confirmed = request.confirm == cluster.uid;
+    if task.started_at.is_none() || request.dry_run || !is_confirmed {
+        return None;
+    }
+    Some(request.survivor)
 }
 
-/// Returns what the survivor has and what it may lack. `revision` is the newest that it reports,
-/// and `conditions` are the cluster's last conditions.
+/// Returns the part of the task's status that tells what the survivor has, and what it may lack.
+/// `revision` is the newest revision that the survivor reports, and `conditions` are the cluster's
+/// last conditions.
 pub fn recovery_status(
     observed: &ObservedCluster,
     survivor: Ordinal,
@@ -32,11 +38,13 @@ pub fn recovery_status(
     let logs = &observed.last_log_ids;
     // A member whose last log entry is unknown may have the greatest.
     let is_known = members_without_log_id(observed).next().is_none();
-    let greatest = logs.values().max().filter(|_| is_known);
+    let greatest = if is_known { logs.values().max() } else { None };
+
     // `FaultTolerant` is unknown exactly while no quorum responds. `Available` may have become
     // false earlier, while the members still acknowledged writes.
     let tolerance = ConditionType::FaultTolerant.find_in(conditions);
     let no_quorum = tolerance.filter(|condition| condition.status == "Unknown");
+
     RecoveryStatus {
         survivor: observed.name_of(survivor),
         revision,
@@ -55,6 +63,7 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RecoverQu
     let cluster = &observed.cluster.name;
     let survivor = observed.name_of(request.survivor);
     let recovering = |message: String| State::in_progress(Reason::Recovering, message, Vec::new());
+
     if request.confirm != observed.cluster.uid {
         return State::rejected(format!("`confirm` is not the uid of {cluster}"));
     }
@@ -67,6 +76,7 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RecoverQu
             None => recovering(format!("{survivor} becomes the only member")),
         };
     }
+
     match recovery_blocker(observed, request.survivor) {
         Some(blocker) => State::rejected(blocker),
         None if request.dry_run => {
@@ -75,14 +85,15 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RecoverQu
             let message = format!(
                 "{cluster} would be recovered from {survivor} alone, and lose all writes that {survivor} has not received{note}"
             );
-            State::finished(true, Reason::DryRun, message)
+            State::finished(Outcome::Succeeded, Reason::DryRun, message)
         }
         None => recovering(format!("{cluster} will be recovered from {survivor}")),
     }
 }
 
-/// Returns a warning if the revision of a recovered cluster shows that it was not raised. Only the
-/// member knows whether it stores Kubernetes, and an earlier version ignores the request.
+/// Returns a warning if the revision of a recovered cluster shows that it was not raised. The
+/// operator cannot know that in advance: only the member knows whether it stores the data of
+/// Kubernetes, and a member of an earlier version ignores the request.
 fn revision_note(observed: &ObservedCluster, task: &Task, request: &RecoverQuorum) -> &'static str {
     let amount = request.revision_bump.unwrap_or(DEFAULT_REVISION_BUMP);
     let raised = task.survivor_revision.unwrap_or(0).saturating_add(amount);

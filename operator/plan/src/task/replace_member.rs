@@ -1,6 +1,7 @@
-//! Replaces a member and its volume with a new member of the same ordinal. The task removes the
-//! member. The rest is the same as after a volume loss (`stage/replace.rs`), unless no pod can
-//! mount the volume because it is lost with its node.
+//! The task `replaceMember`, which replaces a member and its volume with a new member of the same
+//! ordinal. The task only removes the member. The rest happens as after the loss of a volume
+//! (`stage/replace.rs`). The exception is a volume that no pod can mount because it is lost with
+//! its node: the task deletes its claim.
 
 use metastore_crd::ReplaceMember;
 
@@ -14,15 +15,18 @@ pub(super) fn target_member_id(observed: &ObservedCluster, request: &ReplaceMemb
     observed.member(request.ordinal).map(|member| member.id)
 }
 
-/// Returns the UID of the pod whose node is shut down, if the task declares that and is younger
-/// than the pod.
+/// Returns the UID of the member's pod if the task declares its node as shut down. A pod that is
+/// younger than the task is not meant, and may be on another node.
 pub(super) fn fenced_pod(
     observed: &ObservedCluster,
     request: &ReplaceMember,
     task_created: i64,
 ) -> Option<String> {
     let pod = observed.pods.get(&request.ordinal)?;
-    (request.fenced && pod.created <= task_created).then(|| pod.uid.clone())
+    if !request.fenced || pod.created > task_created {
+        return None;
+    }
+    Some(pod.uid.clone())
 }
 
 pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &ReplaceMember) -> State {
@@ -34,6 +38,8 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &ReplaceMe
     let Some(former) = task.member else {
         return State::rejected(format!("{name} is no member of {cluster}"));
     };
+
+    // The ordinal has the `former` member at first, then none, and finally the new one.
     match observed.member(request.ordinal) {
         Some(_) if request.ordinal >= observed.desired_members() => State::rejected(format!(
             "{name} is about to be removed: {cluster} has too many members"
@@ -70,8 +76,8 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &ReplaceMe
     }
 }
 
-/// Returns whether the task would exchange a member that runs, or may return, for one that cannot
-/// start.
+/// Returns whether the task would exchange a member that runs, or may return, for a new member that
+/// cannot start.
 fn lacks_node(observed: &ObservedCluster, request: &ReplaceMember) -> bool {
     let member = observed.member(request.ordinal);
     let is_silent = member.is_some_and(|member| member.health == Health::Unreachable);
@@ -79,28 +85,37 @@ fn lacks_node(observed: &ObservedCluster, request: &ReplaceMember) -> bool {
         return !can_replace_volume(observed, request.ordinal);
     }
 
-    // The user may erase the hand-made volume of a member that does not run, and provide it again.
+    // No free volume is required here: the user may erase the hand-made volume of a member that
+    // does not run, and provide it again.
     let is_lost = request.fenced || observed.is_volume_gone(request.ordinal);
     !is_lost && !can_place_new_member(observed, request.ordinal)
 }
 
+/// Returns whether the members have inconsistent data, and might have no majority with equal data
+/// without this one.
 fn is_needed_for_comparison(observed: &ObservedCluster, member: u64) -> bool {
     !removal_keeps_consistent_majority(observed, &Step::RemoveMember { member })
 }
 
-/// Deletes the removed member's claim if no pod can mount its volume. The next claim is safe: it is
-/// younger than the task and, even if the operator's clock is wrong, as old as its pod.
+/// Deletes the removed member's claim if no pod can mount its volume. The claim of the new member
+/// is never deleted by mistake: it is younger than the task and, even if the operator's clock is
+/// wrong, not older than its pod.
 fn delete_unreachable_claim(
     observed: &ObservedCluster,
     task: &Task,
     ordinal: Ordinal,
 ) -> Vec<Plan> {
-    let (Some(pod), Some(claim)) = (observed.pods.get(&ordinal), observed.claims.get(&ordinal))
-    else {
+    let Some(pod) = observed.pods.get(&ordinal) else {
         return Vec::new();
     };
+    let Some(claim) = observed.claims.get(&ordinal) else {
+        return Vec::new();
+    };
+
     let is_stuck = pod.volume == VolumeContent::Unknown && !pod.is_terminating;
     let is_former = claim.created < pod.created.min(task.started_at.unwrap_or(0));
-    let deletion = delete_volume(observed, ordinal).filter(|_| is_stuck && is_former);
-    deletion.into_iter().collect()
+    if !is_stuck || !is_former {
+        return Vec::new();
+    }
+    delete_volume(observed, ordinal).into_iter().collect()
 }

@@ -1,8 +1,10 @@
-//! Replaces the cluster's data with a backup.
+//! The task `restore`, the in-place restore, which replaces the data of an existing cluster with a
+//! backup.
 //!
 //! 1. A Job tests whether the backup can be restored, while the cluster serves.
 //! 2. The task waits until the cluster could start again from the first member's volume
-//!    (`members/full_stop.rs`). If that was lost with its node, the member gets an empty one.
+//!    (`members/full_stop.rs`). If that volume was lost with its node, the member gets an empty
+//!    one.
 //! 3. All pods are deleted, and another Job restores the backup on the first member's volume, next
 //!    to the current data.
 //! 4. The status records that the cluster uses the restored data. Until then the task can fail or
@@ -15,7 +17,7 @@ use std::cmp::Ordering;
 
 use metastore_crd::RestoreInPlace;
 
-use super::State;
+use super::{Outcome, State};
 use crate::members::full_stop::{new_volume_advice, stop_blocker, unreachable_volume_message};
 use crate::members::placement::{Shortage, shortage};
 use crate::observed::is_data_being_replaced;
@@ -23,6 +25,7 @@ use crate::proposals::{delete_volume, stop_pods};
 use crate::restore::{blocked_message, keeps_first_volume, retry_message, skipped_files_note};
 use crate::{InPlaceRestore, ObservedCluster, Plan, Reason, RestoreProgress, Step, Task};
 
+/// Advice that is added to the message about a blocked Job, while the backup is still being tested.
 const WRONG_SOURCE: &str = ". If the task names a wrong source, delete the task";
 
 pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RestoreInPlace) -> State {
@@ -33,6 +36,7 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RestoreIn
     let Some(incarnation) = task.started_at else {
         return trial_running(observed, Vec::new());
     };
+
     match observed.record.incarnation.cmp(&incarnation) {
         Ordering::Less => {
             let advice = if is_data_being_replaced(observed) {
@@ -54,22 +58,25 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RestoreIn
     }
 }
 
-/// Reports why a Job of a running task cannot start, or tries again. `advice` ends the message
-/// about a blocked Job.
+/// Adds to the state of a running task why one of its Jobs cannot start, or tries again. `advice`
+/// is appended to the message about a blocked Job.
 pub(super) fn with_job_problem(
     observed: &ObservedCluster,
     mut state: State,
     advice: &str,
 ) -> State {
-    if state.succeeded.is_some() {
+    if state.outcome.is_some() {
         return state;
     }
+
     if let Some(blocked) = blocked_message(observed) {
         state.reason = Reason::JobBlocked;
         state.message = format!("{blocked} of the cluster{advice}");
-        let steps = state.steps.iter_mut();
-        let waits = steps.filter(|plan| plan.step == Step::NoOp);
-        waits.for_each(|plan| plan.reason = Reason::JobBlocked);
+        for plan in &mut state.steps {
+            if plan.step == Step::NoOp {
+                plan.reason = Reason::JobBlocked;
+            }
+        }
     } else if let Some(retry) = retry_message(observed) {
         state.message = format!("{}; {retry}", state.message);
     }
@@ -94,7 +101,8 @@ fn in_progress(message: &str, steps: Vec<Plan>) -> State {
     State::in_progress(Reason::Restoring, message, steps)
 }
 
-/// Returns the backup if it was found by the name of its cluster, after the text `prefix`.
+/// Returns `prefix` and the location of the backup, if the backup was found by the name of its
+/// cluster. Otherwise the text is empty.
 fn selected_backup(observed: &ObservedCluster, prefix: &str) -> String {
     let backup = observed.selected_backup.as_ref();
     backup.map_or_else(String::new, |backup| format!("{prefix}{backup}"))
@@ -109,14 +117,15 @@ fn trial_running(observed: &ObservedCluster, steps: Vec<Plan>) -> State {
 }
 
 pub(super) fn failed(message: String) -> State {
-    State::finished(false, Reason::RestoreFailed, message)
+    State::finished(Outcome::Failed, Reason::RestoreFailed, message)
 }
 
-/// Returns the state before the data is replaced.
+/// Returns the state of the task until the status records the restored data.
 fn replace(observed: &ObservedCluster, incarnation: i64) -> State {
     let Some(restore) = &observed.in_place_restore else {
         return trial_running(observed, Vec::new());
     };
+
     let InPlaceRestore { trial, restoration } = restore;
     match (restoration, trial) {
         (RestoreProgress::Failed(error), _) => failed(format!(
@@ -137,15 +146,18 @@ fn replace(observed: &ObservedCluster, incarnation: i64) -> State {
     }
 }
 
-/// The members are stopped before the backup is restored: the disk may lack space for both.
+/// Returns the state of the task after the test of the backup has succeeded. The members are
+/// stopped before the backup is restored, because the disk may lack the space for the restore and a
+/// running member.
 fn replace_data(
     observed: &ObservedCluster,
     restoration: &RestoreProgress,
     incarnation: i64,
 ) -> State {
-    // Until the Job exists, the other stages keep the members running, or start them again.
+    // The task can wait until its Job exists. Until then the other stages keep the members running,
+    // or start them again.
     let can_wait = matches!(restoration, RestoreProgress::Ready(_));
-    if let Some(blocker) = stop_blocker(observed, 0).filter(|_| can_wait) {
+    if can_wait && let Some(blocker) = stop_blocker(observed, 0) {
         let deletion = delete_lost_volume(observed);
         let advice = match deletion {
             Some(_) => ", so it is replaced with an empty one".into(),
@@ -160,6 +172,7 @@ fn replace_data(
         let message = format!("waiting until the members can be stopped: {blocker}{advice}");
         return in_progress(&message, deletion.into_iter().collect());
     }
+
     if let Some(message) = separate_nodes_message(observed) {
         return State::rejected(message);
     }
@@ -170,6 +183,7 @@ fn replace_data(
         let message = format!("waiting: {blocker}{}", stopped_advice(observed));
         return in_progress(&message, vec![Plan::wait(Reason::Restoring)]);
     }
+
     let plan = |step| vec![Plan::new(step, Reason::Restoring)];
     let steps = match restoration {
         RestoreProgress::Done(volume) if keeps_first_volume(observed) => {
@@ -184,6 +198,7 @@ fn replace_data(
         }
         _ => vec![Plan::wait(Reason::Restoring)],
     };
+
     let first = observed.name_of(0);
     in_progress(
         &format!(
@@ -195,7 +210,7 @@ fn replace_data(
 }
 
 /// Deletes the first member's claim if its volume was lost with its node. The scheduler then
-/// selects a node for the next one.
+/// selects a node for the next claim.
 fn delete_lost_volume(observed: &ObservedCluster) -> Option<Plan> {
     if !observed.is_volume_lost_with_node(0) || lacks_free_volume(observed) {
         return None;
@@ -209,8 +224,8 @@ fn lacks_free_volume(observed: &ObservedCluster) -> bool {
     shortage(observed, 0) == Some(Shortage::Volume)
 }
 
-/// Returns why no pod can mount both the backup and the first member's volume. The trial does not
-/// show that.
+/// Returns why no pod can mount both the backup and the first member's volume. The test of the
+/// backup does not show that, because it does not mount the member's volume.
 fn separate_nodes_message(observed: &ObservedCluster) -> Option<String> {
     let of_backup = observed.nodes.as_ref()?.of_backup.as_deref()?;
     let of_volume = observed

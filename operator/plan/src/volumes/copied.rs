@@ -1,13 +1,14 @@
-//! Volumes that were made for another address: for another namespace, name or domain. Their data
-//! contains the IDs and the peer URLs of the original cluster, so a member on such a volume would
-//! join the original (docs/decisions/0059-copied-volumes.md). Defined here are their detection,
-//! their rule and their message. The steps are in `stage/stop_copy.rs` and `task/detach_copy.rs`.
+//! Detects copied volumes, which were made for another address: for another namespace, name or
+//! domain. Their data contains the IDs and the peer URLs of the original cluster, so a member on
+//! such a volume would join the original (docs/decisions/0059-copied-volumes.md). This module also
+//! has the safety rule and the messages for them. The steps are proposed in `stage/stop_copy.rs`
+//! and `task/detach_copy.rs`.
 
 use crate::names::member_host;
 use crate::{ObservedCluster, Ordinal, Step, VolumeContent};
 
-/// Returns the DNS name for which the pod of an ordinal found its volume to be made, if that is
-/// another one than its own.
+/// Returns the DNS name for which the volume of an ordinal was made, if its pod has reported that
+/// this is not the pod's own name.
 pub(crate) fn reported_host(observed: &ObservedCluster, ordinal: Ordinal) -> Option<&str> {
     match &observed.pods.get(&ordinal)?.volume {
         VolumeContent::Copied(host) => Some(host),
@@ -15,8 +16,8 @@ pub(crate) fn reported_host(observed: &ObservedCluster, ordinal: Ordinal) -> Opt
     }
 }
 
-/// Returns the DNS name for which the volume of an ordinal was made, if that is another one than
-/// its member has.
+/// Returns the DNS name for which the volume of an ordinal was made, if that is not the name of its
+/// member. The pod's report or an annotation of the claim shows it.
 fn original_host(observed: &ObservedCluster, ordinal: Ordinal) -> Option<&str> {
     let annotated = observed.claims.get(&ordinal)?.host.as_deref();
     let annotated = annotated.filter(|host| *host != member_host(&observed.cluster, ordinal));
@@ -30,7 +31,8 @@ pub fn copied_volumes(observed: &ObservedCluster) -> impl Iterator<Item = (Ordin
 }
 
 /// Returns whether the whole cluster is a copy: it has copied volumes, and neither a volume nor a
-/// member of its own. A cluster is not stopped because one of its volumes was exchanged.
+/// member of its own. A cluster in which only one volume was exchanged is no copy, and is not
+/// stopped.
 pub fn is_copy(observed: &ObservedCluster) -> bool {
     let is_copied = |ordinal: Ordinal| original_host(observed, ordinal).is_some();
     let mut annotated = observed.claims.iter();
@@ -40,13 +42,14 @@ pub fn is_copy(observed: &ObservedCluster) -> bool {
         && members.all(|member| is_copied(member.ordinal))
 }
 
-/// Returns the message for a copy in a Kubernetes with another domain whose spec still has the
-/// domain of the original. Only its pods can find that out. A cluster that has a quorum is no such
-/// copy.
+/// Returns the message for a copy that runs in a Kubernetes with another domain, while its spec
+/// still has the domain of the original. Only its pods can find that out. A cluster that has a
+/// quorum is no such copy.
 pub(crate) fn wrong_domain_message(observed: &ObservedCluster) -> Option<String> {
     if observed.members.is_some() {
         return None;
     }
+
     let cluster = &observed.cluster;
     let (ordinal, host) =
         copied_volumes(observed).find(|(ordinal, host)| *host == member_host(cluster, *ordinal))?;
@@ -58,7 +61,8 @@ pub(crate) fn wrong_domain_message(observed: &ObservedCluster) -> Option<String>
     ))
 }
 
-/// Rule: no pod is created for a copied volume. The pods of older images would start their members.
+/// Rule: no pod is created for a copied volume. A pod with an older image would start its member on
+/// it.
 pub(crate) fn avoids_copied_volume(observed: &ObservedCluster, step: &Step) -> bool {
     let created = match step {
         Step::Scale { from, to } => *from..*to,
@@ -77,6 +81,7 @@ pub(crate) fn avoids_copied_volume(observed: &ObservedCluster, step: &Step) -> b
 pub(crate) fn copied_volume_message(observed: &ObservedCluster) -> Option<String> {
     let (ordinal, host) = copied_volumes(observed).next()?;
     let name = observed.name_of(ordinal);
+
     let solution = if is_copy(observed) {
         format!(
             "No member starts, because it would join the original cluster. To get an independent cluster with the copied data, run \
@@ -89,6 +94,7 @@ pub(crate) fn copied_volume_message(observed: &ObservedCluster) -> Option<String
             "No member starts on it. To replace it with a new member: `kubectl delete --ignore-not-found pvc/data-{name} pod/{name}`"
         )
     };
+
     wrong_domain_message(observed).or(Some(format!(
         "the volume of {name} was made for {host}. {solution}"
     )))

@@ -1,8 +1,10 @@
-//! Claims that a deleted cluster with the same name has left behind.
+//! The safety rule and the message for leftover claims, which a deleted cluster with the same name
+//! has left behind. The operator neither deletes nor uses such a claim, so a cluster that needs its
+//! ordinal waits until a user deletes it.
 
 use crate::{ObservedCluster, Ordinal, Step};
 
-/// Rule: such claims are neither deleted nor used.
+/// Rule: a leftover claim is not deleted, and no pod is created for it.
 pub(crate) fn leaves_leftover_claims(observed: &ObservedCluster, step: &Step) -> bool {
     match step {
         Step::DeleteVolume { ordinal, .. } => !is_leftover_claim(observed, *ordinal),

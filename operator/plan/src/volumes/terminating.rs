@@ -1,6 +1,6 @@
-//! Volumes whose claims are terminating while pods still use them. Kubernetes deletes such a
-//! volume, with a member's data, when its pod ends. Defined here are the rules for such volumes and
-//! their condition message. The steps that replace them are in `stage/replace.rs`.
+//! The safety rules and the condition message for terminating volumes, whose claims were deleted
+//! while pods still use them. Kubernetes deletes such a volume, and with it a member's data, when
+//! its pod ends. The steps that replace these volumes are proposed in `stage/replace.rs`.
 
 use crate::observed::is_data_being_replaced;
 use crate::{ObservedCluster, Ordinal, Step};
@@ -31,8 +31,8 @@ pub(crate) fn keeps_terminating_volume(observed: &ObservedCluster, step: &Step) 
     is_data_being_replaced(observed) || !needed.any(|ordinal| deleted.contains(&ordinal))
 }
 
-/// Returns the members whose data will be deleted with their pods. Without a quorum every recorded
-/// member may be needed for one; in a recovery only the survivor is.
+/// Returns the needed members whose data will be deleted with their pods. Without a quorum, every
+/// recorded member may be needed to form one again. In a recovery only the survivor is needed.
 fn members_on_terminating_volumes(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
     let survivor = observed.record.pending_survivor();
     let is_member = move |ordinal: Ordinal| match (survivor, &observed.members) {
@@ -40,6 +40,7 @@ fn members_on_terminating_volumes(observed: &ObservedCluster) -> impl Iterator<I
         (None, Some(_)) => observed.member(ordinal).is_some(),
         (None, None) => observed.record.members.contains(&ordinal),
     };
+
     let pods = observed.pods.iter();
     let with_data = pods.filter(|(_, pod)| pod.has_data() && !pod.is_terminating);
     let ordinals = with_data.map(|(ordinal, _)| *ordinal);

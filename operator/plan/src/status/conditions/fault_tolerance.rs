@@ -1,4 +1,5 @@
-//! The condition `FaultTolerant`: which single failure would end the quorum.
+//! The condition `FaultTolerant` of a cluster. It tells whether the failure of a single member,
+//! node or zone would end the quorum, and if so, of which. It is unknown while no quorum responds.
 
 use std::collections::BTreeSet;
 
@@ -9,28 +10,32 @@ use crate::quorum::quorum_size;
 use crate::{ConditionUpdate, Health, ObservedCluster, Ordinal, Reason};
 
 pub(super) fn fault_tolerant(observed: &ObservedCluster) -> ConditionUpdate {
-    let (status, (reason, message)) = match fatal_failure(observed) {
-        _ if observed.members.is_none() => {
-            (None, (Reason::NoQuorum, Reason::NoQuorum.sentence().into()))
-        }
-        Some(failure) => (Some(false), failure),
-        None => {
-            let scope = if has_several_zones(observed) {
-                "node or zone"
-            } else {
-                "node; no second zone is known"
-            };
-            let message = format!("the quorum survives the failure of any one {scope}");
-            (
-                Some(true),
-                (Reason::AsWanted, append_cause(observed, message)),
-            )
-        }
+    let condition = |status: Option<bool>, reason: Reason, message: String| {
+        ConditionUpdate::new(ConditionType::FaultTolerant, status, reason, message)
     };
-    ConditionUpdate::new(ConditionType::FaultTolerant, status, reason, message)
+
+    if observed.members.is_none() {
+        return condition(None, Reason::NoQuorum, Reason::NoQuorum.sentence().into());
+    }
+    if let Some((reason, message)) = fatal_failure(observed) {
+        return condition(Some(false), reason, message);
+    }
+
+    let scope = if has_several_zones(observed) {
+        "node or zone"
+    } else {
+        "node; no second zone is known"
+    };
+    let message = format!("the quorum survives the failure of any one {scope}");
+    condition(
+        Some(true),
+        Reason::AsWanted,
+        append_cause(observed, message),
+    )
 }
 
-/// Returns the smallest failure that would end the quorum.
+/// Returns the reason and the message for the smallest failure that would end the quorum: that of a
+/// member, a node or a zone.
 fn fatal_failure(observed: &ObservedCluster) -> Option<(Reason, String)> {
     let serving = observed
         .voters()
@@ -44,6 +49,8 @@ fn fatal_failure(observed: &ObservedCluster) -> Option<(Reason, String)> {
         let message = format!("the failure of {names} would end the quorum");
         return Some((Reason::NoSpareMember, append_cause(observed, message)));
     }
+
+    // A node or a zone is crowded if it has more serving voters than the quorum can spare.
     let crowded = |place_of: fn(&ObservedCluster, Ordinal) -> Option<&str>| {
         serving.iter().find_map(|ordinal| {
             let place = place_of(observed, *ordinal)?;
@@ -53,6 +60,7 @@ fn fatal_failure(observed: &ObservedCluster) -> Option<(Reason, String)> {
                 .then(|| format!("{place}, with {}, would end the quorum", names.join(", ")))
         })
     };
+
     if let Some(node) = crowded(ObservedCluster::node_of) {
         let advice = "`scheduling.nodes: Required` keeps members apart";
         return Some((
@@ -60,7 +68,11 @@ fn fatal_failure(observed: &ObservedCluster) -> Option<(Reason, String)> {
             format!("the failure of the node {node}: {advice}"),
         ));
     }
-    let zone = crowded(ObservedCluster::zone_of).filter(|_| has_several_zones(observed))?;
+
+    if !has_several_zones(observed) {
+        return None;
+    }
+    let zone = crowded(ObservedCluster::zone_of)?;
     let advice = "only members in three zones survive that of any one";
     Some((
         Reason::SharedZone,
@@ -68,8 +80,8 @@ fn fatal_failure(observed: &ObservedCluster) -> Option<(Reason, String)> {
     ))
 }
 
-/// Returns whether members run, or could run, in more than one zone. Otherwise nothing is expected
-/// to survive the zone.
+/// Returns whether members run, or could run, in more than one zone. Otherwise the cluster is not
+/// expected to survive the failure of its zone.
 fn has_several_zones(observed: &ObservedCluster) -> bool {
     let nodes = observed
         .nodes

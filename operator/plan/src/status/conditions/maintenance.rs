@@ -1,5 +1,6 @@
-//! Conditions about maintenance: alarms and how to resolve them, and parts of the spec that cannot
-//! be fulfilled.
+//! The parts of two conditions of a cluster that are about maintenance. `Degraded` reports an alarm
+//! or a full store, and how to resolve it. `UpToDate` reports a part of the spec that is not
+//! fulfilled yet, or cannot be.
 
 use metastore_crd::ConditionType;
 
@@ -12,7 +13,8 @@ use crate::{
     object_conflict, volumes,
 };
 
-/// While an alarm is active the cluster rejects writes, even if all members are reachable.
+/// Returns the condition `Degraded` while an alarm is active. The cluster then rejects writes, even
+/// if all members are reachable.
 pub(super) fn alarm_condition(observed: &ObservedCluster) -> Option<ConditionUpdate> {
     let (reason, message) = if observed.has_alarm(AlarmKind::Corrupt) {
         (Reason::Corrupt, corrupt_message(observed))
@@ -28,23 +30,21 @@ pub(super) fn alarm_condition(observed: &ObservedCluster) -> Option<ConditionUpd
     Some(degraded_condition(true, reason, message))
 }
 
-/// Members that recover from a full store raise no alarm, so only the size of their data shows that
-/// they reject writes.
+/// Returns the condition `Degraded` while the current data fills the quota. Members that recover
+/// from a full store raise no alarm, so only the size of their data shows that they reject writes.
 pub(super) fn full_store_condition(observed: &ObservedCluster) -> Option<ConditionUpdate> {
     let message = "writes that need more space are rejected: the current data fills the quota; delete keys or raise \
         `quotaBackendBytes`";
     let mut sizes = observed.maintenance.database_sizes.values();
-    sizes.any(DatabaseSize::is_full).then(|| {
-        degraded_condition(
-            true,
-            Reason::StoreFull,
-            append_largest_group(observed, message),
-        )
-    })
+    if !sizes.any(DatabaseSize::is_full) {
+        return None;
+    }
+    let message = append_largest_group(observed, message);
+    Some(degraded_condition(true, Reason::StoreFull, message))
 }
 
-/// The message omits the size of the group: it changes with every write, and the status would be
-/// written as often.
+/// Adds to a message which group of keys is the largest. The size of the group is omitted: it
+/// changes with every write, and the status would be written as often.
 fn append_largest_group(observed: &ObservedCluster, message: &str) -> String {
     match observed.maintenance.largest_group.as_deref() {
         None => message.to_owned(),
@@ -79,13 +79,15 @@ fn no_space_message(observed: &ObservedCluster) -> &'static str {
     }
 }
 
-/// Returns which part of the spec is not fulfilled although all pods run the desired template.
+/// Returns the condition `UpToDate` if a part of the spec is not fulfilled, whether or not all pods
+/// run the desired template.
 pub(super) fn unsatisfied_spec_condition(input: PlanInput<'_>) -> Option<ConditionUpdate> {
     let observed = input.observed;
     let unmet = |reason, message: String| {
         let condition = ConditionUpdate::new(ConditionType::UpToDate, false, reason, message);
         Some(condition)
     };
+
     if let Some(message) = patch_error(&observed.cluster) {
         return unmet(Reason::PodTemplateInvalid, message);
     }
@@ -97,6 +99,7 @@ pub(super) fn unsatisfied_spec_condition(input: PlanInput<'_>) -> Option<Conditi
     if observed.cluster.awaits_auth() && observed.members.is_some() {
         return unmet(Reason::EnablingAuth, Reason::EnablingAuth.sentence().into());
     }
+
     if let Some(message) = volumes::too_small_message(observed) {
         return unmet(Reason::VolumeTooSmall, message);
     }
@@ -117,6 +120,7 @@ pub(super) fn unsatisfied_spec_condition(input: PlanInput<'_>) -> Option<Conditi
             ),
         };
     }
+
     let schedule = observed.cluster.spec.defragment.schedule.as_deref()?;
     let error = cron::schedule_error(schedule)?;
     unmet(
@@ -137,6 +141,7 @@ fn replacement_message(observed: &ObservedCluster) -> Option<String> {
         "the volume of {} is {difference}",
         observed.name_of(ordinal)
     );
+
     let is_only_copy = observed.desired_members() == 1 && !volumes::has_no_data(observed, ordinal);
     Some(if is_only_copy {
         format!(

@@ -1,5 +1,6 @@
-//! The condition `VolumesProtected`. Autoscalers judge a node by its pods and their disruption
-//! budgets, and not by its volumes.
+//! The condition `VolumesProtected` of a cluster. It warns that an autoscaler could remove a node
+//! with a local volume that the cluster cannot lose. That can happen because autoscalers judge a
+//! node by its pods and their disruption budgets, and not by its volumes.
 
 use std::collections::BTreeSet;
 
@@ -8,12 +9,14 @@ use metastore_crd::ConditionType;
 use crate::members::scheduling::KEEP_NODE_ANNOTATIONS;
 use crate::{ConditionUpdate, ObservedCluster, Reason};
 
-/// Returns the condition for a cluster on local volumes that has no pods, or no spare member.
+/// Returns the condition for a cluster on local volumes that is hibernated, or has no spare member.
+/// Other clusters do not have the condition.
 pub(super) fn volumes_protected(observed: &ObservedCluster) -> Option<ConditionUpdate> {
     let spec = &observed.cluster.spec;
     if !spec.hibernated && observed.tolerates_failure() {
         return None;
     }
+
     let claims = observed.claims.range(..observed.desired_members());
     let nodes: BTreeSet<&str> = claims
         .filter_map(|(_, claim)| claim.node.as_deref())
@@ -59,6 +62,7 @@ fn warning(observed: &ObservedCluster, nodes: &[&str]) -> String {
         annotations.join(" ")
     );
     let nodes = nodes.join(", ");
+
     if observed.cluster.spec.hibernated {
         format!(
             "the cluster is hibernated, so an autoscaler may take {nodes} for unused and delete the local volumes there: keep a \
