@@ -11,8 +11,8 @@ command -v jq >/dev/null || install_packages "the page of the benchmarks" jq
     name="$(basename "$record" .json)"
     case "$name" in load-1) title="One member" ;; load-3) title="Three members" ;; *) title="${name#load-} members" ;; esac
     printf '\n## %s\n\n' "$title"
-    jq --raw-output -L "$here/../kubernetes" --from-file "$here/summary.jq" "$record"
-    printf '[All workloads, figures and flags](../benches/load/results/%s.md)\n' "$name"
+    jq --raw-output -L "$here/../kubernetes" --slurpfile figures "$here/figures.json" --from-file "$here/summary.jq" "$record"
+    printf '[Goals, further workloads and flags](../benches/load/results/%s.md)\n' "$name"
   done
   printf '\n## A huge store\n\n'
   cat "$root/benches/huge/results.md"

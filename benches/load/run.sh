@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Measures MetaStore and etcd with one member and with three. Writes all values to results/, and a summary to docs/performance.md.
+# Measures MetaStore and etcd with one member and with three. Prints all figures, writes those that pages use to results/, and a summary
+# to docs/performance.md.
 # MEMBERS selects the sizes; arguments are passed to the load generator (--runs, --scale, --only). Other workloads keep their results.
 # METASTORE_BIN selects a member that is already built, and COMMIT names its commit. LOAD_BIN selects such a load generator.
 # EARLIER_BIN selects a release build of an earlier version that is measured in the same runs, and EARLIER_COMMIT names its commit.

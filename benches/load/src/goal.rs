@@ -6,7 +6,7 @@ use crate::record::{self, Samples};
 /// A bound on one figure.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Goal {
-    figure: &'static str,
+    pub(crate) figure: &'static str,
     /// Whether the bound is for the ratio to etcd's figure, and not for MetaStore's figure.
     ratio: bool,
     bound: f64,

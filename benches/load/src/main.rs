@@ -28,6 +28,7 @@ mod neighbours;
 mod objects;
 mod page;
 mod process;
+mod published;
 mod raw_grpc;
 mod record;
 mod report;
@@ -41,6 +42,7 @@ use clap::Parser;
 use bench::{Bench, Scale};
 use cluster::{Binaries, Cluster, Target};
 use loads::{LOADS, Load};
+use published::PublishedFigures;
 use record::{Measurement, Record};
 
 #[derive(Parser)]
@@ -85,8 +87,8 @@ struct Arguments {
     /// Where data directories are made.
     #[arg(long, default_value = ".")]
     data: PathBuf,
-    /// Directory of the record of all loads, the tables and the plots. Loads that are not selected keep their recorded
-    /// results.
+    /// Directory of the record of the published figures, and of its tables. Loads that are not
+    /// selected keep their recorded results.
     #[arg(long)]
     output: Option<PathBuf>,
     /// The commit that MetaStore was built from, for the report.
@@ -119,6 +121,9 @@ fn main() -> Result<()> {
         Some(directory) => Record::open(directory, arguments.members)?,
         None => Record::default(),
     };
+    let published_figures = PublishedFigures::parse()?;
+    let mut this_run = Record::default();
+
     print(report::HEAD);
     for load in LOADS
         .iter()
@@ -131,7 +136,10 @@ fn main() -> Result<()> {
         }
         let measurement = measure(load, &arguments, &runtime)?;
         print(&report::rows(load.name, &measurement.samples, Target::Etcd));
-        record.add(load.name, measurement)?;
+        if let Some(published) = published_figures.select(load, arguments.members, &measurement) {
+            record.add(load.name, published)?;
+        }
+        this_run.add(load.name, measurement)?;
         if let Some(directory) = &arguments.output {
             report::write(&record, directory, arguments.members)?;
         }
@@ -140,7 +148,7 @@ fn main() -> Result<()> {
     if let Some(directory) = &arguments.output {
         report::write(&record, directory, arguments.members)?;
     }
-    print(&report::changes(&record));
+    print(&report::changes(&this_run));
     print(&report::goals(&record, arguments.members));
     Ok(())
 }

@@ -68,8 +68,19 @@ impl Record {
             fs::create_dir_all(directory)?;
         }
         let new = file.with_extension("json.new");
-        fs::write(&new, serde_json::to_string_pretty(&self.loads)? + "\n")?;
+        fs::write(&new, self.to_json()?)?;
         Ok(fs::rename(new, file)?)
+    }
+
+    /// Returns the record as a JSON object with one line for each load.
+    fn to_json(&self) -> Result<String> {
+        let mut lines = Vec::new();
+        for (load, measurement) in &self.loads {
+            let load = serde_json::to_string(load)?;
+            let measurement = serde_json::to_string(measurement)?;
+            lines.push(format!("  {load}: {measurement}"));
+        }
+        Ok(format!("{{\n{}\n}}\n", lines.join(",\n")))
     }
 
     pub(crate) fn get(&self, load: &str) -> Option<&Measurement> {

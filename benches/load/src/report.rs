@@ -1,4 +1,4 @@
-//! The tables and the plots of a record.
+//! The tables of a record.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -15,9 +15,6 @@ use crate::record::{Measurement, Record, Samples, figure, figures};
 /// The head of the table of figures.
 pub(crate) const HEAD: &str =
     "| load | figure | etcd | MetaStore | ratio |\n|---|---|---|---|---|\n";
-
-/// The figures with a plot.
-const PLOTTED: [&str; 3] = ["rate", "server_cpu", "p99.9"];
 
 /// Returns the goals of all measured loads, and whether they were reached.
 pub(crate) fn goals(record: &Record, members: usize) -> String {
@@ -48,16 +45,10 @@ pub(crate) fn changes(record: &Record) -> String {
     format!("\n| load | change of | earlier | MetaStore | ratio |\n|---|---|---|---|---|\n{text}")
 }
 
-/// Writes the tables and the plots.
+/// Writes the tables.
 pub(crate) fn write(record: &Record, directory: &Path, members: usize) -> Result<()> {
     let mut text = goals(record, members);
     fs::create_dir_all(directory)?;
-    for name in PLOTTED {
-        let title = format!("MetaStore / etcd: {name}, {members} member(s)");
-        let file = format!("load-{members}-{name}.svg");
-        fs::write(directory.join(&file), plot(&title, &ratios(record, name)))?;
-        let _ = write!(text, "\n![{title}]({file})\n");
-    }
     let _ = write!(text, "\n{HEAD}");
     for (load, measured) in measured(record) {
         text.push_str(&rows(load.name, &measured.samples, Target::Etcd));
@@ -71,18 +62,6 @@ pub(crate) fn write(record: &Record, directory: &Path, members: usize) -> Result
 fn measured(record: &Record) -> impl Iterator<Item = (&'static Load, &Measurement)> {
     let loads = LOADS.iter();
     loads.filter_map(|load| Some((load, record.get(load.name)?)))
-}
-
-/// MetaStore's figure over etcd's, of each load that has it.
-fn ratios(record: &Record, name: &str) -> Vec<(&'static str, f64)> {
-    let of = |(load, measured): (&'static Load, &Measurement)| {
-        let etcd = figure(&measured.samples, Target::Etcd, name).filter(|etcd| *etcd > 0.0)?;
-        Some((
-            load.name,
-            figure(&measured.samples, Target::MetaStore, name)? / etcd,
-        ))
-    };
-    measured(record).filter_map(of).collect()
 }
 
 /// Returns the runs, scale, commit and flags of the measurements.
@@ -136,44 +115,5 @@ pub(crate) fn rows(load: &str, samples: &Samples, reference: Target) -> String {
             text(Target::MetaStore)
         );
     }
-    out
-}
-
-/// One bar for each load: MetaStore's figure over etcd's, on a logarithmic scale with 1.0 marked.
-fn plot(title: &str, ratios: &[(&str, f64)]) -> String {
-    let (width, row, left) = (900.0, 26.0, 330.0);
-    let height = 60.0 + row * ratios.len() as f64;
-    let x =
-        |ratio: f64| left + (ratio.clamp(0.01, 100.0).log10() + 2.0) / 4.0 * (width - left - 60.0);
-    let mut out = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" font-family=\"sans-serif\" \
-         font-size=\"13\">\n<rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n<text x=\"10\" y=\"22\" \
-         font-weight=\"bold\">{title}</text>\n"
-    );
-    let one = x(1.0);
-    for (i, (name, ratio)) in ratios.iter().enumerate() {
-        let y = 40.0 + row * i as f64;
-        let (from, to) = if *ratio < 1.0 {
-            (x(*ratio), one)
-        } else {
-            (one, x(*ratio))
-        };
-        let _ = writeln!(out, "<text x=\"10\" y=\"{}\">{name}</text>", y + 15.0);
-        let _ = writeln!(
-            out,
-            "<rect x=\"{from:.1}\" y=\"{y}\" width=\"{:.1}\" height=\"18\" fill=\"#3b7dd8\"/>",
-            (to - from).max(1.0)
-        );
-        let _ = writeln!(
-            out,
-            "<text x=\"{:.1}\" y=\"{}\">{ratio:.2}</text>",
-            x(*ratio).max(one) + 6.0,
-            y + 14.0
-        );
-    }
-    let _ = writeln!(
-        out,
-        "<line x1=\"{one:.1}\" y1=\"32\" x2=\"{one:.1}\" y2=\"{height}\" stroke=\"#333\"/>\n</svg>"
-    );
     out
 }
