@@ -233,6 +233,13 @@ expect calls "$calls" "a b c d"
 case="a part of the soak"; soak SOAK_PART=1/3
 expect code "$code" 0; expect calls "$calls" "a d"; expect rows "$rows" "a passed b FAILED c passed d passed"
 
+case="a soak with long results"
+printf '%s | %s\n' one 'echo "soak: 7 kills"' many 'printf "soak: %s\n" first second' long 'printf "soak: %0200d\n" 0' \
+  >"$scratch/soak/tests/soak/list.txt"
+soak
+expect results "$(awk -F ' [|] ?' 'NR > 6 { printf "%s/", $5 }' "$scratch/soak/tests/soak/results.md")" "passed: 7 kills/passed: first; …/passed/"
+expect "kept output" "$(xargs <"$scratch/cache/soak/many.passed.log")" "soak: first soak: second"
+
 case="this machine"
 expect "its own id" "$(id -u)" "$(stat -c %u /proc/self)"
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs the long tests in order. Each line of list.txt has the form "description | command". Writes results.md with the date,
 # the commit, the duration and the result of each test. The result is in the lines of the output that begin with "soak: ".
+# The report has the first of them, if it is short. All are printed, and the whole output is kept in $METASTORE_CACHE/soak.
 # After an interruption, the same command continues with the interrupted test, unless the code has changed.
 #   SOAK=<pattern>           runs only the matching lines; the report keeps the results of the others
 #   SOAK_PART=2/7            runs only the second of every seven of these lines
@@ -13,6 +14,7 @@ here="$(cd "$(dirname "$0")" && pwd)"
 cd "$root" || exit 1
 
 report="$here/results.md"
+max_summary_length=120
 commit="$(git rev-parse --short=12 HEAD)"
 git diff --quiet HEAD -- . ':!tests/soak/results.md' || commit="$commit, changed"
 output="$(mktemp)"
@@ -45,7 +47,8 @@ record() {
   {
     echo "# Soak"
     echo
-    echo "The last result of each long test (\`make soak\`; times in UTC). \`tests/soak/list.txt\` contains the commands."
+    echo "The last result of each long test (\`make soak\`; times in UTC). \`tests/soak/list.txt\` contains the commands," \
+      "and a run keeps their output in \`\$METASTORE_CACHE/soak\`."
     echo
     echo "| date | commit | test | duration | result |"
     echo "|---|---|---|---|---|"
@@ -56,12 +59,18 @@ record() {
   mv "$report.$$" "$report"
 }
 
-# show_failure NAME: prints the errors without their backtraces, and keeps the whole output.
+# show_failure: prints the errors without their backtraces.
 show_failure() {
-  local copy="$METASTORE_CACHE/soak/${1//[^[:alnum:]]/-}.log"
   grep -a -A 5 -E '(^---- |Error: | panicked at )' "$output" | head -n 60
   tail -n 20 "$output"
-  cp "$output" "$copy" && say "the whole output is in $copy"
+}
+
+# summarize RESULTS: prints the first line for the report. A part of a line would lack its context, so a long one is left out.
+summarize() {
+  local first="${1%%$'\n'*}"
+  if [ "${#first}" -gt "$max_summary_length" ]; then return; fi
+  if [ "$first" != "$1" ]; then first+="; …"; fi
+  echo "${first//|//}"
 }
 
 while IFS='|' read -r name command; do
@@ -72,9 +81,12 @@ while IFS='|' read -r name command; do
   if bash -c "$command" </dev/null >"$output" 2>&1; then result="passed"; else result="FAILED with METASTORE_SEED=$METASTORE_SEED"; fi
   seconds="$(($(date +%s) - started))"
   # In the first of these lines, the test binary prints the test's name before the result.
-  summary="$(sed -n -E 's/^(test [^ ]+ \.\.\. )?soak: //p' "$output" | paste -sd ';' | sed 's/;/; /g; s/|/\//g')"
-  [ "$result" = passed ] || show_failure "$name" >&2
-  say "$result after $seconds s: $summary"
+  results="$(sed -n -E 's/^(test [^ ]+ \.\.\. )?soak: //p' "$output")"
+  summary="$(summarize "$results")"
+  [ "$result" = passed ] || show_failure >&2
+  say "$result after $seconds s${results:+:$'\n'$results}"
+  log="$METASTORE_CACHE/soak/${name//[^[:alnum:]]/-}.${result%% *}.log"
+  cp "$output" "$log" && say "the whole output is in $log"
   record "$name" "| $(date -u +'%Y-%m-%d %H:%M') | $commit | $name | $seconds s | $result${summary:+: $summary} |"
   echo "${result%% *}: $name" >>"$progress"
 done <<<"$tests"
