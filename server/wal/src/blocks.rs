@@ -1,21 +1,24 @@
-//! Fits small records to the blocks of the file system, so that the disk writes less.
+//! Fits small records to the blocks of the file system, so that the disk writes less. The writer
+//! asks here how far to pad each record, and where to write zeros ahead of it.
 //!
-//! A sync writes whole blocks. If one of them has never been written, it also commits the file
-//! system's journal. Nothing here affects what a log contains, or when it is durable.
+//! A sync writes whole blocks. If one of them has never been written, the sync also commits the
+//! file system's journal. Nothing here affects what a log contains, or when it is durable.
 
 use std::ops::Range;
 
 const BLOCK_BYTES: u64 = 4 << 10;
-/// About the size of a commit of ext4's journal. For a longer record, that commit and one more
-/// block matter little.
+/// A record counts as small up to this size, which is about that of a commit of ext4's journal. For
+/// a longer record, that commit and one more block matter little.
 const MAX_SMALL_RECORD_BYTES: u64 = 16 << 10;
+/// Zeros are written ahead in steps of this size, so that only one sync of each step commits the
+/// journal.
 const ZERO_AHEAD_BYTES: u64 = 128 << 10;
 
 /// Returns where a record should end in a segment of `capacity` bytes.
 ///
-/// The next record would write the last block again. Skipping the rest of that block costs the
-/// zeros that were written there, so on average it pays if less than half is left, and a record of
-/// the same length would not fit.
+/// The next record would write this record's last block again. Skipping the rest of that block
+/// avoids this, but wastes the zeros that were written there. On average it pays if less than half
+/// of the block is left, and a record of the same length would not fit.
 pub(super) fn padded_end(record: Range<u64>, capacity: u64) -> u64 {
     let bytes = record.end - record.start;
     let block_end = record.end.next_multiple_of(BLOCK_BYTES);
@@ -27,17 +30,21 @@ pub(super) fn padded_end(record: Range<u64>, capacity: u64) -> u64 {
     }
 }
 
-/// Returns where zeros should be written together with a record, in a segment that is only
-/// allocated from `due` on. Moves `due` to where the next zeros are due.
+/// Returns where zeros should be written together with a record, if any are due. From `due` on, the
+/// segment is only allocated and has never been written. Moves `due` to where the next zeros are
+/// due.
 pub(super) fn zeros_ahead(record: Range<u64>, due: &mut u64, capacity: u64) -> Option<Range<u64>> {
     if record.end - record.start > MAX_SMALL_RECORD_BYTES {
-        // A burst has small records, too, and needs the disk for itself.
+        // A large record is a sign of a burst, which needs the disk for itself. A burst has small
+        // records, too, so the zeros are postponed for those as well.
         *due = (record.end + ZERO_AHEAD_BYTES).max(*due);
     }
-    (record.end > *due).then(|| {
-        *due = record.end.next_multiple_of(ZERO_AHEAD_BYTES).min(capacity);
-        record.end..*due
-    })
+    if record.end <= *due {
+        return None;
+    }
+
+    *due = record.end.next_multiple_of(ZERO_AHEAD_BYTES).min(capacity);
+    Some(record.end..*due)
 }
 
 #[cfg(test)]

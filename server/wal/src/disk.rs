@@ -1,4 +1,5 @@
-//! The log's directory and files, with all of its I/O.
+//! The log's directory and its segment files. The writer, the readers, recovery and the thread that
+//! prepares segments do their I/O through this module.
 //!
 //! Guarantees that a segment file has its full length on disk, and reads as zeros, before it gets
 //! its final name.
@@ -20,8 +21,8 @@ use super::error::{Error, IoContext};
 const SUFFIX: &str = ".wal";
 const UNFINISHED_SUFFIX: &str = ".tmp";
 const MARK_SUFFIX: &str = ".newest";
-/// Bytes of zeros written between two syncs. More would delay the log's own syncs; less would take
-/// longer.
+/// The number of zeros that are written between two syncs while a segment is created. More would
+/// delay the log's own syncs; fewer would make the creation take longer.
 const ZERO_FILL_SYNC_BYTES: usize = 256 << 10;
 
 /// The directory of a log, locked for this process.
@@ -38,7 +39,7 @@ impl Drop for Directory {
     }
 }
 
-/// How the creation of a segment continues.
+/// How the creation of a segment continues. The caller decides that before each step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FillStep {
     /// More zeros are written, so that later syncs need not change the file's metadata.
@@ -60,18 +61,20 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    /// Returns the newest mark of a log. An earlier version may have written more segments since.
+    /// Returns the newest mark of the log with the number `log`. An earlier version, which moves no
+    /// mark, may have written more segments since.
     pub(super) fn mark_of(&self, log: u64) -> Option<SegmentMark> {
         let marks = self.marks.iter().filter(|mark| mark.log == log);
         marks.max_by_key(|mark| mark.segment).copied()
     }
 }
 
-/// Records that a segment has a durable record, so that it is not mistaken for a prepared one if it
-/// is lost. The mark is the name of an empty file: moving it needs no file descriptor, and it has
-/// no content that could be corrupt.
+/// Records that a segment has a durable record. Without the mark, recovery could not tell a newest
+/// segment that was lost or zeroed from one that was only prepared. The mark is the name of an
+/// empty file: moving it needs no file descriptor, and it has no content that could be corrupt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct SegmentMark {
+    /// The random number of the log.
     pub(super) log: u64,
     pub(super) segment: u64,
 }
@@ -103,6 +106,7 @@ impl Directory {
                 synced.context("sync", parent)?;
             }
         }
+
         let handle = File::open(path).context("open", path)?;
         match handle.try_lock() {
             Ok(()) => Ok(Self {
@@ -114,7 +118,8 @@ impl Directory {
         }
     }
 
-    /// Lists the segments and the unfinished ones. Files with other names are ignored.
+    /// Lists the segments, the unfinished segments and the marks. Files with other names are
+    /// ignored.
     pub(super) fn list(&self) -> Result<Listing, Error> {
         let mut listing = Listing::default();
         for item in fs::read_dir(&self.path).context("list", &self.path)? {
@@ -130,6 +135,7 @@ impl Directory {
                 listing.marks.extend(SegmentMark::parse(name));
             }
         }
+
         listing.segments.sort_unstable();
         Ok(listing)
     }
@@ -143,14 +149,18 @@ impl Directory {
         self.handle.sync_all().context("sync", &self.path)
     }
 
-    /// Replaces the `old` mark durably, or creates the first one.
+    /// Replaces the `old` mark durably by `new`. Creates the mark if there is no old one to rename.
     pub(super) fn move_mark(
         &self,
         old: Option<SegmentMark>,
         new: SegmentMark,
     ) -> Result<(), Error> {
         let path = self.path.join(new.name());
-        if old.is_none_or(|old| fs::rename(self.path.join(old.name()), &path).is_err()) {
+        let is_renamed = match old {
+            Some(old) => fs::rename(self.path.join(old.name()), &path).is_ok(),
+            None => false,
+        };
+        if !is_renamed {
             let mut options = OpenOptions::new();
             options.write(true).create(true).mode(0o600);
             options.open(&path).context("create", &path)?;
@@ -195,9 +205,9 @@ impl Directory {
         })
     }
 
-    /// Creates a segment of `bytes` zeros that begins with `header`, in steps. Calls `step` before
-    /// each; it may wait. If it cancels the creation, the result is none. A file that remains after
-    /// a failure has another suffix.
+    /// Creates a segment of `bytes` zeros that begins with `header`. The zeros are written in
+    /// steps, and `step` is called before each of them; it may wait. If it cancels the creation,
+    /// the result is none. A file that remains after a failure has another suffix than a segment.
     pub(super) fn create_segment(
         &self,
         id: u64,
@@ -211,9 +221,11 @@ impl Directory {
             // This only releases disk space; a leftover file does no harm.
             let _ = fs::remove_file(&unfinished);
         }
+
         let Some((file, zeroed_bytes)) = result? else {
             return Ok(None);
         };
+
         let path = self.path_of(id);
         fs::rename(&unfinished, &path).context("rename", &unfinished)?;
         self.sync()?;
@@ -227,7 +239,8 @@ impl Directory {
         }))
     }
 
-    /// Returns the file, and how many zeros were written.
+    /// Creates the file of a segment, and returns it with the number of zeros that were written.
+    /// Returns none if `step` cancels.
     fn fill(
         &self,
         path: &Path,
@@ -243,12 +256,14 @@ impl Directory {
             .truncate(true)
             .mode(0o600);
         let file = options.open(path).context("create", path)?;
+
         let is_allocated = match rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes) {
             Ok(()) => true,
             // Some file systems cannot preallocate. Writing the zeros then allocates the space.
             Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => false,
             Err(error) => return Err(Error::io("allocate", path, error)),
         };
+
         let zeros = vec![0; ZERO_FILL_SYNC_BYTES];
         let mut offset = 0;
         while offset < bytes {
@@ -264,31 +279,34 @@ impl Directory {
             file.sync_data().context("sync", path)?;
             offset += len;
         }
+
         file.write_all_at(header, 0).context("write", path)?;
         file.sync_all().context("sync", path)?;
         Ok(Some((file, offset)))
     }
 }
 
-/// Parses the name that [`Directory::path_of`] creates. Others, such as one with capitals, belong
-/// to other files.
+/// Parses an id as [`Directory::path_of`] writes it. Other spellings, such as one with capitals,
+/// belong to other files.
 fn parse_id(name: &str) -> Option<u64> {
     let id = u64::from_str_radix(name, 16).ok()?;
     (format!("{id:016x}") == name).then_some(id)
 }
 
+/// An open segment.
 #[derive(Debug)]
 pub(super) struct SegmentFile {
-    /// Its number, from which its name is made.
+    /// The number of the segment, from which its name is made.
     pub(super) id: u64,
     pub(super) path: PathBuf,
     file: File,
-    /// The numbers of its device and its inode.
+    /// The major and minor number of the file's device, and its inode, once [`Self::is_gone`] has
+    /// verified them.
     inode: OnceLock<(u32, u32, u64)>,
-    /// Its length, which never changes.
+    /// The length of the file, which never changes.
     pub(super) bytes: u64,
-    /// Where the missing zeros are to be written next. For a file of an earlier process that is
-    /// unknown, and this is its length.
+    /// The offset from which on the file is only allocated, so that zeros are due there. For a file
+    /// of an earlier process that is unknown, and this is the file's length.
     zeros_due: Mutex<u64>,
 }
 
@@ -297,23 +315,28 @@ impl SegmentFile {
         Error::corrupt(&self.path, offset, what)
     }
 
-    /// Returns whether the path no longer leads to this file. An error of the disk proves nothing.
+    /// Returns whether the path no longer leads to this file. An error of the disk proves nothing,
+    /// so the result is false then.
     ///
-    /// Usually this is one system call. It asks for no timestamps, because Linux would then update
-    /// them at the next write.
+    /// Usually this takes one system call. That call asks for no timestamps, because Linux would
+    /// then update them at the next write.
     pub(super) fn is_gone(&self) -> bool {
         let named = statx(CWD, &self.path, AtFlags::STATX_DONT_SYNC, StatxFlags::INO).ok();
         let named = named.map(|file| (file.stx_dev_major, file.stx_dev_minor, file.stx_ino));
         if named.is_some() && named.as_ref() == self.inode.get() {
             return false;
         }
+
+        // At the first call, or after a difference, the path is compared with the open file.
         let inode = |file: fs::Metadata| (file.dev(), file.ino());
         match (
             fs::metadata(&self.path).map(inode),
             self.file.metadata().map(inode),
         ) {
             (Ok(found), Ok(open)) if found == open => {
-                let _ = named.map(|named| self.inode.set(named));
+                if let Some(named) = named {
+                    let _ = self.inode.set(named);
+                }
                 false
             }
             (Ok(_), open) => open.is_ok(),
@@ -345,7 +368,7 @@ impl SegmentFile {
     pub(super) fn zero_ahead(&self, record: Range<u64>) {
         let zeros = blocks::zeros_ahead(record, &mut self.zeros_due.lock(), self.bytes);
         if let Some(zeros) = zeros {
-            // This part reads as zeros even if the write fails.
+            // The error is ignored, because this part reads as zeros even if the write fails.
             let _ = self.write_at(zeros.start, &vec![0; (zeros.end - zeros.start) as usize]);
         }
     }

@@ -1,15 +1,17 @@
-//! A cache of the newest entries.
+//! A cache of the newest entries of the log, so that applying them and sending them to followers
+//! needs no read from the files. It also makes an entry readable before it is written.
 
 use std::collections::VecDeque;
 
 use super::Entry;
 
-/// The cache keeps this many entries, and more only up to this size. Readers that are further
+/// The cache keeps this many entries, and more only up to the size below. Readers that are further
 /// behind read many entries at once from the files, which is cheap.
 const USUAL_ENTRIES: usize = 32;
 const USUAL_BYTES: usize = 1 << 20;
-/// A small entry holds more memory than its bytes. On a follower it shares the buffer of 16 KiB in
-/// which it has arrived, and other messages may have filled the rest.
+/// The number of entries is limited, too, because a small entry holds more memory than its bytes.
+/// On a follower it shares the buffer of 16 KiB in which it has arrived, and other messages may
+/// have filled the rest.
 const MAX_ENTRIES: usize = 512;
 
 /// The last entries of the log without a gap, up to a number of bytes and of entries. Entries that
@@ -59,6 +61,7 @@ impl<E: Entry> EntryCache<E> {
         if next >= self.next() {
             return;
         }
+
         let length = usize::try_from(next.saturating_sub(self.first)).expect("below the length");
         self.bytes -= self
             .entries
@@ -71,7 +74,9 @@ impl<E: Entry> EntryCache<E> {
 
     /// Removes the entries before `first`.
     pub(super) fn purge(&mut self, first: u64) {
-        while self.first < first && self.drop_first() {}
+        while self.first < first && !self.entries.is_empty() {
+            self.drop_first();
+        }
         if self.entries.is_empty() {
             self.first = self.first.max(first);
         }
@@ -80,7 +85,9 @@ impl<E: Entry> EntryCache<E> {
     /// Evicts the oldest entries until the cache is within its limits, but none from `unwritten`
     /// on.
     pub(super) fn evict(&mut self, unwritten: u64) {
-        while self.is_too_large() && self.first < unwritten && self.drop_first() {}
+        while self.is_too_large() && self.first < unwritten && !self.entries.is_empty() {
+            self.drop_first();
+        }
     }
 
     fn is_too_large(&self) -> bool {
@@ -89,28 +96,28 @@ impl<E: Entry> EntryCache<E> {
             || (self.bytes > USUAL_BYTES && self.entries.len() > USUAL_ENTRIES)
     }
 
-    fn drop_first(&mut self) -> bool {
-        let Some(entry) = self.entries.pop_front() else {
-            return false;
-        };
-        self.bytes -= entry.byte_len();
-        self.first += 1;
-        true
+    fn drop_first(&mut self) {
+        if let Some(entry) = self.entries.pop_front() {
+            self.bytes -= entry.byte_len();
+            self.first += 1;
+        }
     }
 
-    /// Copies the cached entries of `from..to`; `from` must be cached. Stops after `max_bytes`, but
-    /// not before the first entry.
+    /// Appends the cached entries of `from..to` to `out`; `from` must be cached. Stops before the
+    /// entries exceed `max_bytes`, but not while `out` is empty.
     pub(super) fn copy(&self, from: u64, to: u64, max_bytes: usize, out: &mut Vec<E>) {
         let to = to.min(self.next());
         if from < self.first || from >= to {
             return;
         }
+
         let at = |index: u64| usize::try_from(index - self.first).expect("below the length");
         let range = self.entries.range(at(from)..at(to));
         if max_bytes == usize::MAX {
             out.extend(range.cloned());
             return;
         }
+
         let mut bytes = 0;
         for entry in range {
             bytes += entry.byte_len();

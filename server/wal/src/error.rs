@@ -1,4 +1,5 @@
-//! Errors of the log.
+//! The errors of the log, and the questions by which callers tell corruption from a full or failing
+//! disk.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,7 +9,8 @@ use std::sync::Arc;
 /// waiting callers.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
-    /// A file is corrupt other than by a partially written last record. Nothing was changed.
+    /// A file is corrupt, in another way than by a partially written last record. Nothing was
+    /// changed.
     #[error("corrupt raft log: {} at offset {offset}: {what}", file.display())]
     Corrupt {
         file: PathBuf,
@@ -33,7 +35,8 @@ pub enum Error {
         path: PathBuf,
         source: Arc<io::Error>,
     },
-    /// The next start would not find what is written to this segment.
+    /// This segment is no longer at its path, so the next start would not find what is written to
+    /// it.
     #[error("{} was deleted, moved or replaced", .0.display())]
     Gone(PathBuf),
     /// An appended entry does not follow the last one.

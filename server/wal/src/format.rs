@@ -1,9 +1,10 @@
-//! The format of the log's records.
+//! The format of the log's records: their header, checksums, padding and mask. The module `ops`
+//! defines what their bodies contain.
 //!
 //! A segment consists of *records*, each starting at a sector. A record contains everything that
 //! was queued when it was written. It is synced before the next one is started, so only the last
 //! record of a log can be incomplete. Its header contains the numbers of the log, the segment and
-//! the record, so that no other data can be mistaken for it.
+//! the record, so that no other data can be mistaken for the record.
 //!
 //! Every sector of a record has several non-zero bytes, whatever its content (see
 //! [`finish_record`]). So a sector of zeros means that a write did not reach the disk, and no
@@ -24,16 +25,17 @@ pub(super) const MAX_BODY_BYTES: usize = 1 << 30;
 
 /// The first bytes of each record; none of them is zero.
 const MAGIC: [u8; 8] = *b"\x89MSlog\r\n";
-/// Fills the last sector of a record.
+/// The byte that fills the rest of a record's last sector.
 const PADDING: u8 = 0xa5;
 /// A sector with fewer non-zero bytes could be mistaken for one that was never written.
 const MIN_NON_ZERO_BYTES: usize = 8;
 
-/// The header of a record: magic 8, CRC of what follows 4, format 4, log 8, segment 8, sequence 8,
-/// body length 4, body CRC 4, mask 4, zeros; all little endian.
+/// The header of a record. On disk it has these fields, with their lengths in bytes: magic 8, CRC
+/// of the rest of the header 4, format 4, log 8, segment 8, sequence 8, body length 4, body CRC 4,
+/// mask 4, and then zeros. All numbers are little endian.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct RecordHeader {
-    /// Random number of the log.
+    /// The random number that the log has got at its creation.
     pub(super) log: u64,
     pub(super) segment: u64,
     /// Number of the record in the log.
@@ -41,7 +43,7 @@ pub(super) struct RecordHeader {
     pub(super) body_bytes: u32,
     /// CRC-32C of the body as it is on disk, with its padding.
     pub(super) body_crc: u32,
-    /// Key of the mask over the body; 0 for none.
+    /// The key of the pseudo-random mask with which the body is combined by XOR; 0 for no mask.
     pub(super) mask: u32,
 }
 
@@ -77,6 +79,7 @@ impl RecordHeader {
         if is_zero(sector) {
             return SectorKind::Unwritten;
         }
+
         let mut input = ByteReader::new(sector);
         let Some((magic, crc)) = input.take(8).zip(input.u32()) else {
             return SectorKind::Garbage;
@@ -85,6 +88,7 @@ impl RecordHeader {
         if magic != MAGIC || rest.map(crc32c::crc32c) != Some(crc) {
             return SectorKind::Garbage;
         }
+
         match input.u32() {
             Some(FORMAT) => {
                 Self::fields(&mut input).map_or(SectorKind::Garbage, SectorKind::Record)
@@ -103,8 +107,11 @@ impl RecordHeader {
             body_crc: input.u32()?,
             mask: input.u32()?,
         };
-        // Every segment and every record has a next one.
-        (header.segment < u64::MAX && header.sequence < u64::MAX).then_some(header)
+        // The highest numbers are invalid, so that every segment and every record has a next one.
+        if header.segment == u64::MAX || header.sequence == u64::MAX {
+            return None;
+        }
+        Some(header)
     }
 
     /// Returns the length of the whole record, with its padding.
@@ -119,7 +126,8 @@ pub(super) fn record_bytes(body: usize) -> usize {
 }
 
 pub(super) fn is_zero(bytes: &[u8]) -> bool {
-    // A comparison uses the widest vector instructions that the processor has.
+    // The bytes are compared with zeros, because a comparison uses the widest vector instructions
+    // that the processor has.
     static ZEROS: [u8; 4096] = [0; 4096];
     bytes
         .chunks(ZEROS.len())
@@ -131,6 +139,7 @@ pub(super) fn has_unwritten_sector(record: &[u8]) -> bool {
     record.chunks(SECTOR).any(is_zero)
 }
 
+/// Where a record is written.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RecordPlace {
     pub(super) log: u64,
@@ -143,21 +152,25 @@ pub(super) struct RecordPlace {
 /// Turns `buffer`, which contains space for the header followed by the body, into a record. Returns
 /// the header.
 ///
-/// A body with a sector of almost only zeros is masked until it has none.
+/// If the body has a sector of almost only zeros, masks are tried until one leaves no such sector.
 pub(super) fn finish_record(buffer: &mut Vec<u8>, place: RecordPlace) -> RecordHeader {
     let body = buffer.len() - HEADER_BYTES;
     buffer.resize(record_bytes(body), PADDING);
+
     let at = place.offset + HEADER_BYTES as u64;
-    // Odd, so it is never 0, which stands for no mask. Clients do not know the number, so they
-    // cannot craft entries that defeat the mask.
+    // The keys are odd, so none is 0, which stands for no mask. Clients do not know the log's
+    // number, so they cannot craft entries that defeat the masks.
     let mut next = place.log as u32 | 1;
     let mut mask = 0;
     while buffer.chunks(SECTOR).skip(1).any(is_sparse) {
         let body = &mut buffer[HEADER_BYTES..];
+        // This removes the previous mask.
         apply_mask(mask, at, body);
-        (mask, next) = (next, next.wrapping_add(2));
+        mask = next;
+        next = next.wrapping_add(2);
         apply_mask(mask, at, body);
     }
+
     let header = RecordHeader {
         log: place.log,
         segment: place.segment,
@@ -171,12 +184,8 @@ pub(super) fn finish_record(buffer: &mut Vec<u8>, place: RecordPlace) -> RecordH
 }
 
 fn is_sparse(sector: &[u8]) -> bool {
-    sector
-        .iter()
-        .filter(|byte| **byte != 0)
-        .take(MIN_NON_ZERO_BYTES)
-        .count()
-        < MIN_NON_ZERO_BYTES
+    let non_zero = sector.iter().filter(|byte| **byte != 0);
+    non_zero.take(MIN_NON_ZERO_BYTES).count() < MIN_NON_ZERO_BYTES
 }
 
 /// Applies the mask `key` to bytes at `offset` of a segment. Applying it again removes it.
@@ -184,6 +193,8 @@ pub(super) fn apply_mask(key: u32, offset: u64, bytes: &mut [u8]) {
     if key == 0 {
         return;
     }
+
+    // The mask consists of words of eight bytes, which are aligned in the segment.
     let unaligned = (offset.next_multiple_of(8) - offset) as usize;
     let (unaligned, words) = bytes.split_at_mut(unaligned.min(bytes.len()));
     for (at, byte) in (offset % 8..).zip(unaligned) {

@@ -1,4 +1,5 @@
-//! The decoder of the log's files, for mutated input.
+//! The target for fuzzing the log's recovery. It generates valid segments, which the fuzzer
+//! mutates, and reads each input twice: as it is, and with corrected checksums.
 
 use std::fs;
 use std::sync::mpsc::channel;
@@ -32,7 +33,7 @@ pub const LOG: Decoder = Decoder {
 
 const SEGMENT_BYTES: usize = 4 << 10;
 const MAX_SEGMENTS: usize = 8;
-/// The number of all generated logs, which is random otherwise.
+/// The number of all generated logs. A real log has a random one.
 const LOG_NUMBER: u64 = 7;
 
 /// An entry with any content.
@@ -66,8 +67,10 @@ fn read_log(segments: &[Vec<u8>]) -> Result<Vec<RawEntry>, Error> {
         let path = files.path().join(format!("{id:016x}.wal"));
         fs::write(path, content).expect("the input can be written");
     }
+
     let salvaged = super::SalvagedLog::read(files.path())?;
     salvaged.entries::<RawEntry>(0).for_each(drop);
+
     let directory = Directory::open(files.path())?;
     let DirectoryState::Log(log) = recover_read_only(&directory)? else {
         return Ok(Vec::new());
@@ -77,6 +80,7 @@ fn read_log(segments: &[Vec<u8>]) -> Result<Vec<RawEntry>, Error> {
     if range.is_empty() {
         return Ok(Vec::new());
     }
+
     let read = DiskRead::plan(&view, range.start, range.end, usize::MAX);
     let missing = || Error::corrupt(files.path(), 0, "an entry is in no segment");
     read.ok_or_else(missing)?.read(usize::MAX)
@@ -94,11 +98,13 @@ fn correct_records(segment: &mut [u8]) {
         if is_zero(header) || end > segment.len() {
             return;
         }
+
         let (header, body) = segment[at..end].split_at_mut(HEADER_BYTES);
         let offset = (at + HEADER_BYTES) as u64;
         apply_mask(mask, offset, body);
         correct_entries(&mut body[..body_bytes]);
         apply_mask(mask, offset, body);
+
         header[16..24].copy_from_slice(&LOG_NUMBER.to_le_bytes());
         header[44..48].copy_from_slice(&crc32c::crc32c(body).to_le_bytes());
         let checksum = crc32c::crc32c(&header[12..]);
@@ -134,6 +140,7 @@ fn generate() -> Vec<Vec<u8>> {
         append(log, 2, 2..5, 0);
         log.purge(position(1, 0))
     });
+
     let long = write_log(|log| {
         for index in 0..12 {
             append(log, 1 + index / 5, index..index + 1, 900);
@@ -141,20 +148,24 @@ fn generate() -> Vec<Vec<u8>> {
         }
         Ok(())
     });
+
     vec![short, long]
 }
 
+/// Creates a log, lets `fill` write to it, and returns its segments as one input.
 fn write_log(fill: impl FnOnce(&Wal<RawEntry>) -> Result<(), Error>) -> Vec<u8> {
     let files = directory();
     let mut options = Options::new(files.path().to_owned());
     options.segment_bytes = SEGMENT_BYTES as u64;
     options.first_segment_bytes = SEGMENT_BYTES as u64;
     options.reserve_bytes = 0;
-    // So that the records do not depend on the duration.
+    // With this delay, the records do not depend on how long the writes take.
     options.lazy_delay = Duration::from_secs(60);
+
     let log = Wal::open(options).expect("a log");
     fill(&log).expect("the log can be filled");
     drop(log);
+
     let segments = (1..).map_while(|id: u64| {
         let mut segment = fs::read(files.path().join(format!("{id:016x}.wal"))).ok()?;
         let is_written = |sector: &&[u8]| !is_zero(sector);
@@ -172,7 +183,7 @@ fn position(term: u64, index: u64) -> Position {
 }
 
 fn append(log: &Wal<RawEntry>, term: u64, indexes: std::ops::Range<u64>, bytes: usize) {
-    // Zeros would be masked with the log's number, which is random.
+    // The bytes are not zero, because zeros would be masked with the log's number, which is random.
     let entry = |index| RawEntry(position(term, index), vec![index as u8 + 1; bytes].into());
     wait(|done| log.append(indexes.map(entry).collect(), done));
 }

@@ -1,6 +1,7 @@
 //! Asserts raft's rules for the changes that a caller makes to the log, before they are queued.
 //!
-//! Recovery does not use them: whatever the files contain, its result is a log or an error.
+//! Recovery does not use these assertions: whatever the files contain, its result is a log or an
+//! error, and never a panic.
 
 use super::log_summary::{LogSummary, Position, Vote};
 
@@ -13,8 +14,8 @@ impl LogSummary {
         );
     }
 
-    /// A member that has voted for one candidate can still follow another one that has won the
-    /// term.
+    /// A member votes once in a term. But after it has voted for one candidate, it can still follow
+    /// another one that has won the term, which is a granted vote.
     pub(super) fn assert_can_vote(&self, vote: Vote) {
         let Some(saved) = self.vote else { return };
         assert!(

@@ -1,4 +1,5 @@
-//! The write-ahead log: the only file that a write has to sync.
+//! The write-ahead log, in which raft stores its entries and its vote. It is the only file that a
+//! write has to sync.
 //!
 //! Guarantees:
 //! - An entry can be read as soon as [`Wal::append`] returns, and is durable when its callback
@@ -59,7 +60,7 @@ use entry_cache::EntryCache;
 use reader::DiskRead;
 use recovery::DirectoryState;
 use segment_manager::SegmentManager;
-use shared::{LogView, Op, Queue, Segment, WalInner};
+use shared::{LogView, Op, Queue, Segment, SegmentStatus, WalInner};
 use sparse_index::SparseIndex;
 use writer::{Cursor, Writer};
 
@@ -85,9 +86,9 @@ pub trait Entry: Clone + Send + Sync + 'static {
     fn decode(position: Position, bytes: Bytes) -> Result<Self, String>;
 }
 
-/// Space for a few records.
+/// The shortest segment has space for a few records.
 const MIN_SEGMENT_BYTES: u64 = 1 << 10;
-/// Offsets in a segment have 32 bits.
+/// The length of a segment is limited, because offsets in it have 32 bits.
 const MAX_SEGMENT_BYTES: u64 = 1 << 30;
 
 /// Settings of a log.
@@ -107,8 +108,8 @@ pub struct Options {
     /// Bytes that are left free on the file system. With fewer free bytes the log is
     /// [`LogSpace::Full`].
     pub reserve_bytes: u64,
-    /// Maximum delay of an operation that no caller waits for (committed, purged). Until then it
-    /// waits for a record to share.
+    /// Maximum delay of an operation that no caller waits for, such as a commit or a purge. Until
+    /// then the operation waits for a record that is written anyway.
     pub lazy_delay: Duration,
     /// Whether the disk is synced before anything counts as durable. Without it a power failure
     /// loses acknowledged writes.
@@ -157,6 +158,7 @@ impl<E: Entry> fmt::Debug for Wal<E> {
 /// The log's threads; stops them when dropped.
 struct WalThreads<E> {
     shared: Arc<WalInner<E>>,
+    /// The writer, and the thread that manages the segments.
     threads: Mutex<Option<(JoinHandle, JoinHandle)>>,
 }
 
@@ -170,7 +172,7 @@ impl<E: Entry> Wal<E> {
         Self::open_checked(options, |_| Ok(()))
     }
 
-    /// As [`Self::open`], but `check` can reject the log before any file is changed or created.
+    /// Like [`Self::open`], but `check` can reject the log before any file is changed or created.
     pub fn open_checked<F: From<Error>>(
         mut options: Options,
         check: impl FnOnce(&LogSummary) -> Result<(), F>,
@@ -178,12 +180,14 @@ impl<E: Entry> Wal<E> {
         options.segment_bytes = options
             .segment_bytes
             .clamp(MIN_SEGMENT_BYTES, MAX_SEGMENT_BYTES);
+
         let directory = Directory::open(&options.directory)?;
         let (cursor, view) = match recovery::recover_read_only(&directory)? {
             DirectoryState::Log(mut log) => {
                 check(&log.log_summary)?;
                 log.repair(&directory)?;
-                // The first segment has its record before it gets its name.
+                // The first segment needs no mark, because it has its record before it gets its
+                // name.
                 if log.cursor.segment.id > 1 {
                     log.cursor.mark_segment(&directory);
                 }
@@ -194,6 +198,7 @@ impl<E: Entry> Wal<E> {
                 create_log(&directory, &options)?
             }
         };
+
         for leftover in directory.list()?.unfinished {
             directory.remove_file(&leftover)?;
         }
@@ -210,29 +215,29 @@ impl<E: Entry> Wal<E> {
         if !path.exists() {
             return Ok(LogSummary::default());
         }
+
         let directory = Directory::open(path)?;
         let DirectoryState::Log(log) = recovery::recover_read_only(&directory)? else {
             return Ok(LogSummary::default());
         };
+
         let (_, view) = log.into_view::<E>(0);
         let Range { mut start, end } = clamp_range(&view.log_summary, &(from..u64::MAX));
         while start < end {
-            let read = DiskRead::plan(&view, start, end, READ_BYTES / 4096);
-            let entries = read.map(|read| read.read::<E>(READ_BYTES)).transpose()?;
-            match entries.map_or(0, |entries| entries.len()) {
-                0 => {
-                    return Err(Error::corrupt(
-                        path,
-                        0,
-                        format!("entry {start} is in no segment"),
-                    ));
-                }
-                count => start += count as u64,
+            let entries = match DiskRead::plan(&view, start, end, READ_BYTES / 4096) {
+                Some(read) => read.read::<E>(READ_BYTES)?,
+                None => Vec::new(),
+            };
+            if entries.is_empty() {
+                let message = format!("entry {start} is in no segment");
+                return Err(Error::corrupt(path, 0, message));
             }
+            start += entries.len() as u64;
         }
         Ok(view.log_summary)
     }
 
+    /// Starts the threads of a log that was recovered or created.
     fn run(
         options: Options,
         directory: Directory,
@@ -253,6 +258,7 @@ impl<E: Entry> Wal<E> {
             corrupt_read: Mutex::default(),
             retired_segment: 0.into(),
         });
+
         let spawn_error = |error| Error::io("start the threads of", &path, error);
         let writer = Writer::new(shared.clone(), cursor);
         let writer = spawn_thread("raft-log", move || writer.run()).map_err(spawn_error)?;
@@ -260,6 +266,7 @@ impl<E: Entry> Wal<E> {
         let manage_segments = move || manager_inner.segment_manager.run(&manager_inner.directory);
         let segment_manager =
             spawn_thread("raft-log-space", manage_segments).map_err(spawn_error)?;
+
         let threads = WalThreads {
             shared: shared.clone(),
             threads: Mutex::new(Some((writer, segment_manager))),
@@ -279,6 +286,7 @@ impl<E: Entry> Wal<E> {
     pub fn append(&self, entries: Vec<E>, on_durable: DurableCallback) -> Result<(), Error> {
         let bytes = writer::encoded_len(&entries)?;
         let mut view = self.shared.view.write();
+
         let mut next = view.log_summary.next_index();
         for at in entries.iter().map(Entry::position) {
             match next {
@@ -291,13 +299,15 @@ impl<E: Entry> Wal<E> {
                 _ => next = Some(at.index + 1),
             }
         }
+
         self.shared.check_not_failed()?;
         for entry in &entries {
             view.log_summary.assert_can_append(entry.position());
             view.log_summary.append(entry.position())?;
             view.cache.push(entry.clone());
         }
-        // Queued under the lock, so that the files have the same order as the view.
+        // The entries are queued while the view is locked, so that the files have the same order as
+        // the view.
         self.shared
             .queue_urgent(Op::Entries(entries), bytes, on_durable)
     }
@@ -334,8 +344,8 @@ impl<E: Entry> Wal<E> {
         self.shared.queue_lazy(Op::Committed(at))
     }
 
-    /// Removes the entries after `after`, or all. Durable at the latest when the next appended
-    /// entry is.
+    /// Removes the entries after `after`, or all entries if it is none. The truncation is durable
+    /// at the latest when the next appended entry is.
     pub fn truncate_after(&self, after: Option<Position>) -> Result<(), Error> {
         let mut view = self.shared.view.write();
         self.shared.check_not_failed()?;
@@ -343,6 +353,7 @@ impl<E: Entry> Wal<E> {
         if view.log_summary.next_index().is_none_or(|end| end <= next) {
             return Ok(());
         }
+
         view.log_summary.assert_can_truncate_from(next);
         view.log_summary.truncate_after(after.map(|at| at.index));
         view.cache.truncate(next);
@@ -351,14 +362,15 @@ impl<E: Entry> Wal<E> {
         self.shared.queue_lazy(Op::TruncateAfter(after))
     }
 
-    /// Removes the entries up to `at`, which may lie beyond the last. Segments without any other
-    /// entry are deleted in the background.
+    /// Removes the entries up to `at`, which may lie beyond the last entry. Segments that have no
+    /// later entry are deleted in the background.
     pub fn purge(&self, at: Position) -> Result<(), Error> {
         let mut view = self.shared.view.write();
         self.shared.check_not_failed()?;
         if view.log_summary.is_purged(at.index) {
             return Ok(());
         }
+
         view.log_summary.purge(at);
         view.cache.purge(at.index + 1);
         self.shared
@@ -377,6 +389,8 @@ impl<E: Entry> Wal<E> {
     /// # Errors
     /// A file cannot be read, or is corrupt.
     pub fn read(&self, range: Range<u64>) -> Result<Vec<E>, Error> {
+        // The cached entries are copied under the lock. The older ones are read after it is
+        // released.
         let mut newest = Vec::new();
         let disk_read = {
             let view = self.shared.view.read();
@@ -390,6 +404,7 @@ impl<E: Entry> Wal<E> {
                 None
             }
         };
+
         let Some(disk_read) = disk_read else {
             return Ok(newest);
         };
@@ -483,16 +498,21 @@ impl<E: Entry> Wal<E> {
     }
 
     /// Returns the index up to which the log can be purged so that about `bytes` of it are
-    /// retained, counted in whole segments; none if the log is not longer.
+    /// retained, counted in whole segments; none if the log is not longer than that.
     #[must_use]
     pub fn purge_index_for(&self, bytes: u64) -> Option<u64> {
         let view = self.shared.view.read();
         let mut retained = 0;
-        let index = view.segments.iter().rposition(|segment| {
+        let oldest_retained = view.segments.iter().rposition(|segment| {
             retained += segment.end;
             retained >= bytes
         })?;
-        view.segments.get(index.checked_sub(1)?)?.finished?
+
+        let newest_purged = view.segments.get(oldest_retained.checked_sub(1)?)?;
+        match newest_purged.status {
+            SegmentStatus::Finished { last_index } => last_index,
+            SegmentStatus::Open => None,
+        }
     }
 
     pub fn metrics(&self) -> &Metrics {
@@ -508,6 +528,7 @@ impl<E> Drop for WalThreads<E> {
         let Some((writer, segment_manager)) = self.threads.lock().take() else {
             return;
         };
+
         // A callback may hold the last handle, and a thread cannot join itself.
         if !writer.is_current() {
             let _ = writer.join();
@@ -521,10 +542,10 @@ impl<E> Drop for WalThreads<E> {
 
 /// Returns the part of `range` that the log contains.
 fn clamp_range(log_summary: &LogSummary, range: &Range<u64>) -> Range<u64> {
-    let (Some(first), Some(end)) = (log_summary.first_index(), log_summary.next_index()) else {
-        return 0..0;
-    };
-    range.start.max(first)..range.end.min(end)
+    match (log_summary.first_index(), log_summary.next_index()) {
+        (Some(first), Some(end)) => range.start.max(first)..range.end.min(end),
+        _ => 0..0,
+    }
 }
 
 /// Creates a log: its first segment with the first record.
@@ -542,6 +563,7 @@ fn create_log<E: Entry>(
         .create_segment(1, bytes, &record, &mut || FillStep::Continue)?
         .ok_or(Error::Closed)?;
     let file = Arc::new(file);
+
     let cursor = Cursor {
         log,
         segment: file.clone(),
@@ -557,7 +579,7 @@ fn create_log<E: Entry>(
         segments: [Segment {
             file,
             end,
-            finished: None,
+            status: SegmentStatus::Open,
         }]
         .into(),
         written_end: 0,

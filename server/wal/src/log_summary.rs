@@ -1,5 +1,6 @@
 //! The state of the log besides its entries: the vote, the purged, committed and last positions,
-//! and the term of each index.
+//! and the term of each index. It is kept in memory, so these questions need no I/O, and each
+//! segment begins with a copy of it.
 
 use super::Error;
 
@@ -10,12 +11,13 @@ pub struct Position {
     pub index: u64,
 }
 
+/// The vote of this member in a term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Vote {
     pub term: u64,
     /// The candidate.
     pub member: u64,
-    /// Whether a quorum granted it, so that the candidate is the leader.
+    /// Whether a quorum has granted the vote, so that the candidate is the leader.
     pub granted: bool,
 }
 
@@ -36,6 +38,7 @@ pub struct LogSummary {
 /// Consecutive entries of one term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct TermRun {
+    /// The index of the first of these entries.
     pub(super) first: u64,
     pub(super) term: u64,
 }
@@ -75,13 +78,17 @@ impl LogSummary {
         self.last.map(|last| last.index + 1)
     }
 
+    /// Records a new last entry, which must follow the previous one.
     pub(super) fn append(&mut self, at: Position) -> Result<(), Error> {
-        if let Some(expected) = self.next_index().filter(|expected| *expected != at.index) {
+        if let Some(expected) = self.next_index()
+            && expected != at.index
+        {
             return Err(Error::Gap {
                 expected,
                 found: at.index,
             });
         }
+
         if self.runs.last().is_none_or(|run| run.term != at.term) {
             self.runs.push(TermRun {
                 first: at.index,
@@ -92,7 +99,7 @@ impl LogSummary {
         Ok(())
     }
 
-    /// Removes the entries after `index`, or all.
+    /// Removes the entries after `index`, or all entries if it is none.
     pub(super) fn truncate_after(&mut self, index: Option<u64>) {
         let next = index.map_or(0, |index| index + 1);
         if self.last.is_none_or(|last| last.index < next) {
@@ -117,12 +124,15 @@ impl LogSummary {
         if self.is_purged(at.index) {
             return;
         }
+
         self.purged = Some(at);
         if self.last.is_none_or(|last| last.index <= at.index) {
             self.last = Some(at);
             self.runs.clear();
             return;
         }
+
+        // The run that contains the first remaining entry stays, and begins with that entry.
         let count = self
             .runs
             .partition_point(|run| run.first <= at.index + 1)

@@ -1,4 +1,5 @@
-//! Metrics of the log, since it was opened.
+//! The metrics of the log since it was opened. The writer records them. Besides `/metrics`, raft
+//! reads the durations of syncs, to notice a slow disk.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +8,7 @@ use parking_lot::Mutex;
 
 metrics! {
     struct Exported {
-        /// Without the syncs of segments being prepared.
+        /// The syncs of segments that are being prepared are not included.
         sync: Histogram(0.001, 2.0, 14) = "etcd_disk_wal_fsync_duration_seconds", "The latency distributions of fsync called by WAL.";
         write: Histogram(0.001, 2.0, 14) = "etcd_disk_wal_write_duration_seconds", "The latency distributions of write called by WAL.";
         bytes: Gauge = "etcd_disk_wal_write_bytes_total", "Total number of bytes written in WAL.";

@@ -1,4 +1,6 @@
-//! The body of a record: a sequence of *ops*, each with a kind, a length and its content.
+//! Encodes and decodes the body of a record. A body is a sequence of *ops*, which are the changes
+//! of the log: an entry, a vote, a truncation, a purge, a commit, or the state at the start of a
+//! segment. Each op has a kind, a length and its content.
 
 use bytes::BufMut;
 
@@ -13,7 +15,7 @@ pub(super) const ENTRY_HEADER_BYTES: usize = OP_HEADER_BYTES + 20;
 /// Maximum length of every op but entries and segment states.
 pub(super) const MAX_SMALL_OP_BYTES: usize = 32;
 
-/// Numbers of the kinds; never reused.
+/// The numbers of the kinds of ops. A number is never reused.
 mod kind {
     pub(super) const ENTRY: u8 = 1;
     pub(super) const VOTE: u8 = 2;
@@ -23,7 +25,7 @@ mod kind {
     pub(super) const STATE: u8 = 6;
 }
 
-/// The first op of each segment, with the state of the log before it.
+/// The first op of each segment, with the state of the log before that segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct SegmentState {
     /// Length of this segment's file.
@@ -33,7 +35,8 @@ pub(super) struct SegmentState {
     pub(super) previous: Option<SegmentSummary>,
 }
 
-/// The end and the index of a finished segment, so that recovery need not read it again.
+/// Where a finished segment ends and where its entries are, so that recovery need not read that
+/// segment again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct SegmentSummary {
     pub(super) segment: u64,
@@ -71,13 +74,16 @@ fn put_option<T>(out: &mut Vec<u8>, value: Option<T>, put: impl FnOnce(&mut Vec<
     }
 }
 
-/// Appends an entry; `payload` writes its bytes.
+/// Appends an entry; `payload` writes its bytes. The op has a checksum of its own, so that a reader
+/// can verify the entry without reading its whole record.
 pub(super) fn put_entry(out: &mut Vec<u8>, at: Position, payload: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     put_header(out, kind::ENTRY, 0);
     out.put_u32_le(0);
     put_position(out, at);
     payload(out);
+
+    // The length and the checksum are known only now.
     let len = u32::try_from(out.len() - start - OP_HEADER_BYTES)
         .expect("the writer bounds an op by MAX_BODY_BYTES");
     out[start + 4..start + 8].copy_from_slice(&len.to_le_bytes());
@@ -97,7 +103,7 @@ fn put_vote_fields(out: &mut Vec<u8>, vote: Vote) {
 }
 
 pub(super) fn put_truncate_after(out: &mut Vec<u8>, after: Option<Position>) {
-    put_header(out, kind::TRUNCATE, 1 + after.map_or(0, |_| 16));
+    put_header(out, kind::TRUNCATE, if after.is_some() { 17 } else { 1 });
     put_option(out, after, put_position);
 }
 
@@ -115,6 +121,7 @@ pub(super) fn put_state(out: &mut Vec<u8>, state: &SegmentState) {
     let start = out.len();
     put_header(out, kind::STATE, 0);
     out.put_u64_le(state.capacity);
+
     let log_summary = &state.log_summary;
     put_option(out, log_summary.vote, put_vote_fields);
     put_option(out, log_summary.purged, put_position);
@@ -125,6 +132,7 @@ pub(super) fn put_state(out: &mut Vec<u8>, state: &SegmentState) {
         out.put_u64_le(run.first);
         out.put_u64_le(run.term);
     }
+
     put_option(out, state.previous.as_ref(), |out, previous| {
         out.put_u64_le(previous.segment);
         out.put_u64_le(previous.end);
@@ -136,6 +144,7 @@ pub(super) fn put_state(out: &mut Vec<u8>, state: &SegmentState) {
             out.put_u32_le(location.mask);
         }
     });
+
     let len = u32::try_from(out.len() - start - OP_HEADER_BYTES)
         .expect("a state is far below MAX_BODY_BYTES");
     out[start + 4..start + 8].copy_from_slice(&len.to_le_bytes());
@@ -153,6 +162,7 @@ pub(super) fn decode_op<'a>(input: &mut ByteReader<'a>) -> Result<Op<'a>, &'stat
     input.take(3).ok_or(SHORT)?;
     let len = input.u32().ok_or(SHORT)?;
     let mut content = ByteReader::new(input.take(len as usize).ok_or(SHORT)?);
+
     let op = match number {
         kind::ENTRY => return decode_entry(content),
         kind::VOTE => decode_vote(&mut content).map(Op::Vote),
@@ -182,25 +192,39 @@ fn decode_entry(mut content: ByteReader<'_>) -> Result<Op<'_>, &'static str> {
     Ok(Op::Entry(at, payload))
 }
 
-/// Returns, from an op's first bytes alone, whether it is an entry, its total length, and the index
-/// of an entry.
-pub(super) fn peek(header: &[u8]) -> Option<(bool, usize, u64)> {
+/// What the first bytes of an op tell about it.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct OpHead {
+    /// The length of the whole op.
+    pub(super) len: usize,
+    /// The index of the entry; none if the op is not an entry.
+    pub(super) entry_index: Option<u64>,
+}
+
+/// Decodes the first bytes of an op, without verifying it. Returns none if they are too few.
+pub(super) fn peek(header: &[u8]) -> Option<OpHead> {
     let mut input = ByteReader::new(header);
     let is_entry = input.u8()? == kind::ENTRY;
     input.take(3)?;
     let len = OP_HEADER_BYTES + input.u32()? as usize;
-    if !is_entry {
-        return Some((false, len, 0));
+
+    let mut entry_index = None;
+    if is_entry {
+        // The checksum and the term come before the index.
+        input.take(12)?;
+        entry_index = Some(input.u64()?);
     }
-    input.take(12)?;
-    Some((true, len, input.u64()?))
+    Some(OpHead { len, entry_index })
 }
 
 fn decode_position(input: &mut ByteReader<'_>) -> Option<Position> {
     let term = input.u64()?;
     let index = input.u64()?;
-    // Every position has a next index.
-    (index < u64::MAX).then_some(Position { term, index })
+    // The highest index is invalid, so that every position has a next one.
+    if index == u64::MAX {
+        return None;
+    }
+    Some(Position { term, index })
 }
 
 fn decode_vote(input: &mut ByteReader<'_>) -> Option<Vote> {
@@ -211,6 +235,8 @@ fn decode_vote(input: &mut ByteReader<'_>) -> Option<Vote> {
     })
 }
 
+/// Decodes what [`put_option`] has written. As for all decoders here, the outer none means that the
+/// input is invalid.
 fn decode_option<T>(
     input: &mut ByteReader<'_>,
     take: impl FnOnce(&mut ByteReader<'_>) -> Option<T>,
@@ -227,6 +253,7 @@ fn decode_state(input: &mut ByteReader<'_>) -> Option<SegmentState> {
     let purged = decode_option(input, decode_position)?;
     let committed = decode_option(input, decode_position)?;
     let last = decode_option(input, decode_position)?;
+
     let count = input.u32()? as usize;
     let mut runs = Vec::with_capacity(count.min(input.len() / 16));
     for _ in 0..count {
@@ -238,6 +265,7 @@ fn decode_state(input: &mut ByteReader<'_>) -> Option<SegmentState> {
     if !runs.is_sorted_by(|run, next| run.first < next.first) {
         return None;
     }
+
     let previous = decode_option(input, decode_summary)?;
     Some(SegmentState {
         capacity,
@@ -255,6 +283,7 @@ fn decode_state(input: &mut ByteReader<'_>) -> Option<SegmentState> {
 fn decode_summary(input: &mut ByteReader<'_>) -> Option<SegmentSummary> {
     let segment = input.u64()?;
     let end = input.u64()?;
+
     let count = input.u32()? as usize;
     let mut locations = Vec::with_capacity(count.min(input.len() / 20));
     for _ in 0..count {
@@ -266,6 +295,7 @@ fn decode_summary(input: &mut ByteReader<'_>) -> Option<SegmentSummary> {
             mask: input.u32()?,
         });
     }
+
     Some(SegmentSummary {
         segment,
         end,
@@ -331,7 +361,11 @@ mod tests {
         let start = out.len();
         put_entry(&mut out, at(1, 4), |out| out.extend_from_slice(b"payload"));
         assert_eq!(out.len() - start, ENTRY_HEADER_BYTES + 7);
-        assert_eq!(peek(&out[start..]), Some((true, ENTRY_HEADER_BYTES + 7, 4)));
+        let head = OpHead {
+            len: ENTRY_HEADER_BYTES + 7,
+            entry_index: Some(4),
+        };
+        assert_eq!(peek(&out[start..]), Some(head));
         let mut input = ByteReader::new(&out);
         let expected = [
             Op::State(full),

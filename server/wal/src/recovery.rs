@@ -1,14 +1,16 @@
-//! Reads a log when it is opened, also after a crash.
+//! Reads a log when it is opened, also after a crash. Only the newest segment is read completely.
+//! The older ones are known from the summary with which each next segment begins.
 //!
 //! Recovery removes only the last record, and only if that record has a sector that was never
-//! written and nothing valid follows. A power failure can leave such a record if its write was not
-//! synced. The write was never acknowledged then. Any other corruption is an error, and nothing is
-//! changed.
+//! written and nothing valid follows. A power failure can leave such a torn record if its write was
+//! not synced, and then the write was never acknowledged. Any other corruption is an error, and
+//! nothing is changed.
 
 mod salvage;
 
 use std::fs::{self, File};
 use std::io::Read;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -20,12 +22,13 @@ use super::format::{
 use super::log_summary::{LogSummary, Position};
 use super::ops::{self, Op, SegmentState};
 use super::segment_reader::SegmentReader;
-use super::shared::{LogView, Segment};
+use super::shared::{LogView, Segment, SegmentStatus};
 use super::sparse_index::{EntryLocation, SparseIndex};
 use super::writer::Cursor;
 use super::{Entry, Error};
 pub use salvage::SalvagedLog;
 
+/// A log that was read, but whose files have not been changed yet.
 pub(super) struct RecoveredLog {
     pub(super) cursor: Cursor,
     pub(super) log_summary: LogSummary,
@@ -38,10 +41,11 @@ pub(super) struct RecoveredLog {
 struct Repair {
     /// Segments without a record, newest first.
     unused: Vec<u64>,
-    /// Start and end of a partially written record in the last segment.
-    torn: Option<(u64, u64)>,
-    /// The last record and its offset.
-    last_record: (u64, Vec<u8>),
+    /// The bytes of a partially written record in the last segment.
+    torn: Option<Range<u64>>,
+    /// The last valid record, which is written again.
+    last_record: Vec<u8>,
+    last_record_offset: u64,
 }
 
 pub(super) enum DirectoryState {
@@ -49,7 +53,8 @@ pub(super) enum DirectoryState {
     Log(Box<RecoveredLog>),
 }
 
-/// Maximum number of segments without a record: one that was just started, and a prepared one.
+/// Maximum number of segments without a record: one that the writer has just started, and a
+/// prepared one.
 const MAX_UNUSED_SEGMENTS: usize = 2;
 
 /// Returns whether a directory, which must exist, has no log, or a log without any entry or vote.
@@ -98,6 +103,8 @@ pub(super) fn recover_read_only(directory: &Directory) -> Result<DirectoryState,
     let Some(newest) = ids.last().copied() else {
         return Ok(DirectoryState::Nothing);
     };
+
+    // The log ends in the newest segment that has a record.
     let mut unused = Vec::new();
     while let Some(id) = ids.last().copied() {
         if let Some(scan) = SegmentScan::new(directory.open_segment(id)?).run()? {
@@ -113,35 +120,42 @@ pub(super) fn recover_read_only(directory: &Directory) -> Result<DirectoryState,
         }
         ids.pop();
     }
-    // The first segment of a log has a record before it gets its final name.
+
+    // An intact log cannot look like this, because its first segment has a record before it gets
+    // its final name.
     let message = "neither this segment nor the ones before it have a record";
     Err(Error::corrupt(&directory.path_of(newest), 0, message))
 }
 
 /// Verifies that no segment after `newest` has ever had a durable record.
 fn check_mark(directory: &Directory, mark: Option<SegmentMark>, newest: u64) -> Result<(), Error> {
-    match mark.filter(|mark| mark.segment > newest) {
-        None => Ok(()),
-        Some(mark) => {
+    match mark {
+        Some(mark) if mark.segment > newest => {
             let message = "the newest segment is missing, or has lost its records";
             Err(Error::corrupt(&directory.path_of(mark.segment), 0, message))
         }
+        Some(_) | None => Ok(()),
     }
 }
 
 /// The state of reading one segment from start to end.
 struct SegmentScan {
     reader: SegmentReader,
+    /// The random number of the log.
     log: u64,
     /// Number of the last record.
     sequence: Option<u64>,
+    /// The offset of the next record.
     offset: u64,
+    /// The state with which the segment begins.
     first: Option<SegmentState>,
     log_summary: LogSummary,
     /// The locations of this segment's entries.
     locations: SparseIndex,
-    torn: Option<(u64, u64)>,
-    last_record: (u64, usize),
+    /// The bytes of a partially written record at the end.
+    torn: Option<Range<u64>>,
+    last_record_offset: u64,
+    last_record_bytes: usize,
 }
 
 impl SegmentScan {
@@ -155,7 +169,8 @@ impl SegmentScan {
             log_summary: LogSummary::default(),
             locations: SparseIndex::default(),
             torn: None,
-            last_record: (0, 0),
+            last_record_offset: 0,
+            last_record_bytes: 0,
         }
     }
 
@@ -163,16 +178,18 @@ impl SegmentScan {
         self.reader.file().corrupt(self.offset, what)
     }
 
-    /// Reads all records; returns none if there is no first one.
+    /// Reads all records; returns none if the segment has no record.
     fn run(mut self) -> Result<Option<Self>, Error> {
         while let Some(verified) = self.next_record()? {
             let bytes = format::record_bytes(verified.body.len());
             self.apply_record(&verified)?;
             self.log = verified.header.log;
             self.sequence = Some(verified.header.sequence);
-            self.last_record = (self.offset, bytes);
+            self.last_record_offset = self.offset;
+            self.last_record_bytes = bytes;
             self.offset += bytes as u64;
         }
+
         let file = self.reader.file();
         match &self.first {
             Some(first) => check_length(file, first).map(|()| Some(self)),
@@ -194,10 +211,12 @@ impl SegmentScan {
             SectorKind::Garbage => return Err(self.corrupt("not a record")),
             SectorKind::Unwritten => return self.confirm_end_of_log(),
         };
+
         self.check(header)?;
         if header.record_bytes() > remaining {
             return Err(self.corrupt("the record is longer than what is left of the file"));
         }
+
         let len = format::record_bytes(header.body_bytes as usize);
         let record = self.reader.bytes(self.offset, len)?;
         match format::verify_record(header, self.offset, record) {
@@ -224,7 +243,8 @@ impl SegmentScan {
         Ok(())
     }
 
-    /// Ends the log here, unless a valid record follows.
+    /// Ends the log at `offset`, unless a valid record follows, which is an error. Records in
+    /// `torn` how far the rest of the segment is not zero.
     fn confirm_end_of_log(&mut self) -> Result<Option<VerifiedRecord>, Error> {
         let mut at = self.offset;
         while self.reader.bytes_after(at) > 0 {
@@ -240,15 +260,17 @@ impl SegmentScan {
                 let message = format!("the record is missing or torn, but another follows at {at}");
                 return Err(self.corrupt(message));
             }
+
             at += self.reader.bytes_after(at).min(SECTOR as u64);
             if kind != SectorKind::Unwritten {
-                self.torn = Some((self.offset, at));
+                self.torn = Some(self.offset..at);
             }
             at = self.reader.skip_zeros(at)?;
         }
         Ok(None)
     }
 
+    /// Applies the ops of a record to the summary and the locations.
     fn apply_record(&mut self, verified: &VerifiedRecord) -> Result<(), Error> {
         let mut input = ByteReader::new(&verified.body);
         let body = self.offset + HEADER_BYTES as u64;
@@ -263,6 +285,7 @@ impl SegmentScan {
                 Err(what) => return Err(self.corrupt(what)),
             }
         }
+
         while input.len() > 0 {
             let offset = to_u32(body + (verified.body.len() - input.len()) as u64);
             let op = ops::decode_op(&mut input).map_err(|what| self.corrupt(what))?;
@@ -295,7 +318,8 @@ impl SegmentScan {
         Ok(())
     }
 
-    /// Adds the finished segments before this one from their summaries, without reading them again.
+    /// Returns the log that ends with this segment. `ids` are all its segments, including this one.
+    /// The earlier ones are added from their summaries, without reading them again.
     fn finish(
         mut self,
         directory: &Directory,
@@ -305,32 +329,44 @@ impl SegmentScan {
         let mut locations = SparseIndex::default();
         let mut segments = Vec::new();
         let mut state = self.first.take();
+
         if ids.len() > 1 {
-            // All other segments are verified as the successor of the previous one.
+            // The loop below verifies each other segment, as the successor of the previous one.
             read_state(&directory.open_segment(ids[0])?, self.log)?;
         }
         for id in &ids[..ids.len() - 1] {
-            let next = match state.take_if(|_| id + 1 == self.reader.file().id) {
-                Some(state) => state,
-                None => read_state(&directory.open_segment(id + 1)?, self.log)?,
+            let is_before_newest = id + 1 == self.reader.file().id;
+            let next = if is_before_newest && let Some(state) = state.take() {
+                state
+            } else {
+                read_state(&directory.open_segment(id + 1)?, self.log)?
             };
             let (segment, segment_locations) = finished_segment(directory, *id, next)?;
             segments.push(segment);
             locations.extend(segment_locations);
         }
+
         locations.extend(self.locations.into_list());
-        // The last operation may have been a truncation.
-        let entries = self.log_summary.first_index().and(self.log_summary.last);
-        locations.truncate_after(entries.map(|last| last.index));
+        // The last operation may have been a truncation, so locations after the last entry are
+        // removed.
+        let last_entry = match self.log_summary.first_index() {
+            Some(_) => self.log_summary.last,
+            None => None,
+        };
+        locations.truncate_after(last_entry.map(|last| last.index));
         advance_purged(&mut self.log_summary, &locations);
+
         let file = self.reader.file().clone();
-        let (offset, len) = self.last_record;
-        let last_record = (offset, self.reader.bytes(offset, len)?.to_vec());
+        let last_record = self
+            .reader
+            .bytes(self.last_record_offset, self.last_record_bytes)?;
+        let last_record = last_record.to_vec();
         segments.push(Segment {
             file: file.clone(),
             end: self.offset,
-            finished: None,
+            status: SegmentStatus::Open,
         });
+
         let cursor = Cursor {
             log: self.log,
             segment: file,
@@ -343,6 +379,7 @@ impl SegmentScan {
             unused,
             torn: self.torn,
             last_record,
+            last_record_offset: self.last_record_offset,
         };
         Ok(RecoveredLog {
             cursor,
@@ -355,17 +392,15 @@ impl SegmentScan {
 }
 
 /// Sets the purged position to where the existing segments start. Segments are deleted before the
-/// record of the purge is written, so missing ones have been purged.
+/// record of the purge is written, so segments that are missing at the start have been purged.
 fn advance_purged(log_summary: &mut LogSummary, locations: &SparseIndex) {
-    let first_index = locations
-        .first_index()
-        .filter(|_| log_summary.first_index().is_some());
-    let floor = match first_index {
-        None => log_summary.last,
-        Some(first) => first.checked_sub(1).and_then(|index| {
+    let has_entries = log_summary.first_index().is_some();
+    let floor = match locations.first_index() {
+        Some(first) if has_entries => first.checked_sub(1).and_then(|index| {
             let term = log_summary.term_at(index)?;
             Some(Position { term, index })
         }),
+        Some(_) | None => log_summary.last,
     };
     if let Some(floor) = floor {
         log_summary.purge(floor);
@@ -384,6 +419,7 @@ fn finished_segment(
         let message = "the state names the wrong previous segment";
         return Err(Error::corrupt(&directory.path_of(id + 1), 0, message));
     };
+
     let file = directory.open_segment(id)?;
     if file.bytes < summary.end {
         let message = format!(
@@ -392,10 +428,13 @@ fn finished_segment(
         );
         return Err(file.corrupt(file.bytes, message));
     }
+
     let segment = Segment {
         file: Arc::new(file),
         end: summary.end,
-        finished: Some(next.log_summary.last.map(|last| last.index)),
+        status: SegmentStatus::Finished {
+            last_index: next.log_summary.last.map(|last| last.index),
+        },
     };
     Ok((segment, summary.locations))
 }
@@ -406,6 +445,7 @@ fn read_state(file: &SegmentFile, log: u64) -> Result<SegmentState, Error> {
     if file.bytes < SECTOR as u64 {
         return Err(corrupt("the file is shorter than a record"));
     }
+
     let mut sector = [0; SECTOR];
     file.read_at(0, &mut sector)?;
     let header = match RecordHeader::classify_sector(&sector) {
@@ -415,6 +455,7 @@ fn read_state(file: &SegmentFile, log: u64) -> Result<SegmentState, Error> {
         }
         _ => return Err(corrupt("not the first record of this segment of this log")),
     };
+
     let bytes = header.record_bytes();
     if bytes > file.bytes {
         return Err(corrupt("the record is longer than the file"));
@@ -423,6 +464,7 @@ fn read_state(file: &SegmentFile, log: u64) -> Result<SegmentState, Error> {
     file.read_at(0, &mut record)?;
     let verified = format::verify_record(header, 0, &record)
         .ok_or_else(|| corrupt("the record has a wrong checksum"))?;
+
     match ops::decode_op(&mut ByteReader::new(&verified.body)) {
         Ok(Op::State(state)) => check_length(file, &state).map(|()| state),
         Ok(_) => Err(corrupt("a segment that does not begin with its state")),
@@ -450,24 +492,25 @@ fn to_u32(offset: u64) -> u32 {
 impl RecoveredLog {
     /// Removes incomplete data that a crash has left, and makes the recovered records durable.
     ///
-    /// The last record is written again. Even after a failed sync it can be read from the operating
-    /// system's cache without being on the disk.
+    /// The last record is written again, because after a failed sync it can be read from the
+    /// operating system's cache without being on the disk.
     pub(super) fn repair(&self, directory: &Directory) -> Result<(), Error> {
         for id in &self.repair.unused {
             directory.remove(*id)?;
         }
+
         let segment = &self.cursor.segment;
-        if let Some((from, to)) = self.repair.torn {
+        if let Some(torn) = &self.repair.torn {
             tracing::warn!(
                 file = %segment.path.display(),
-                offset = from,
+                offset = torn.start,
                 "truncated a partially written record at the end of the raft log; it was never acknowledged"
             );
-            let len = usize::try_from(to - from).expect("a segment fits memory");
-            segment.write_at(from, &vec![0; len])?;
+            let len = usize::try_from(torn.end - torn.start).expect("a segment fits memory");
+            segment.write_at(torn.start, &vec![0; len])?;
         }
-        let (offset, record) = &self.repair.last_record;
-        segment.write_at(*offset, record)?;
+
+        segment.write_at(self.repair.last_record_offset, &self.repair.last_record)?;
         segment.sync()?;
         directory.sync()
     }

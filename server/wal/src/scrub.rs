@@ -1,4 +1,5 @@
-//! Finds damage in the segments of an open log, and takes a damaged one out of use.
+//! Finds damage in the segments of an open log, and takes a damaged segment out of use. Raft's
+//! scrub task calls these methods while the member runs.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -7,9 +8,10 @@ use super::disk::SegmentFile;
 use super::format::{self, SectorKind};
 use super::reader::DiskRead;
 use super::segment_reader::SegmentReader;
+use super::shared::SegmentStatus;
 use super::{Entry, Error, LogSpace, Wal};
 
-/// The start of a record. The default is the start of the log.
+/// The start of a record, at which a scrub continues. The default is the start of the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ScrubPosition {
     segment: u64,
@@ -38,11 +40,8 @@ impl<E: Entry> Wal<E> {
     pub fn scrub(&self, position: &mut ScrubPosition, max_bytes: u64) -> Result<bool, Error> {
         let (file, end) = {
             let view = self.shared.view.read();
-            match view
-                .segments
-                .iter()
-                .find(|segment| segment.file.id >= position.segment)
-            {
+            let mut segments = view.segments.iter();
+            match segments.find(|segment| segment.file.id >= position.segment) {
                 Some(segment) => (segment.file.clone(), segment.end),
                 None => return Ok(true),
             }
@@ -50,10 +49,13 @@ impl<E: Entry> Wal<E> {
         if file.id != position.segment {
             *position = ScrubPosition::start_of(file.id);
         }
-        // A purge removes a segment from the view before it deletes the file.
+
+        // A purge removes a segment from the view before it deletes the file. So the file is lost
+        // only if the view still has it.
         if file.is_gone() && self.shared.view.read().segment(file.id).is_some() {
             return Err(file.corrupt(0, "the segment is missing"));
         }
+
         let stop = end.min(position.offset.saturating_add(max_bytes));
         verify_records(&file, &mut position.offset, stop)?;
         if position.offset >= end {
@@ -90,8 +92,9 @@ impl<E: Entry> Wal<E> {
             .map(ScrubPosition::start_of)
     }
 
-    /// Lets the log continue in another segment. Once it does, returns the index up to which it
-    /// must be purged so that this segment is deleted. To be called until the segment is gone.
+    /// Takes the damaged segment `id` out of use: the log continues in another segment. Once it
+    /// does, returns the index up to which the log must be purged so that the damaged segment is
+    /// deleted. The caller must repeat the call until the segment is gone.
     #[must_use]
     pub fn retire_segment(&self, id: u64) -> Option<u64> {
         let has_space = self.space() == LogSpace::Available;
@@ -99,18 +102,26 @@ impl<E: Entry> Wal<E> {
         let newest = view.segments.back()?;
         if newest.file.id == id && has_space {
             self.shared.retired_segment.store(id, Relaxed);
+            // This wakes the writer, which then begins the next segment.
             self.on_all_durable(Box::new(drop)).ok()?;
         }
+
         // Until the next segment has its first record, only this one has the vote.
         if newest.file.id == id || newest.end == 0 {
             return None;
         }
+
+        // The segment may be purged already, and have been kept only until the next one had a
+        // record.
         if let Some(purged) = view.log_summary.purged {
             self.shared
                 .segment_manager
                 .remove(view.take_purged(purged.index));
         }
-        Some(view.segment(id)?.finished?.unwrap_or(0))
+        match view.segment(id)?.status {
+            SegmentStatus::Finished { last_index } => Some(last_index.unwrap_or(0)),
+            SegmentStatus::Open => None,
+        }
     }
 
     /// Returns the number of the segment that is being written.

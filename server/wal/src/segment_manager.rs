@@ -1,5 +1,5 @@
-//! Prepares the next segment before it is needed, deletes purged ones, and monitors the free disk
-//! space.
+//! The thread that prepares the next segment before the writer needs it, deletes purged segments,
+//! and monitors the free disk space.
 //!
 //! Guarantees that a log without a prepared segment reports [`LogSpace::Full`] while a whole
 //! segment is still free.
@@ -20,7 +20,7 @@ use super::{Error, Options};
 /// Interval between two checks of the disk, and between retries.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a write waits for a file descriptor for the next segment. Other processes may have used
-/// up those of the host.
+/// up the descriptors of the host for a moment.
 const DESCRIPTOR_WAIT: Duration = Duration::from_secs(5);
 /// Each segment is this many times as long as the previous one, up to the configured length.
 const SEGMENT_GROWTH_FACTOR: u64 = 4;
@@ -30,7 +30,7 @@ const SEGMENT_GROWTH_FACTOR: u64 = 4;
 pub enum LogSpace {
     /// A segment is prepared, and the disk has free space.
     Available,
-    /// Only the rest of the current segment and the prepared one, if there is one, are left. No
+    /// Only the rest of the current segment is left, and the prepared segment if there is one. No
     /// entry is lost, but new commands should be rejected.
     Full,
 }
@@ -43,6 +43,7 @@ pub(super) struct SegmentManager {
 }
 
 struct ManagerState {
+    /// The next segment, which is filled with zeros and ready for the writer.
     prepared: Option<SegmentFile>,
     next_id: u64,
     next_bytes: u64,
@@ -57,7 +58,14 @@ struct ManagerState {
     failed: Option<Error>,
     /// The log is being closed, so no caller waits for disk space any more.
     closing: bool,
+    /// The thread must end.
     stopping: bool,
+}
+
+enum Creation {
+    Done,
+    /// The thread is being stopped.
+    Cancelled,
 }
 
 impl SegmentManager {
@@ -102,6 +110,7 @@ impl SegmentManager {
                 self.changed.notify_all();
                 return Ok(file);
             }
+
             if let Some(error) = &state.failed {
                 let is_temporary = error.lacks_descriptor() && !state.closing;
                 if !is_temporary || since.elapsed() > DESCRIPTOR_WAIT {
@@ -115,8 +124,8 @@ impl SegmentManager {
         }
     }
 
-    /// Repeats `write` while it finds no disk space. Such a write has left at most a part of its
-    /// bytes, like a crash.
+    /// Repeats `write` while it finds no disk space. A write that fails in this way has left at
+    /// most a part of its bytes, like a crash.
     pub(super) fn write_when_space(
         &self,
         write: impl Fn() -> Result<(), Error>,
@@ -129,6 +138,7 @@ impl SegmentManager {
             }
             _ => return result,
         }
+
         while result.as_ref().is_err_and(Error::is_out_of_space) {
             let mut state = self.state.lock();
             if state.closing {
@@ -164,19 +174,22 @@ impl SegmentManager {
         self.changed.notify_all();
     }
 
+    /// Runs the thread until [`Self::stop`] is called.
     pub(super) fn run(&self, directory: &Directory) {
         let mut last_succeeded = true;
         loop {
             let result = self.remove_next(directory);
-            if let (true, Err(error)) = (last_succeeded, &result) {
+            if last_succeeded && let Err(error) = &result {
                 tracing::warn!(%error, "failed to delete a segment of the raft log; retrying");
             }
             last_succeeded = result.is_ok();
+
             if self.state.lock().is_write_blocked {
                 self.release_prepared_segment(directory);
             } else {
                 self.prepare_next_segment(directory);
             }
+
             let mut state = self.state.lock();
             if state.stopping {
                 return;
@@ -201,34 +214,41 @@ impl SegmentManager {
         }
     }
 
+    /// Deletes the prepared segment, so that a blocked write gets its disk space.
     fn release_prepared_segment(&self, directory: &Directory) {
-        // New commands must not use up the space.
+        // The log reports a full disk first, so that new commands do not use up the space.
         self.report_space(LogSpace::Full);
         let prepared = self.state.lock().prepared.take();
         // The file is closed first, because an open one would keep its space.
         if let Some(id) = prepared.map(|file| file.id) {
-            // The next segment replaces a file that remains.
+            // An error is ignored, because the next segment replaces a file that remains.
             let _ = directory.remove(id);
             self.changed.notify_all();
         }
     }
 
+    /// Creates the next segment if none is prepared, and reports whether there is disk space.
     fn prepare_next_segment(&self, directory: &Directory) {
-        let (id, bytes, needs_new_segment) = {
-            let state = self.state.lock();
-            let bytes = state.next_bytes.max(state.needed_bytes.unwrap_or(0));
-            (state.next_id, bytes, needs_segment(&state))
-        };
+        let state = self.state.lock();
+        let id = state.next_id;
+        let bytes = state.next_bytes.max(state.needed_bytes.unwrap_or(0));
+        let needs_new_segment = needs_segment(&state);
+        drop(state);
+
         let needed = if needs_new_segment { bytes } else { 0 };
         match self.has_free_space(directory, needed) {
-            Ok(true) if !needs_new_segment => self.report_space(LogSpace::Available),
-            Ok(true) => match self.create_segment(directory, id, bytes) {
-                Ok(true) => self.report_space(LogSpace::Available),
-                Ok(false) => {}
-                Err(error) if error.is_out_of_space() => self.report_space(LogSpace::Full),
-                Err(error) => self.fail(error),
-            },
-            Ok(false) => self.report_space(LogSpace::Full),
+            Ok(true) => {}
+            Ok(false) => return self.report_space(LogSpace::Full),
+            Err(error) => return self.fail(error),
+        }
+        if !needs_new_segment {
+            return self.report_space(LogSpace::Available);
+        }
+
+        match self.create_segment(directory, id, bytes) {
+            Ok(Creation::Done) => self.report_space(LogSpace::Available),
+            Ok(Creation::Cancelled) => {}
+            Err(error) if error.is_out_of_space() => self.report_space(LogSpace::Full),
             Err(error) => self.fail(error),
         }
     }
@@ -237,16 +257,23 @@ impl SegmentManager {
         Ok(directory.free_bytes()? >= bytes.saturating_add(self.options.reserve_bytes))
     }
 
-    /// Creates the prepared segment. Returns false if the thread is being stopped.
-    fn create_segment(&self, directory: &Directory, id: u64, bytes: u64) -> Result<bool, Error> {
-        // The prepared segment may be too short for the writer's next record.
+    /// Creates the prepared segment.
+    fn create_segment(
+        &self,
+        directory: &Directory,
+        id: u64,
+        bytes: u64,
+    ) -> Result<Creation, Error> {
+        // If a segment is prepared already, it is too short for the writer's next record.
         let replaced = self.state.lock().prepared.take();
         if replaced.is_some() {
             directory.remove(id)?;
         }
+
         let mut step_started = Instant::now();
         let mut step = || {
-            // Leaves half of the disk's time to the log's own writes.
+            // Each step waits as long as the previous one took, which leaves half of the disk's
+            // time to the log's own writes.
             let delay = step_started.elapsed();
             let mut state = self.state.lock();
             if state.needed_bytes.is_none() && !state.stopping {
@@ -256,18 +283,23 @@ impl SegmentManager {
             if state.stopping {
                 FillStep::Cancel
             } else if state.needed_bytes.is_some() || state.space == LogSpace::Full {
-                // Writes wait or are rejected until this segment exists. Slower syncs delay them
-                // less than the remaining zeros.
+                // Writes wait or are rejected until this segment exists. Without the remaining
+                // zeros their syncs are slower, but that delays them less than writing the zeros
+                // would.
                 FillStep::Finish
             } else {
                 FillStep::Continue
             }
         };
+
         let segment = directory.create_segment(id, bytes, &[], &mut step)?;
         let mut state = self.state.lock();
         state.prepared = segment;
         self.changed.notify_all();
-        Ok(state.prepared.is_some())
+        match state.prepared {
+            Some(_) => Ok(Creation::Done),
+            None => Ok(Creation::Cancelled),
+        }
     }
 
     /// Records why there is no next segment. Disk space is not the reason, so the current segment
@@ -281,14 +313,18 @@ impl SegmentManager {
         self.changed.notify_all();
     }
 
+    /// Records the result of a successful check, and reports a change to the log's owner.
     fn report_space(&self, space: LogSpace) {
         let mut state = self.state.lock();
-        if state.failed.take().is_some() && space == LogSpace::Available {
+        let had_failed = state.failed.take().is_some();
+        if had_failed && space == LogSpace::Available {
             tracing::info!("the next segment of the raft log can be prepared again");
         }
+
         let changed = std::mem::replace(&mut state.space, space) != space;
         self.changed.notify_all();
         drop(state);
+
         if changed {
             match space {
                 LogSpace::Full => {
@@ -305,6 +341,7 @@ impl SegmentManager {
     }
 }
 
+/// Returns whether no segment is prepared, or only one that is too short for the writer.
 fn needs_segment(state: &ManagerState) -> bool {
     let needed = state.needed_bytes.unwrap_or(0);
     state

@@ -1,4 +1,5 @@
-//! Buffered reads of a segment.
+//! Buffered reads of a segment, for recovery, for the scrub, and for reading entries that are no
+//! longer cached.
 
 use std::sync::Arc;
 
@@ -9,10 +10,11 @@ use super::format::{self, RecordHeader, SECTOR, SectorKind};
 /// Minimum number of bytes per read.
 const MIN_READ_BYTES: usize = 256 << 10;
 
-/// Reads segments in large chunks and keeps the last one in memory.
+/// Reads a segment in large chunks, and keeps the last chunk in memory.
 #[derive(Debug)]
 pub(super) struct SegmentReader {
     file: Arc<SegmentFile>,
+    /// The offset in the file at which `bytes` begins.
     start: u64,
     bytes: Vec<u8>,
 }
@@ -26,6 +28,7 @@ impl SegmentReader {
         }
     }
 
+    /// Continues in another segment, unless `file` is the current one.
     pub(super) fn switch_to(&mut self, file: &Arc<SegmentFile>) {
         if self.file.id != file.id {
             self.file = file.clone();
@@ -69,7 +72,8 @@ impl SegmentReader {
         Ok(offset)
     }
 
-    /// Returns a copy of `len` bytes at `offset` without their mask.
+    /// Returns a copy of `len` bytes at `offset`, from which the mask of their record is removed. A
+    /// record is masked if it would otherwise have a sector of almost only zeros.
     pub(super) fn read_unmasked(
         &mut self,
         offset: u64,
@@ -81,12 +85,14 @@ impl SegmentReader {
         Ok(out)
     }
 
+    /// Reads a chunk that begins at `offset`, and has at least `len` bytes.
     fn fill(&mut self, offset: u64, len: usize) -> Result<(), Error> {
         let remaining = self.bytes_after(offset);
         if remaining < len as u64 {
             let message = "the record is longer than the file";
             return Err(self.file.corrupt(offset, message));
         }
+
         let len = remaining.min(len.max(MIN_READ_BYTES) as u64) as usize;
         self.bytes.resize(len, 0);
         self.start = offset;

@@ -1,4 +1,5 @@
-//! The state that the log's handles, its readers and its writer share.
+//! The state that the log's handles, its readers and its writer share. A handle applies each change
+//! to the view at once, and queues it for the writer, which makes it durable.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ use super::{DurableCallback, Error, Options};
 pub(super) struct WalInner<E> {
     pub(super) options: Options,
     pub(super) directory: Directory,
-    /// The log as callers see it, including queued operations. Locked before `queue`.
+    /// The log as callers see it, including queued operations. A thread with both locks takes this
+    /// one before `queue`.
     pub(super) view: RwLock<LogView<E>>,
     pub(super) queue: Mutex<Queue<E>>,
     /// Wakes the writer.
@@ -30,7 +32,7 @@ pub(super) struct WalInner<E> {
     pub(super) pending: AtomicUsize,
     /// The last segment in which a read has found corruption.
     pub(super) corrupt_read: Mutex<Option<u64>>,
-    /// A segment that gets no further record; 0 if there is none.
+    /// A damaged segment that must get no further record; 0 if there is none.
     pub(super) retired_segment: AtomicU64,
 }
 
@@ -38,11 +40,11 @@ pub(super) struct LogView<E> {
     pub(super) log_summary: LogSummary,
     pub(super) cache: EntryCache<E>,
     pub(super) locations: SparseIndex,
-    /// Oldest first; the last one is being written.
+    /// The segments, oldest first. The last one is being written.
     pub(super) segments: VecDeque<Segment>,
     /// The entries before this index are in the files.
     pub(super) written_end: u64,
-    /// Number of truncations since the log was opened.
+    /// The number of truncations since the log was opened, including queued ones.
     pub(super) truncations: u64,
 }
 
@@ -50,9 +52,16 @@ pub(super) struct Segment {
     pub(super) file: Arc<SegmentFile>,
     /// The offset of the next record.
     pub(super) end: u64,
-    /// Set when the segment is finished, to the last index of the log at that time, if there was an
-    /// entry.
-    pub(super) finished: Option<Option<u64>>,
+    pub(super) status: SegmentStatus,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum SegmentStatus {
+    /// Records are still added to the segment.
+    Open,
+    /// The log has continued in the next segment. `last_index` was the last index of the log at
+    /// that time, if there was an entry.
+    Finished { last_index: Option<u64> },
 }
 
 impl<E> LogView<E> {
@@ -79,13 +88,21 @@ impl<E> LogView<E> {
     }
 }
 
+/// Returns how many of the oldest segments can be deleted after a purge up to `index`.
 fn count_purged(segments: &VecDeque<Segment>, index: u64) -> usize {
-    let is_purged = |last: Option<u64>| last.is_none_or(|last| last <= index);
-    // Until the next segment has its first record, only this one has the vote and the end of the
-    // log.
-    let pairs = segments.iter().zip(segments.iter().skip(1));
-    let finished = pairs.map_while(|(segment, next)| segment.finished.filter(|_| next.end > 0));
-    finished.take_while(|last| is_purged(*last)).count()
+    let mut count = 0;
+    for (segment, next) in segments.iter().zip(segments.iter().skip(1)) {
+        let SegmentStatus::Finished { last_index } = segment.status else {
+            break;
+        };
+        // Until the next segment has its first record, only this one has the vote and the end of
+        // the log.
+        if next.end == 0 || last_index.is_some_and(|last| last > index) {
+            break;
+        }
+        count += 1;
+    }
+    count
 }
 
 /// An operation to be written.
@@ -95,13 +112,13 @@ pub(super) enum Op<E> {
     TruncateAfter(Option<Position>),
     Purge(Position),
     Committed(Position),
-    /// Writes nothing; its callback is called when everything before it is durable.
+    /// Writes nothing. Its callback is called when everything before it is durable.
     Barrier,
 }
 
 pub(super) struct QueuedOp<E> {
     pub(super) op: Op<E>,
-    /// Size of the entries in the file.
+    /// The size that the entries of the operation have in the file.
     pub(super) bytes: usize,
     pub(super) on_durable: Option<DurableCallback>,
 }
@@ -113,8 +130,8 @@ pub(super) struct Queue<E> {
     pub(super) urgent: bool,
     /// When the oldest operation that no caller waits for was queued.
     pub(super) lazy_since: Option<Instant>,
-    /// Whether the writer must be woken for an operation that no caller waits for. Otherwise it
-    /// wakes in time by itself.
+    /// Whether the writer must be woken for an operation that no caller waits for. Otherwise the
+    /// writer wakes in time by itself.
     pub(super) is_asleep: bool,
     pub(super) closing: bool,
     /// Why the log has stopped.
@@ -162,7 +179,8 @@ impl<E> WalInner<E> {
             bytes,
             on_durable: Some(on_durable),
         });
-        if !std::mem::replace(&mut queue.urgent, true) {
+        if !queue.urgent {
+            queue.urgent = true;
             self.wakeup.notify_one();
         }
         Ok(())
@@ -173,11 +191,14 @@ impl<E> WalInner<E> {
     pub(super) fn queue_lazy(&self, op: Op<E>) -> Result<(), Error> {
         let mut queue = self.queue.lock();
         queue.check_not_failed()?;
+
+        // Of consecutive commits only the last one needs to be written.
         let newest = queue.ops.back_mut().map(|queued| &mut queued.op);
         if let (Some(Op::Committed(newest)), Op::Committed(at)) = (newest, &op) {
             *newest = *at;
             return Ok(());
         }
+
         queue.ops.push_back(QueuedOp {
             op,
             bytes: 0,
@@ -202,16 +223,22 @@ mod tests {
     fn a_segment_is_not_purged_before_the_next_one_has_a_record() {
         let path = tempfile::tempdir().expect("a directory");
         let directory = Directory::open(path.path()).expect("opened");
-        let segment = |id, end, finished| {
+        let segment = |id, end, status| {
             let file = directory.create_segment(id, 4096, &[], &mut || FillStep::Continue);
             Segment {
                 file: Arc::new(file.unwrap().unwrap()),
                 end,
-                finished,
+                status,
             }
         };
-        let mut segments: VecDeque<_> =
-            [segment(1, 512, Some(Some(7))), segment(2, 0, None)].into();
+        let finished = SegmentStatus::Finished {
+            last_index: Some(7),
+        };
+        let mut segments: VecDeque<_> = [
+            segment(1, 512, finished),
+            segment(2, 0, SegmentStatus::Open),
+        ]
+        .into();
         assert_eq!(count_purged(&segments, 7), 0);
         segments[1].end = 512;
         assert_eq!([6, 7].map(|index| count_purged(&segments, index)), [0, 1]);

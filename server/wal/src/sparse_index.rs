@@ -1,10 +1,11 @@
-//! A sparse index from an entry's index to its location in a segment.
+//! A sparse index from an entry's index to its location in a segment. The writer and recovery fill
+//! it, and reads from the files begin at its locations.
 //!
 //! It has one location for about every 16 KiB of log, so that a gibibyte of log needs less than two
-//! mebibytes of memory. Entries between two locations are found by reading on from the first. Where
-//! the next entry in the files is not the next entry of the log (after a truncation, at the start
-//! of a segment), the index has an additional location, so reading on never returns a truncated
-//! entry.
+//! mebibytes of memory. An entry between two locations is found by reading on from the first of
+//! them. After a truncation and at the start of a segment, the next entry in the files is not the
+//! next entry of the log. There the index has an additional location, so reading on never returns a
+//! truncated entry.
 
 use std::collections::VecDeque;
 
@@ -17,9 +18,9 @@ pub(super) struct EntryLocation {
     pub(super) segment: u64,
     /// The offset in the segment at which the entry's op starts.
     pub(super) offset: u32,
-    /// The offset at which the body of its record ends.
+    /// The offset at which the body of the entry's record ends.
     pub(super) body_end: u32,
-    /// The mask of its record.
+    /// The key of the mask that must be removed from the bytes of that record; 0 for none.
     pub(super) mask: u32,
 }
 
@@ -46,7 +47,8 @@ impl SparseIndex {
         self.next = Some(location.index + 1);
     }
 
-    /// Adds the locations of the next segment. Those that they overlap have been truncated.
+    /// Adds the locations of the next segment. Earlier locations with the same or higher indexes
+    /// are removed, because their entries have been truncated.
     pub(super) fn extend(&mut self, locations: impl IntoIterator<Item = EntryLocation>) {
         let mut locations = locations.into_iter().peekable();
         if let Some(first) = locations.peek() {
@@ -60,7 +62,7 @@ impl SparseIndex {
         self.list.into_iter()
     }
 
-    /// Removes the entries after `index`, or all.
+    /// Removes the entries after `index`, or all entries if it is none.
     pub(super) fn truncate_after(&mut self, index: Option<u64>) {
         self.remove_from(index.map_or(0, |index| index + 1));
         self.next = None;
@@ -96,7 +98,7 @@ impl SparseIndex {
     }
 
     /// Returns the locations from which to read the entries `from..to`, each with the index at
-    /// which to stop; none if `from` cannot be found. Returns at most `limit` of them.
+    /// which to stop. Returns at most `limit` of them, and none if `from` cannot be found.
     pub(super) fn locations_for(
         &self,
         from: u64,
@@ -107,19 +109,19 @@ impl SparseIndex {
             .list
             .partition_point(|location| location.index <= from)
             .checked_sub(1)?;
+
+        // The read from each location stops at the next location.
         let stops = self
             .list
             .range(first + 1..)
             .map(|location| location.index)
             .chain([u64::MAX]);
         let covering = self.list.range(first..).copied().zip(stops);
-        Some(
-            covering
-                .take_while(|(location, _)| location.index < to)
-                .take(limit)
-                .map(|(p, stop)| (p, stop.min(to)))
-                .collect(),
-        )
+        let needed = covering
+            .take_while(|(location, _)| location.index < to)
+            .take(limit)
+            .map(|(location, stop)| (location, stop.min(to)));
+        Some(needed.collect())
     }
 }
 

@@ -1,4 +1,5 @@
-//! The thread that writes the log.
+//! The thread that writes the log. It takes the queued operations, writes them as one record, syncs
+//! it, and then calls their callbacks.
 //!
 //! Guarantees: operations that are queued together are written in order with one write and one
 //! sync, and a success is reported only after the sync. After a failed write or sync nothing more
@@ -13,11 +14,11 @@ use super::disk::{Directory, SegmentFile, SegmentMark};
 use super::format::{HEADER_BYTES, MAX_BODY_BYTES, RecordPlace, finish_record, record_bytes};
 use super::log_summary::LogSummary;
 use super::ops::{self, ENTRY_HEADER_BYTES, MAX_SMALL_OP_BYTES, SegmentState, SegmentSummary};
-use super::shared::{Op, QueuedOp, Segment, WalInner};
+use super::shared::{Op, Queue, QueuedOp, Segment, SegmentStatus, WalInner};
 use super::sparse_index::EntryLocation;
 use super::{Entry, Error, blocks};
 
-/// A buffer that is larger than this is released.
+/// After a larger record, the buffer is shrunk to this size.
 const MAX_IDLE_BUFFER_BYTES: usize = 16 << 20;
 
 /// A sync that takes longer is logged (etcd: warnSyncDuration).
@@ -25,6 +26,7 @@ const SLOW_SYNC_TIME: Duration = Duration::from_secs(1);
 
 /// The position of the writer: everything before it has been written and synced.
 pub(super) struct Cursor {
+    /// The random number of the log.
     pub(super) log: u64,
     pub(super) segment: Arc<SegmentFile>,
     pub(super) offset: u64,
@@ -32,12 +34,13 @@ pub(super) struct Cursor {
     pub(super) sequence: u64,
     /// The state that the files contain.
     pub(super) log_summary: LogSummary,
+    /// The mark in the directory, which names the newest segment that has a durable record.
     pub(super) mark: Option<SegmentMark>,
 }
 
 impl Cursor {
-    /// Marks the current segment, whose first record must be durable. The log also works without
-    /// the mark, for example on a full disk.
+    /// Marks the current segment as the newest, so that recovery notices its loss. Its first record
+    /// must be durable. The log also works without the mark, for example on a full disk.
     pub(super) fn mark_segment(&mut self, directory: &Directory) {
         let log = self.log;
         let segment = self.segment.id;
@@ -57,9 +60,13 @@ impl Cursor {
 pub(super) struct Writer<E> {
     shared: Arc<WalInner<E>>,
     cursor: Cursor,
+    /// The number of truncations that this thread has taken from the queue.
     truncations: u64,
+    /// The record that is being built.
     buffer: Vec<u8>,
+    /// The changes of the sparse index that wait until that record is durable.
     index_updates: Vec<IndexUpdate>,
+    /// The number of entries in that record.
     entries: u64,
 }
 
@@ -81,6 +88,7 @@ impl<E: Entry> Writer<E> {
         }
     }
 
+    /// Runs until the log is closed, or a write has failed.
     pub(super) fn run(mut self) {
         let mut batch = Vec::new();
         while self.next_batch(&mut batch).is_continue() {
@@ -88,6 +96,7 @@ impl<E: Entry> Writer<E> {
             self.shared.counters.set_writing_since(None);
             let bytes = batch.iter().map(|queued| queued.bytes).sum();
             self.shared.pending.fetch_sub(bytes, Relaxed);
+
             if let Err(error) = result {
                 tracing::error!(%error, "failed to write the raft log; it accepts no more entries");
                 return self.fail_all(&error, batch);
@@ -98,12 +107,14 @@ impl<E: Entry> Writer<E> {
         }
     }
 
-    /// Waits for operations and takes as many as fit in one record.
+    /// Waits until operations are due, and moves as many of them to `batch` as fit in one record.
+    /// Breaks when the log is closed and nothing is left.
     fn next_batch(&mut self, batch: &mut Vec<QueuedOp<E>>) -> ControlFlow<()> {
         let lazy_delay = self.shared.options.lazy_delay;
         let idle_at = Instant::now() + lazy_delay;
         let mut was_idle = false;
         let mut queue = self.shared.queue.lock();
+
         loop {
             let deadline = queue.lazy_since.map(|since| since + lazy_delay);
             if queue.urgent
@@ -112,6 +123,7 @@ impl<E: Entry> Writer<E> {
             {
                 break;
             }
+
             if queue.closing {
                 return ControlFlow::Break(());
             }
@@ -120,7 +132,8 @@ impl<E: Entry> Writer<E> {
                     self.shared.wakeup.wait_until(&mut queue, deadline);
                 }
                 // After each entry raft saves the committed position, which must not wake this
-                // thread a second time.
+                // thread a second time. So the thread first waits with a timeout, and asks to be
+                // woken only after it has been idle for that long.
                 None if !was_idle => {
                     was_idle = self
                         .shared
@@ -135,26 +148,17 @@ impl<E: Entry> Writer<E> {
                 }
             }
         }
-        let mut free_bytes = self.shared.options.record_bytes;
-        while let Some(mut next) = queue.ops.pop_front() {
-            if next.bytes > free_bytes {
-                let part = split_entries(&mut next, free_bytes, batch.is_empty());
-                queue.ops.push_front(next);
-                batch.extend(part);
-                break;
-            }
-            free_bytes = free_bytes.saturating_sub(next.bytes + MAX_SMALL_OP_BYTES);
-            batch.push(next);
-        }
-        queue.urgent = queue.ops.iter().any(|queued| queued.on_durable.is_some());
-        queue.lazy_since = (!queue.ops.is_empty()).then(Instant::now);
+
+        take_record(&mut queue, self.shared.options.record_bytes, batch);
         ControlFlow::Continue(())
     }
 
+    /// Writes the operations as one record, and syncs it.
     fn write(&mut self, batch: &[QueuedOp<E>]) -> Result<(), Error> {
         self.buffer.clear();
         self.buffer.shrink_to(MAX_IDLE_BUFFER_BYTES);
         self.buffer.resize(HEADER_BYTES, 0);
+
         let bytes: usize = batch
             .iter()
             .map(|queued| queued.bytes + MAX_SMALL_OP_BYTES)
@@ -164,12 +168,15 @@ impl<E: Entry> Writer<E> {
         {
             self.begin_segment(bytes)?;
         }
+
         for queued in batch {
             self.put(&queued.op)?;
         }
         if self.buffer.len() == HEADER_BYTES {
+            // The batch has only barriers.
             return Ok(());
         }
+
         self.pad_record();
         let place = RecordPlace {
             log: self.cursor.log,
@@ -181,6 +188,7 @@ impl<E: Entry> Writer<E> {
         if self.cursor.offset + self.buffer.len() as u64 > self.cursor.segment.bytes {
             return Err(Error::TooLarge(self.buffer.len()));
         }
+
         let before = Instant::now();
         self.shared.counters.set_writing_since(Some(before));
         let write = || {
@@ -196,10 +204,12 @@ impl<E: Entry> Writer<E> {
             .zero_ahead(place.offset..place.offset + bytes);
         let counters = &self.shared.counters;
         counters.written(bytes, entries, before.elapsed());
+
         self.sync()?;
         if self.cursor.segment.is_gone() {
             return Err(Error::Gone(self.cursor.segment.path.clone()));
         }
+
         let body_end = self.cursor.offset + (HEADER_BYTES as u64) + u64::from(header.body_bytes);
         self.cursor.offset += self.buffer.len() as u64;
         self.cursor.sequence += 1;
@@ -228,6 +238,7 @@ impl<E: Entry> Writer<E> {
         Ok(())
     }
 
+    /// Adds an operation to the record in the buffer, and to the cursor's summary.
     fn put(&mut self, op: &Op<E>) -> Result<(), Error> {
         let log_summary = &mut self.cursor.log_summary;
         match op {
@@ -239,6 +250,7 @@ impl<E: Entry> Writer<E> {
                         index: at.index,
                         segment: self.cursor.segment.id,
                         offset: to_u32(self.cursor.offset + self.buffer.len() as u64),
+                        // These two fields are known only when the record is finished.
                         body_end: 0,
                         mask: 0,
                     }));
@@ -270,8 +282,8 @@ impl<E: Entry> Writer<E> {
         Ok(())
     }
 
-    /// Extends the record to the end of a block if that pays. The format has no op for padding, but
-    /// repeating the committed position changes nothing.
+    /// Extends the record to the end of a block of the file system, if that saves writes. The
+    /// format has no op for padding, so the committed position is repeated, which changes nothing.
     fn pad_record(&mut self) {
         let Some(committed) = self.cursor.log_summary.committed else {
             return;
@@ -284,13 +296,15 @@ impl<E: Entry> Writer<E> {
         }
     }
 
-    /// Continues in the next segment, whose first op contains the state of the log so far.
+    /// Continues in the next segment, which must have space for `bytes` of operations. Its first op
+    /// contains the state of the log so far.
     fn begin_segment(&mut self, bytes: usize) -> Result<(), Error> {
         let finished = self.cursor.segment.id;
         let locations = self.shared.view.read().locations.of_segment(finished);
         let state_bytes = ops::max_state_bytes(self.cursor.log_summary.runs.len(), locations.len());
         let needed = record_bytes(state_bytes + bytes) as u64;
         let next = Arc::new(self.shared.segment_manager.next_segment(needed)?);
+
         let state = SegmentState {
             capacity: next.bytes,
             log_summary: self.cursor.log_summary.clone(),
@@ -301,16 +315,19 @@ impl<E: Entry> Writer<E> {
             }),
         };
         ops::put_state(&mut self.buffer, &state);
+
         self.cursor.segment = next.clone();
         self.cursor.offset = 0;
         let mut view = self.shared.view.write();
         if let Some(last) = view.segments.back_mut() {
-            last.finished = Some(self.cursor.log_summary.last.map(|last| last.index));
+            last.status = SegmentStatus::Finished {
+                last_index: self.cursor.log_summary.last.map(|last| last.index),
+            };
         }
         view.segments.push_back(Segment {
             file: next,
             end: 0,
-            finished: None,
+            status: SegmentStatus::Open,
         });
         Ok(())
     }
@@ -331,8 +348,9 @@ impl<E: Entry> Writer<E> {
         if let Some(segment) = view.segments.back_mut() {
             segment.end = self.cursor.offset;
         }
-        // While a truncation is queued, the last written index may be one that the view has
-        // replaced.
+
+        // While a truncation is still queued, the last written index may be one that the view has
+        // replaced by an entry that is not written yet.
         if self.truncations == view.truncations {
             view.written_end = self.cursor.log_summary.next_index().unwrap_or(0);
         }
@@ -362,28 +380,55 @@ fn to_u32(offset: u64) -> u32 {
     u32::try_from(offset).expect("a segment is shorter than 4 GiB")
 }
 
-/// Takes the entries that fit into `free_bytes` out of `queued`, at least one if `force`. The part
-/// has no callback.
+/// Moves operations of about `max_bytes` from the queue to `batch`.
+fn take_record<E: Entry>(queue: &mut Queue<E>, max_bytes: usize, batch: &mut Vec<QueuedOp<E>>) {
+    let mut free_bytes = max_bytes;
+    while let Some(mut next) = queue.ops.pop_front() {
+        if next.bytes > free_bytes {
+            // An entry that is larger than a record gets a record of its own.
+            let min_count = if batch.is_empty() { 1 } else { 0 };
+            let part = split_entries(&mut next, free_bytes, min_count);
+            queue.ops.push_front(next);
+            batch.extend(part);
+            break;
+        }
+        free_bytes = free_bytes.saturating_sub(next.bytes + MAX_SMALL_OP_BYTES);
+        batch.push(next);
+    }
+
+    queue.urgent = queue.ops.iter().any(|queued| queued.on_durable.is_some());
+    queue.lazy_since = if queue.ops.is_empty() {
+        None
+    } else {
+        Some(Instant::now())
+    };
+}
+
+/// Takes the entries that fit into `free_bytes` out of `queued`, but at least `min_count` of them.
+/// Returns them as an operation without a callback, or none if there are none.
 fn split_entries<E: Entry>(
     queued: &mut QueuedOp<E>,
     free_bytes: usize,
-    force: bool,
+    min_count: usize,
 ) -> Option<QueuedOp<E>> {
     let Op::Entries(entries) = &mut queued.op else {
         return None;
     };
+
     let mut bytes = 0;
     let mut count = 0;
     for entry in entries.iter() {
         let next = bytes + ENTRY_HEADER_BYTES + entry.byte_len();
-        if next > free_bytes && !(force && count == 0) {
+        if next > free_bytes && count >= min_count {
             break;
         }
-        (bytes, count) = (next, count + 1);
+        bytes = next;
+        count += 1;
     }
     if count == 0 {
         return None;
     }
+
     let remaining = entries.split_off(count);
     let part = std::mem::replace(entries, remaining);
     queued.bytes -= bytes;

@@ -1,6 +1,7 @@
-//! Reads what is left of a log that may be corrupt.
+//! Reads what is left of a log that may be corrupt, for the tools that read a stopped member.
+//! Unlike recovery, it continues after corruption with the next record that it can find.
 //!
-//! Guarantees: changes nothing. Every entry comes from a record with a correct checksum. A lost
+//! Guarantees: no file is changed. Every entry comes from a record with a correct checksum. A lost
 //! record shows as a gap in the indexes or as a lost end, unless later records prove that it had no
 //! entries.
 
@@ -17,17 +18,23 @@ use crate::{Entry, Error, LogSummary, Position, reader};
 /// The readable entries of a log. Only their locations are in memory.
 #[derive(Default)]
 pub struct SalvagedLog {
-    /// The newest vote and positions that were read. It has no terms by index.
+    /// The newest vote and positions that were read. This summary cannot tell the term of an index.
     pub summary: LogSummary,
-    /// The corruption after which more entries may have followed.
+    /// The corruption after which more entries may have followed; none if the end of the log is
+    /// known.
     pub lost_end: Option<Error>,
     /// The first corruption in each segment that has one.
     pub errors: Vec<Error>,
     entries: Vec<StoredEntry>,
     /// Number of the entries that were known to be committed before `lost_end`.
     committed_entries: usize,
-    /// Segment and number of the last record.
-    last_record: Option<(u64, u64)>,
+    last_record: Option<RecordNumber>,
+}
+
+#[derive(Clone, Copy)]
+struct RecordNumber {
+    segment: u64,
+    sequence: u64,
 }
 
 struct StoredEntry {
@@ -46,24 +53,27 @@ impl SalvagedLog {
     pub fn read(path: &Path) -> Result<Self, Error> {
         let directory = Directory::open(path)?;
         let listing = directory.list()?;
+
         let mut this = Self::default();
         let mut log = log_id(path);
         let mut previous = None;
         for &id in &listing.segments {
-            if previous
-                .replace(id)
-                .is_some_and(|previous| previous + 1 != id)
-            {
+            let is_after_gap = previous.is_some_and(|previous: u64| previous + 1 != id);
+            previous = Some(id);
+            if is_after_gap {
                 let missing = directory.path_of(id - 1);
                 this.note(Error::corrupt(&missing, 0, "the segment is missing"));
             }
             this.read_segment(SegmentScan::new(directory.open_segment(id)?), &mut log)?;
         }
+
         let has_end = match log.zip(this.last_record) {
-            Some((log, (segment, _))) => check_mark(&directory, listing.mark_of(log), segment),
+            Some((log, last)) => check_mark(&directory, listing.mark_of(log), last.segment),
             None => Err(Error::corrupt(path, 0, "no segment has a record")),
         };
-        has_end.unwrap_or_else(|error| this.note(error));
+        if let Err(error) = has_end {
+            this.note(error);
+        }
         Ok(this)
     }
 
@@ -81,8 +91,8 @@ impl SalvagedLog {
             })
     }
 
-    /// Returns whether the log has all entries since the first one of its cluster, up to the last
-    /// that is known.
+    /// Returns whether the log has all entries from the first entry of its cluster up to the last
+    /// one that is known.
     pub fn has_all_entries(&self) -> bool {
         let count = self.entries.len() as u64;
         let last = self.summary.last;
@@ -90,11 +100,14 @@ impl SalvagedLog {
             && last.is_some_and(|last| Some(last.index) == count.checked_sub(1))
     }
 
+    /// Returns the number of stored entries before `index`.
     fn count_before(&self, index: u64) -> usize {
         self.entries
             .partition_point(|entry| entry.position.index < index)
     }
 
+    /// Records corruption. The end of the log is unknown from here on, until a later record shows
+    /// it.
     fn note(&mut self, error: Error) {
         let is_same_file = matches!(
             (self.errors.last(), &error),
@@ -103,6 +116,7 @@ impl SalvagedLog {
         if !is_same_file {
             self.errors.push(error.clone());
         }
+
         if self.lost_end.is_none() {
             let committed = self.summary.committed;
             self.committed_entries =
@@ -111,6 +125,8 @@ impl SalvagedLog {
         }
     }
 
+    /// Reads all valid records of a segment. `log` is the number of the log, which the first record
+    /// sets if it is unknown.
     fn read_segment(&mut self, mut scan: SegmentScan, log: &mut Option<u64>) -> Result<(), Error> {
         loop {
             match scan.next_record() {
@@ -132,7 +148,9 @@ impl SalvagedLog {
                 Err(error) => return Err(error),
             }
         }
-        // Otherwise a sector of zeros shows where the records end.
+
+        // Records that reach the end of the file may have been cut off. Otherwise a sector of zeros
+        // shows where they end.
         let is_at_end = scan.reader.bytes_after(scan.offset) < SECTOR as u64;
         let capacity = scan.first.as_ref().map(|state| state.capacity);
         if is_at_end && capacity != Some(scan.reader.file().bytes) {
@@ -148,15 +166,20 @@ impl SalvagedLog {
     ) -> Result<(), &'static str> {
         let header = record.header;
         match self.last_record {
-            Some((_, last)) if header.sequence <= last => {
+            Some(last) if header.sequence <= last.sequence => {
                 return Err("a copy of an earlier record");
             }
-            Some((_, last)) if header.sequence > last + 1 && self.lost_end.is_none() => {
+            Some(last) if header.sequence > last.sequence + 1 && self.lost_end.is_none() => {
                 self.note(scan.corrupt("the records before this one are missing"));
             }
             _ => {}
         }
-        self.last_record = Some((header.segment, header.sequence));
+
+        self.last_record = Some(RecordNumber {
+            segment: header.segment,
+            sequence: header.sequence,
+        });
+
         let end = scan.offset + (HEADER_BYTES + record.body.len()) as u64;
         let mut input = ByteReader::new(&record.body);
         while input.len() > 0 {
@@ -199,12 +222,14 @@ impl SalvagedLog {
         Ok(())
     }
 
-    /// Called when the end of the log is known again. Lost records may have replaced the
-    /// uncommitted entries before them, so those are dropped unless they are confirmed.
+    /// Records that the end of the log is known again after corruption. The lost records may have
+    /// replaced the uncommitted entries before them. So these entries are dropped, except up to the
+    /// last one that is committed, or for which `is_confirmed` returns true.
     fn close_gap(&mut self, is_confirmed: impl Fn(Position) -> bool) {
         if self.lost_end.take().is_none() {
             return;
         }
+
         let committed = self.summary.committed;
         let is_valid = |entry: &StoredEntry| {
             let at = entry.position;
