@@ -1,4 +1,4 @@
-//! Tasks that limit the log, and react to a full or slow disk.
+//! The background tasks that limit the size of the log, and that react to a full or slow disk.
 
 pub(crate) mod full_disk_transfer;
 mod log_budget;

@@ -1,10 +1,11 @@
-//! Errors of the raft group.
+//! The errors that the raft group returns to its callers: for a proposal, for a read, at the start,
+//! and when a running member fails.
 
 use std::path::PathBuf;
 
 use metastore_proto::exit::ALREADY_BOOTSTRAPPED;
 
-/// Why a command has no outcome.
+/// Why a proposed command has no outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// No leader was found before the deadline; the command was not appended.
@@ -13,18 +14,18 @@ pub enum ProposeError {
     /// The deadline passed; the command may or may not be applied later.
     #[error("request timed out")]
     Timeout,
-    /// As `Timeout`, and the leader changed while the command waited.
+    /// The deadline passed as for `Timeout`, and the leader changed while the command waited.
     #[error("request timed out, possibly due to previous leader failure")]
     LeaderFailure,
-    /// As `Timeout`, and the connection to the leader, or the leader's to a quorum, was interrupted
-    /// meanwhile.
+    /// The deadline passed as for `Timeout`. Meanwhile the connection to the leader, or the
+    /// leader's connection to a quorum, was interrupted.
     #[error("request timed out, possibly due to connection lost")]
     ConnectionLost,
-    /// This member proposed the command as the leader of a term that has ended. It was not
+    /// This member proposed the command as the leader of a term that has ended. The command was not
     /// appended.
     #[error("the term has ended")]
     TermEnded,
-    /// The queue of this member is full.
+    /// This member's queue of commands is full.
     #[error("too many requests")]
     TooManyRequests,
     /// The disk is full; nothing was appended.
@@ -63,8 +64,10 @@ pub enum StartError {
     /// The log has purged entries that the state does not include.
     #[error("the state of this member is missing or older than its log")]
     StateMissing,
+    /// The log lacks entries that the state proves to have been durable.
     #[error("the log in {0} has lost its end: the state includes later entries")]
     LogEndLost(PathBuf),
+    /// The log has another entry in the place of the last proposal that the state has applied.
     #[error(
         "the state and the log in {0} belong to different histories: put back the data directory and the log of the same copy"
     )]
@@ -72,7 +75,7 @@ pub enum StartError {
     #[error("member {0:x} has been permanently removed from the cluster")]
     Removed(u64),
     /// Another member uses another storage engine. Members send each other snapshots as rows of
-    /// their engine, so all need the same one.
+    /// their engine, so all members need the same engine.
     #[error(
         "member {member:x} has --storage-engine={peer_engine} and this one --storage-engine={local_engine}: all members of a cluster need the same"
     )]
@@ -88,8 +91,8 @@ pub enum StartError {
     Other(String),
 }
 
-/// What an error proves about the data of the member that it has stopped. The exit code, a repair
-/// and the operator's replacement of a volume all follow from it.
+/// What an error proves about the data of the member that the error has stopped. The exit code, an
+/// automatic repair and the operator's replacement of a volume all follow from this.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum DataState {
     /// The files may be intact, and may have the only copy of a write. The cause can be a full or
@@ -98,7 +101,8 @@ pub enum DataState {
     MayBeOnlyCopy,
     /// Files that the member has written have changed or are gone, so another start does not help.
     Corrupt,
-    /// Another member has shown that this one lacks entries, and this one has none of its own.
+    /// Another member has shown that this member lacks entries, and this member has no entries that
+    /// the cluster lacks.
     Outdated,
     /// The member does not find its log or all of its data. A volume may not be mounted yet.
     Missing,
@@ -107,7 +111,8 @@ pub enum DataState {
 }
 
 impl DataState {
-    /// Classifies an error of the log, the engine or the store, which only knows about corruption.
+    /// Classifies an error of the log, the engine or the store. Such an error only tells whether
+    /// its cause is corruption.
     pub fn of_storage_error(is_corruption: bool) -> Self {
         if is_corruption {
             Self::Corrupt

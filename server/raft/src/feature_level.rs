@@ -1,5 +1,6 @@
-//! Tracks the feature level that all members support. `decision` computes it from their Hello
-//! messages, and `file` keeps it for the next start.
+//! Tracks the feature level that all members support. The prober passes each Hello request and
+//! response of another member to the tracker. `decision` computes the level from these messages,
+//! and `file` keeps it for the next start.
 
 mod decision;
 pub(crate) mod file;
@@ -30,28 +31,34 @@ impl LevelTracker {
         }
     }
 
+    /// Records the level that the sender of a Hello request supports.
     pub(crate) fn record_request(&self, request: &HelloRequest) {
         let level = request.supported_level();
         self.cluster.lock().record(request.member_id, level);
         self.refresh();
     }
 
+    /// Records the level that member `id` supports, and the level that it reports for the cluster.
     pub(crate) fn record_response(&self, id: u64, response: &HelloResponse) {
         self.cluster.lock().record(id, response.supported_level());
         self.update(response.cluster_level());
     }
 
-    /// Returns the level of the current members.
+    /// Recomputes and returns the level of the current members.
     pub(crate) fn refresh(&self) -> FeatureLevel {
         self.update(FeatureLevel::NONE)
     }
 
+    /// Recomputes the level, and saves it if it has changed. `reported` is the level that another
+    /// member has computed for the cluster.
     fn update(&self, reported: FeatureLevel) -> FeatureLevel {
-        // Locked first, so that an older list of members cannot replace a newer one.
+        // The lock is taken before the members are read, so that an older list of members cannot
+        // replace a newer one.
         let mut cluster = self.cluster.lock();
         if self.replica.visible.has_caught_up() {
             cluster.set_caught_up();
         }
+
         let previous = cluster.level();
         let level = cluster.update(&self.other_members(), reported);
         if level != previous {

@@ -1,4 +1,6 @@
-//! The decoders of messages between members and of log entries, for mutated input.
+//! The targets for fuzzing: the decoders of log entries and of messages between members. Each
+//! target generates valid input, which the fuzzer mutates, and returns whether an input was
+//! accepted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +18,7 @@ use crate::types::{
 };
 use crate::wire;
 
-/// Decodes the entry of a log.
+/// Decodes an entry of the log.
 pub const ENTRY: Decoder = Decoder {
     name: "log-entry",
     generate: || {
@@ -69,8 +71,8 @@ pub const RESPONSES: Decoder = Decoder {
     memory_factor: 10,
 };
 
-/// Decodes a snapshot that another member sends. The first part of the input is its header, the
-/// second one are rows.
+/// Decodes a snapshot that another member sends. The first part of the input is its header, and the
+/// second part contains rows.
 pub const SNAPSHOT: Decoder = Decoder {
     name: "peer-snapshot",
     generate: || vec![snapshot()],
@@ -84,7 +86,8 @@ pub const SNAPSHOT: Decoder = Decoder {
     memory_factor: 200,
 };
 
-/// An empty operation of a transaction has two bytes.
+/// How many bytes of memory a decoder of commands may use for each byte of input. The factor is
+/// high, because an empty operation of a transaction is encoded in two bytes.
 const OPERATION_FACTOR: usize = 400;
 
 fn is_readable(entry: &Entry) -> bool {
@@ -127,6 +130,7 @@ fn entries() -> [Entry; 3] {
     })
 }
 
+/// Creates an append request, a proposal and a vote request.
 fn requests() -> Vec<u8> {
     let entries = entries().map(|entry| peerpb::LogEntry {
         id: Some(wire::log_id(entry.log_id)),
@@ -140,12 +144,15 @@ fn requests() -> Vec<u8> {
         origin: Some(7),
         ..Default::default()
     };
+
     let propose = ProposeRequest {
         entry: proposal().encoded(),
         term: 1,
     };
+
     let vote = VoteRequest::<TypeConfig>::new(Vote::new(1, 7), Some(types::log_id(1, 2)));
     let vote = wire::vote_request(&vote, peerpb::HistoryReport::default());
+
     join_parts(&[
         append.encode_to_vec(),
         propose.encode_to_vec(),
@@ -165,6 +172,7 @@ fn responses() -> Vec<Vec<u8>> {
         }),
         Err(AppendError::HigherVote(Vote::new_committed(2, 7))),
     ];
+
     let vote = VoteResponse::<TypeConfig>::new(Vote::new(1, 7), Some(last), true);
     let vote = wire::vote_response(&vote).encode_to_vec();
     results
@@ -172,6 +180,7 @@ fn responses() -> Vec<Vec<u8>> {
         .into()
 }
 
+/// Creates the header of a snapshot, and one row for each of three keyspaces.
 fn snapshot() -> Vec<u8> {
     let stored = StoredMembership::new(None, membership());
     let header = SnapshotHeader {
@@ -181,6 +190,7 @@ fn snapshot() -> Vec<u8> {
         engine: "memory".to_owned(),
         ..SnapshotHeader::default()
     };
+
     let mut rows = Vec::new();
     for space in 0..3 {
         rows.push(space);
@@ -188,6 +198,7 @@ fn snapshot() -> Vec<u8> {
         rows.extend_from_slice(&5_u32.to_le_bytes());
         rows.extend_from_slice(b"keyvalue");
     }
+
     join_parts(&[header.encode_to_vec(), rows])
 }
 

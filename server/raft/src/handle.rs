@@ -1,4 +1,5 @@
-//! The handle of the raft group: start, propose, read, transfer leadership, stop.
+//! The interface of this crate for the node. A [`RaftHandle`] starts the member's part of the raft
+//! group, proposes commands, orders reads, transfers leadership, and stops raft.
 
 mod bootstrap;
 mod force_new;
@@ -24,7 +25,7 @@ use crate::error::{DataState, Failure, ProposeError, ReadError};
 use crate::lease_requests::{self, Renewal};
 use crate::membership::{progress, removal};
 use crate::proposal::queue::{Origin, ProposalFlow, Queue};
-use crate::read::batcher::ReadIndexBatcher;
+use crate::read::batcher::{ReadIndexBatcher, RoundCost};
 use crate::read::read_index;
 use crate::replica::Replica;
 use crate::replica::progress::LogProgress;
@@ -38,8 +39,9 @@ use crate::shared_state::waiters::Waiter;
 pub use options::{Options, Settings};
 pub use replacement::{Replacer, Survey};
 
-/// How long the exit after a failure of the engine is delayed. The cause may be a deletion that has
-/// not reached its directory yet.
+/// How long the exit after a failure of the engine is delayed. The cause may be a deletion of the
+/// data directory that is still in progress, and a member whose files are gone must notice that
+/// first.
 const DELETION_GRACE_PERIOD: Duration = Duration::from_millis(200);
 
 /// Positions in the log, counted from 1 as in etcd.
@@ -71,12 +73,14 @@ impl Collect for RaftHandle {
         replica.shared.group_metrics.collect_metrics(scrape);
         replica.log.metrics().collect_metrics(scrape);
         replica.peers.collect_metrics(scrape);
+
         let last = replica.raft.data_metrics().borrow_watched().last_log;
         let shared = &replica.shared;
         let blocked = shared
             .replication
             .blocked_paths(shared.member_id, replica.view().leader);
         let series = |path: [u64; 2]| (path.map(|id| format!("{id:x}")), true);
+
         report! { scrape,
             Gauge "etcd_server_proposals_pending" = self.pending_commands(), "The current number of pending proposals to commit.";
             Gauge "metastore_cluster_feature_level" = u64::from(self.feature_level().0), "The feature level that all members support.";
@@ -93,8 +97,8 @@ impl Collect for RaftHandle {
 }
 
 impl RaftHandle {
-    /// Appends a command of this member to the log, before those of clients. The future resolves
-    /// when this member has applied it.
+    /// Proposes a command of this member itself, which goes before the waiting commands of clients.
+    /// The future resolves when this member has applied the command.
     pub fn propose(
         &self,
         command: Command,
@@ -102,13 +106,15 @@ impl RaftHandle {
         self.propose_from(Origin::Member, command)
     }
 
-    /// Changes the maximum size of the commands that wait for the log. Those that are waiting stay.
+    /// Changes the maximum size of the commands that wait for the log. The commands that are
+    /// waiting already stay in the queue.
     pub fn set_max_queued_bytes(&self, bytes: usize) {
         self.queue.set_max_bytes(bytes);
     }
 
-    /// As [`Self::propose`], for a command of a client, which waits for its connection's turn.
-    /// `work` is the cost of applying it, in bytes that take as long to write.
+    /// Like [`Self::propose`], but for a command of a client, which waits for its connection's
+    /// turn. `work` is the cost of applying the command, as a number of bytes that take as long to
+    /// write.
     pub fn propose_for_client(
         &self,
         flow: &ProposalFlow,
@@ -118,8 +124,8 @@ impl RaftHandle {
         self.propose_from(Origin::Client(flow, work), command)
     }
 
-    /// As [`Self::propose`], for a command that this member proposes as the leader of `term`. When
-    /// that term has ended the command is dropped; it is not forwarded to another leader.
+    /// Like [`Self::propose`], but for a command that this member proposes as the leader of `term`.
+    /// When that term has ended, the command is dropped; it is not forwarded to another leader.
     pub async fn propose_as_leader(
         &self,
         term: u64,
@@ -128,22 +134,25 @@ impl RaftHandle {
         self.propose_from(Origin::Leader(term), command).await
     }
 
-    /// Queues the command before it returns, so that the future does not contain it. The futures of
-    /// all writes contain this one, and are moved several times.
+    /// Queues the command before it returns, so that the returned future does not contain the
+    /// command. That future must be small, because the futures of all writes contain it, and are
+    /// moved several times.
     fn propose_from(
         &self,
         origin: Origin<'_>,
         command: Command,
     ) -> impl Future<Output = Result<Outcome, ProposeError>> + Send {
         let proposing = self.replica.shared.group_metrics.start_proposal();
-        // The whole entry is checked again later. This check protects the other commands of the
-        // entry.
+
+        // The disk space is checked again later, for the whole entry. This check keeps a command
+        // that needs space from failing the other commands of its entry.
         let queued = if self.replica.disk_space.rejects_command(&command) {
             Err(ProposeError::NoSpace)
         } else {
             let (waiter, outcome) = Waiter::new(Instant::now());
             self.queue.push(command, waiter, origin).map(|()| outcome)
         };
+
         async move {
             let outcome = match queued {
                 Ok(outcome) => outcome.await.unwrap_or(Err(ProposeError::Stopped)),
@@ -162,15 +171,13 @@ impl RaftHandle {
             let replica = replica.clone();
             async move { read_index::run_read_index(&replica).await }
         };
-        let is_expensive = self.replica.shared.voters() > 1;
-        self.reads
-            .wait_for_round(&self.runtime, is_expensive, round)
-            .await
+        let cost = RoundCost::with_voters(self.replica.shared.voters());
+        self.reads.wait_for_round(&self.runtime, cost, round).await
     }
 
-    /// Returns whether a member that has caught up may serve clients: it has applied its leader's
-    /// entries, not others with the same numbers. They are also durable, so a member that has
-    /// served and has no log has lost data.
+    /// Returns whether a member that has caught up may serve clients: it has applied the entries of
+    /// its leader, and not other entries with the same terms and indexes. A new member also waits
+    /// until these entries are durable. So a member that has served and has no log has lost data.
     pub async fn confirm_history(&self) -> bool {
         let replica = &self.replica;
         replica.process.wait_cleared().await;
@@ -184,7 +191,7 @@ impl RaftHandle {
     }
 
     /// Returns whether the cluster may have been imported from etcd, and has recorded no proposal
-    /// of this member.
+    /// of this member. Such a proposal proves that the member has switched to MetaStore.
     pub fn lacks_own_switch(&self) -> bool {
         self.replica.history.recorder.lacks_own_switch()
     }
@@ -236,8 +243,9 @@ impl RaftHandle {
         }
     }
 
-    /// Returns the feature level that all members support, as far as this one knows. It can fall at
-    /// any time. Takes locks, so it is not for each request.
+    /// Returns the feature level that all members support, as far as this member knows. The level
+    /// can fall at any time. This function takes locks, so it should not be called for each
+    /// request.
     pub fn feature_level(&self) -> FeatureLevel {
         self.prober.levels.refresh()
     }
@@ -258,8 +266,8 @@ impl RaftHandle {
         self.replica.shared.damage.worst()
     }
 
-    /// Looks whether the files of this member were deleted, moved or replaced. Then nothing may be
-    /// written under their paths.
+    /// Checks whether the files of this member were deleted, moved or replaced. If so, nothing may
+    /// be written under their paths.
     pub fn has_lost_files(&self) -> bool {
         self.files.is_gone()
     }
@@ -269,8 +277,8 @@ impl RaftHandle {
         self.queue.len() + self.replica.shared.waiters.len()
     }
 
-    /// Returns the runtime for the peer port. Raft runs on it as well, so that no message switches
-    /// threads.
+    /// Returns the runtime on which the peer port must be served. Raft runs on it as well, so that
+    /// no message switches threads.
     pub fn runtime(&self) -> &Handle {
         &self.runtime
     }
@@ -286,8 +294,8 @@ impl RaftHandle {
     }
 
     /// Transfers leadership to another voter, if this member leads and there is one. Resolves when
-    /// another member leads or `limit` has passed, in addition to the time for the messages and
-    /// syncs of an election.
+    /// another member leads, or after `limit` plus the time for the messages and syncs of an
+    /// election.
     pub async fn transfer_leadership(&self, limit: Duration) {
         let replica = &self.replica;
         let delays = replica.peers.longest_round_trip() + replica.log.metrics().last_sync_time();
@@ -299,8 +307,8 @@ impl RaftHandle {
         }
     }
 
-    /// Transfers leadership to one voter. Resolves when it leads, which may never happen: the
-    /// caller limits the time.
+    /// Transfers leadership to the voter `target`. Resolves when that member leads, which may never
+    /// happen, so the caller must limit the time.
     pub async fn transfer_leadership_to(&self, target: u64) {
         transfer::transfer_leadership_to(&self.replica, target).await;
     }
@@ -318,7 +326,8 @@ impl RaftHandle {
         voters
     }
 
-    /// Counts a snapshot that a client has requested, as those that are sent to members.
+    /// Adds a snapshot that a client has requested to the metric of the snapshots that are sent to
+    /// members.
     pub fn record_client_snapshot(&self, took: Duration) {
         let metrics = &self.replica.shared.group_metrics;
         metrics.state_sending.observe_duration(took);
@@ -335,13 +344,13 @@ impl RaftHandle {
         self.replica.peers.active_for(member)
     }
 
-    /// Returns how much of the log a member has, from the leader.
+    /// Asks the leader how much of the log a member has.
     pub async fn progress(&self, member: u64) -> Result<LogProgress, ReadError> {
         progress::progress_from_leader(&self.replica, member).await
     }
 
-    /// Returns whether this member has been removed from its cluster. Another member may have
-    /// reported that.
+    /// Returns whether this member has been removed from its cluster, according to its own log or
+    /// to another member.
     pub fn is_removed(&self) -> bool {
         self.replica.shared.is_removed()
     }
@@ -358,8 +367,8 @@ impl RaftHandle {
         }
     }
 
-    /// Waits until the vote of a removed member no longer counts; the caller limits the time.
-    /// Returns false if that is this member, and no other one is reachable.
+    /// Waits until the vote of a removed member no longer counts. The caller must limit the time.
+    /// Returns false if the removed member is this one, and no other member is reachable.
     pub async fn wait_vote_removed(&self, member: u64) -> bool {
         removal::wait_vote_removed(&self.replica, member).await
     }
@@ -371,7 +380,9 @@ impl RaftHandle {
         if let Err(error) = self.replica.raft.try_shutdown().await {
             tracing::warn!(error = %error, "raft did not stop cleanly");
         }
-        // The tasks that do this may not run again.
+
+        // The tasks that usually publish the leader and answer the waiting clients may not run
+        // again.
         let shared = &self.replica.shared;
         shared.set_leadership(0, 0);
         shared.sole_member.clear();
@@ -396,11 +407,13 @@ impl RaftHandle {
         }
     }
 
+    /// Resolves when openraft's core has ended with an error, unless this member has stopped it.
     async fn core_failed(&self) -> Failure {
-        // The core closes this channel when it ends. The metrics with the reason change with every
-        // entry, so waiting for them would wake this task as often.
+        // The core closes this channel when it ends. The metrics, which have the reason, change
+        // with every entry, so waiting for them would wake this task just as often.
         let mut core = self.replica.raft.watch_vote_progress();
         while core.changed().await.is_ok() {}
+
         let metrics = self.replica.raft.metrics();
         let state = metrics.borrow_watched().running_state.clone();
         match state {

@@ -1,9 +1,12 @@
-//! Tells whether two members have applied the same entries. Their ids, terms and indexes can be
-//! equal if they have not (docs/decisions/0072-one-history.md).
+//! Tells whether two members have applied the same entries. After a data directory was emptied or
+//! rolled back, their ids, terms and indexes can be equal although the entries differ
+//! (docs/decisions/0072-one-history.md).
 //!
 //! `chain` records what a member applies, `difference` compares two such records, and `verdict`
-//! decides which member must stop. They do no I/O. Guarantees: what only one member has recorded is
-//! never a difference.
+//! decides which member must stop. `known` makes the comparison for a repair. These modules do no
+//! I/O. `marker` is the file that keeps a stopped member from starting again.
+//!
+//! Guarantees: entries that only one of the members has recorded never count as a difference.
 
 pub(crate) mod chain;
 pub(crate) mod difference;

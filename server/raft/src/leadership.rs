@@ -2,8 +2,9 @@
 //! campaigns, and gives up a transfer of leadership. It replaces openraft's timers
 //! (docs/decisions/0057-slow-is-not-dead.md).
 //!
-//! It does no I/O and reads no clock: each call gets the time. `replica/leadership_task.rs`
-//! executes its actions.
+//! The machine does no I/O and reads no clock: each call gets the time. Other tasks record events
+//! in it. The task in `replica/leadership_task.rs` ticks it, and executes the actions that a tick
+//! returns.
 
 mod check_timer;
 mod contacts;
@@ -26,7 +27,8 @@ use metastore_proto::Severity;
 pub(crate) use election::Answer;
 pub(crate) use observation::{Observation, RaftView};
 
-/// Interval between two ticks of a member without other members, which has no other timer.
+/// Interval between two ticks of a leader without other members, which sends no heartbeats and so
+/// has no other timer.
 const SOLE_LEADER_TICK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy)]
@@ -41,13 +43,14 @@ pub(crate) struct Options {
     pub(crate) seed: u64,
 }
 
+/// Something that has happened between two ticks.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Event {
     /// Entries, a heartbeat or a chunk of a snapshot have arrived from the leader with this vote.
     LeaderContact(Vote),
     /// A heartbeat of the leader with this vote has said whether a quorum responds to it.
     QuorumReported { vote: Vote, lacks_quorum: bool },
-    /// The process of the leader with this vote had exited at that time.
+    /// The process of the leader with this vote was found to have exited before `at`.
     LeaderExited { vote: Vote, at: Instant },
     /// A follower has acknowledged a heartbeat of this member.
     FollowerContact { term: u64, id: u64, sent: Instant },
@@ -55,30 +58,31 @@ pub(crate) enum Event {
     HeartbeatAccepted,
     /// This member sends a request that is not a heartbeat.
     RequestSent,
-    /// The result of [`Action::CheckConnections`]: whether no response is missing.
+    /// The result of [`Action::CheckConnections`]: whether all requests have got their responses.
     ConnectionsChecked { is_answered: bool },
-    /// The result of the [`Action::Poll`] of the tick at `asked`; no answer if the voter is
-    /// unreachable.
+    /// The result of the [`Action::Poll`] of the tick at `asked`. There is no answer if the voter
+    /// is unreachable.
     Polled {
         id: u64,
         asked: Instant,
         answer: Option<Answer>,
     },
-    /// This member should transfer its leadership to that voter.
+    /// This member should transfer its leadership to the voter with this id.
     TransferRequested(u64),
 }
 
+/// Something that the caller of a tick must do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// Tells clients and other tasks about the leader; 0 if there is none.
+    /// Tells clients and other tasks about the leader, which is 0 if there is none.
     Publish {
         leader: u64,
         term: u64,
     },
     /// Logs that no quorum responds to the heartbeats of this member any more.
     ReportQuorumLoss,
-    /// `leader`: another member that leads, and whether it has been in contact within the failover
-    /// timeout.
+    /// Checks the connections to the other members for missing responses. If another member leads,
+    /// `leader` has its id, and whether it has been in contact within the failover timeout.
     CheckConnections {
         leader: Option<(u64, bool)>,
     },
@@ -87,15 +91,17 @@ pub(crate) enum Action {
     Poll(u64),
     /// Starts an election.
     Elect,
+    /// Asks openraft to transfer leadership to the voter with this id.
     BeginTransfer(u64),
-    /// Ends the term of a transfer whose target has not campaigned, because its leader accepts no
-    /// writes.
+    /// Ends the term of a transfer whose target has not campaigned in time. That is necessary
+    /// because a leader accepts no writes once it has begun a transfer.
     AbortTransfer {
         vote: Vote,
         target: u64,
     },
 }
 
+/// A transfer of leadership that this member has begun as the leader with `vote`.
 #[derive(Debug, Clone, Copy)]
 struct Transfer {
     vote: Vote,
@@ -114,10 +120,10 @@ pub(crate) struct LeadershipMachine {
     contacts: Contacts,
     elections: Elections,
     checks: CheckTimer,
-    /// The vote at the last check of the connections, whose result says nothing about a later
-    /// leader.
+    /// The vote at the last check of the connections. The result of that check says nothing about a
+    /// later leader.
     checked_vote: Option<Vote>,
-    /// None while this member sends no heartbeats.
+    /// When the next heartbeat is due; none while this member sends no heartbeats.
     next_heartbeat: Option<Instant>,
     requested_transfer: Option<u64>,
     transfer: Option<Transfer>,
@@ -146,8 +152,8 @@ impl LeadershipMachine {
     }
 
     /// Returns whether this member has lost its leader, so that it may vote for another one. If the
-    /// leader has exited, clients are notified only after an election timeout, as by etcd, so most
-    /// of them never notice the change.
+    /// leader has exited, that is true at once. Clients are notified only after an election
+    /// timeout, as by etcd, so most of them never notice the change.
     pub(crate) fn is_without_leader(&self) -> bool {
         let leader = self.leader;
         leader == 0 || (leader != self.options.member_id && self.contacts.has_leader_exited())
@@ -171,7 +177,8 @@ impl LeadershipMachine {
     pub(crate) fn record(&mut self, now: Instant, event: Event) {
         let mut needs_tick = false;
         match event {
-            // A leader that was replaced may not know it yet.
+            // Messages with an older vote are ignored. They come from a leader that was replaced,
+            // and may not know that yet.
             Event::LeaderContact(vote) if Some(vote) >= self.vote => {
                 needs_tick = self.is_without_leader();
                 self.contacts.record_leader(now);
@@ -186,7 +193,8 @@ impl LeadershipMachine {
             Event::LeaderContact(_) | Event::QuorumReported { .. } | Event::LeaderExited { .. } => {
             }
             Event::FollowerContact { term, id, sent } => {
-                // A response that has waited for a frozen leader does not prove current contact.
+                // A response may have waited while this process was frozen, so it counts at most
+                // until an election timeout after its request.
                 let contact = now.min(sent + self.options.timeouts.election_timeout);
                 self.contacts.record_follower(term, id, contact);
                 needs_tick = self.leader == 0;
@@ -205,6 +213,7 @@ impl LeadershipMachine {
                 needs_tick = true;
             }
         }
+
         if needs_tick {
             self.deadline = Some(now);
         }
@@ -215,9 +224,11 @@ impl LeadershipMachine {
         let mut actions = Vec::new();
         self.vote = Some(observed.raft.vote);
         self.is_sole_leader = observed.raft.is_sole_leader();
+
         self.tick_leader(now, observed, &mut actions);
         self.tick_transfer(now, observed, &mut actions);
         self.tick_heartbeats(now, observed, &mut actions);
+
         if self.contacts.has_had_leader() {
             self.elections.end_restart();
         }
@@ -233,6 +244,7 @@ impl LeadershipMachine {
         actions
     }
 
+    /// Determines the leader, and publishes it if it has changed.
     fn tick_leader(&mut self, now: Instant, observed: &Observation, actions: &mut Vec<Action>) {
         let has_led = self.leader == self.options.member_id;
         self.leader = self.find_leader(now, observed);
@@ -240,27 +252,33 @@ impl LeadershipMachine {
         if has_led && self.leader == 0 && expects_responses {
             actions.push(Action::ReportQuorumLoss);
         }
-        // A stalled follower applies no more entries. Clients that require a leader should move
-        // their watches.
+
+        // A follower whose log stalls applies no more entries. It reports no leader, so that
+        // clients that require a leader move their watches to another member.
         let is_hidden = observed.is_log_stalled && self.leader != self.options.member_id;
         // A halted leader only replicates its log. It must not expire leases or change members by
         // its outdated state.
         let is_hidden = is_hidden || observed.damage >= Severity::Halted;
         let leader = if is_hidden { 0 } else { self.leader };
+
         let term = observed.raft.vote.leader_id.term;
-        if self.published.replace((leader, term)) != Some((leader, term)) {
+        let previous = self.published.replace((leader, term));
+        if previous != Some((leader, term)) {
             actions.push(Action::Publish { leader, term });
         }
     }
 
-    /// Returns the leader; 0 if there is none. openraft remembers a leader until it votes for
-    /// another one, even after a restart. So there is no leader if it has not been in contact for
-    /// an election timeout, or if for as long it could not reach a quorum or this member could not
-    /// reach it. A leader without a quorum cannot step down, so its followers leave it.
+    /// Returns the leader, or 0 if there is none.
+    ///
+    /// openraft remembers a leader until it votes for another one, even after a restart. So this
+    /// function does not count a leader that has been out of contact for an election timeout, that
+    /// could not reach a quorum for as long, or that this member could not reach for as long. A
+    /// leader without a quorum cannot step down in openraft, so its followers must leave it.
     fn find_leader(&self, now: Instant, observed: &Observation) -> u64 {
         let Some(leader) = observed.raft.leader else {
             return 0;
         };
+
         let limit = self.options.timeouts.election_timeout;
         let is_active = if leader == self.options.member_id {
             let term = observed.raft.vote.leader_id.term;
@@ -269,21 +287,26 @@ impl LeadershipMachine {
         } else {
             let is_unreachable =
                 self.checked_vote == self.vote && observed.leader_unanswered_for > limit;
-            // A new leader lacks a quorum for a round trip, which may take an election timeout.
+            // A new leader reports no quorum until its first round trip has ended, which may take
+            // an election timeout. So this limit is doubled.
             let lacks_quorum = self.contacts.time_without_quorum(observed.raft.vote) >= limit * 2;
             self.contacts.leader_age(now) <= limit && !is_unreachable && !lacks_quorum
         };
         if is_active { leader } else { 0 }
     }
 
+    /// Begins a requested transfer of leadership, and aborts one that has expired.
     fn tick_transfer(&mut self, now: Instant, observed: &Observation, actions: &mut Vec<Action>) {
         let vote = observed.raft.vote;
+        // A transfer has ended when this member has saved another vote.
         self.transfer
             .take_if(|transfer| Some(transfer.vote) != observed.saved_vote);
+
         if let Some(target) = self.requested_transfer.take()
             && observed.is_leading()
         {
-            // Another request does not prolong the time without writes.
+            // A further request keeps the first deadline, so that it does not prolong the time
+            // without writes.
             let deadline = now + self.options.timeouts.election_timeout;
             let deadline = self.transfer.map_or(deadline, |transfer| transfer.deadline);
             self.transfer = Some(Transfer {
@@ -293,34 +316,41 @@ impl LeadershipMachine {
             });
             actions.push(Action::BeginTransfer(target));
         }
+
         let expired = self.transfer.take_if(|transfer| transfer.deadline <= now);
         if let Some(Transfer { vote, target, .. }) = expired {
             actions.push(Action::AbortTransfer { vote, target });
         }
     }
 
-    /// Adds the heartbeats and the checks of the connections, which share their wake-ups.
+    /// Adds the heartbeats and the checks of the connections that are due. Both use the same tick
+    /// where possible, so that the thread wakes up less often.
     fn tick_heartbeats(&mut self, now: Instant, observed: &Observation, actions: &mut Vec<Action>) {
         let timeouts = &self.options.timeouts;
         let sends = observed.is_leading() && !self.is_sole_leader && self.transfer.is_none();
-        self.next_heartbeat = sends.then(|| self.next_heartbeat.unwrap_or(now));
+        if !sends {
+            self.next_heartbeat = None;
+        } else if self.next_heartbeat.is_none() {
+            self.next_heartbeat = Some(now);
+        }
         let is_due = self.next_heartbeat.is_some_and(|next| next <= now);
         if is_due {
             self.next_heartbeat = Some(now + timeouts.heartbeat);
             self.checks.record_heartbeat(now);
         }
+
         // The connections are checked first, so that only the response to the previous heartbeat
         // can be missing.
         if !self.is_sole_leader && self.checks.begin_if_due(now) {
             self.checked_vote = self.vote;
             let has_contact = self.contacts.leader_age(now) <= timeouts.failover_timeout;
-            let leader = observed
-                .raft
-                .leader
-                .filter(|id| *id != self.options.member_id);
-            let leader = leader.map(|id| (id, has_contact));
+            let leader = match observed.raft.leader {
+                Some(id) if id != self.options.member_id => Some((id, has_contact)),
+                Some(_) | None => None,
+            };
             actions.push(Action::CheckConnections { leader });
         }
+
         if is_due {
             actions.push(Action::SendHeartbeats);
         }

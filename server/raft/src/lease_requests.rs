@@ -1,25 +1,26 @@
-//! Renews leases on the leader, which is the primary lessor. Other members forward their requests
-//! to it.
+//! Renews leases and reads their remaining time. Only the leader keeps the time of leases, which
+//! makes it the primary lessor. So other members forward these requests to it.
 //!
 //! Guarantees: a quorum confirms the leader after it has renewed a lease and before the client gets
 //! the response. The next leader restarts the TTL of all leases, so no lease expires before the TTL
 //! that its client received. A leader reports that a lease does not exist only if its state
-//! includes everything that was granted before the request. A newly elected leader is not the
-//! primary lessor immediately, so the request is retried.
+//! includes everything that was granted before the request. A newly elected leader does not become
+//! the primary lessor immediately, so a request is retried.
 //!
 //! The clocks of the members need not be synchronized.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use metastore_peer::{FrameClient, Kind};
+use futures::FutureExt;
+use metastore_peer::Kind;
 use metastore_proto::peerpb::{
     LeaseRemainingRequest, LeaseRemainingResponse, LeaseRenewRequest, LeaseRenewResponse,
 };
 use tokio::runtime::Handle;
 
 use crate::error::ReadError;
-use crate::read::batcher::ReadIndexBatcher;
+use crate::read::batcher::{ReadIndexBatcher, RoundCost};
 use crate::read::read_index::read_index;
 use crate::read::slow_entry::wait_readable;
 use crate::replica::Replica;
@@ -28,20 +29,25 @@ use crate::replica::Replica;
 /// server/etcdserver/v3_server.go).
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The result of renewing a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Renewal {
-    /// In seconds.
+    /// The TTL in seconds.
     pub ttl: i64,
-    /// Whether the log contains a remaining TTL of the lease. It is outdated now, but a new leader
-    /// would use it.
+    /// Whether the log contains a checkpoint with the remaining TTL of the lease. The renewal has
+    /// made that checkpoint outdated, but a new leader would still use it.
     pub checkpointed: bool,
 }
 
-/// This member is not the primary lessor: it does not lead or has not been promoted yet, or the
-/// lease has expired and is being revoked. The request is retried.
+/// This member cannot answer as the primary lessor: it does not lead or has not been promoted yet,
+/// or the lease has expired and is being revoked. The request is retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("not the primary lessor")]
 pub struct NotPrimaryLessor;
+
+/// No primary lessor has given an answer that a quorum has confirmed. The request is retried.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct NoAnswer;
 
 /// Keeps the remaining TTL of all leases on the leader.
 pub trait PrimaryLessor: Send + Sync + 'static {
@@ -54,13 +60,13 @@ pub trait PrimaryLessor: Send + Sync + 'static {
 /// Answers lease requests if this member is the leader.
 pub(crate) struct Leases {
     pub(crate) lessor: Arc<dyn PrimaryLessor>,
-    /// Lets many renewals share one confirmation.
+    /// Lets many renewals share one confirmation of the leader by a quorum.
     confirmations: ReadIndexBatcher,
     runtime: Handle,
 }
 
 impl Leases {
-    /// Confirmations run on the current runtime.
+    /// Must be called on the runtime on which the confirmations should run.
     pub(crate) fn new(lessor: Arc<dyn PrimaryLessor>) -> Self {
         Self {
             lessor,
@@ -78,31 +84,34 @@ impl Leases {
         if !(is_sole_voter() && has_applied) {
             return None;
         }
+
         let renewal = self.lessor.renew(id).ok()??;
-        // Another member can have been elected only if there were other voters.
-        is_sole_voter().then_some(renewal)
+        // Another member can have been elected meanwhile only if there are other voters now.
+        if !is_sole_voter() {
+            return None;
+        }
+        Some(renewal)
     }
 
-    /// Renews a lease on this member. The outer option is none if it is not the primary lessor.
+    /// Renews a lease on this member; returns none if the lease does not exist.
     pub(crate) async fn renew_locally(
         &self,
         replica: &Arc<Replica>,
         id: i64,
-    ) -> Option<Option<Renewal>> {
+    ) -> Result<Option<Renewal>, NoAnswer> {
         self.query_lessor(replica, |lessor| lessor.renew(id)).await
     }
 
-    /// Returns the remaining seconds of a lease on this member. The outer option is none if it is
-    /// not the primary lessor.
+    /// Returns the remaining seconds of a lease on this member; none if the lease does not exist.
     pub(crate) async fn remaining_locally(
         &self,
         replica: &Arc<Replica>,
         id: i64,
-    ) -> Option<Option<i64>> {
+    ) -> Result<Option<i64>, NoAnswer> {
         let remaining = self
             .query_lessor(replica, |lessor| lessor.remaining(id))
             .await?;
-        Some(remaining.map(seconds_rounded_down))
+        Ok(remaining.map(seconds_rounded_down))
     }
 
     /// Returns what the local lessor reports, if this member still leads afterwards.
@@ -110,29 +119,31 @@ impl Leases {
         &self,
         replica: &Arc<Replica>,
         query: impl Fn(&dyn PrimaryLessor) -> Result<Option<T>, NotPrimaryLessor>,
-    ) -> Option<Option<T>> {
+    ) -> Result<Option<T>, NoAnswer> {
         if !replica.is_leader() {
-            return None;
+            return Err(NoAnswer);
         }
-        wait_for_committed(replica).await?;
-        let result = query(&*self.lessor).ok()?;
+        wait_for_committed(replica).await.ok_or(NoAnswer)?;
+
+        let result = query(&*self.lessor).map_err(|_| NoAnswer)?;
         if result.is_some() && replica.is_sole_voter() {
             // Without other voters no other member can have been elected.
-            return Some(result);
+            return Ok(result);
         }
-        self.confirm(replica).await?;
-        if result.is_none() && query(&*self.lessor).ok()?.is_some() {
+
+        self.confirm(replica).await.ok_or(NoAnswer)?;
+        if result.is_none() && query(&*self.lessor).map_err(|_| NoAnswer)?.is_some() {
             // The lease was granted meanwhile, so its remaining time would have to be confirmed as
             // well.
-            return None;
+            return Err(NoAnswer);
         }
-        Some(result)
+        Ok(result)
     }
 
-    /// Resolves when a quorum has confirmed that this member leads, and its state includes
-    /// everything that was acknowledged before.
+    /// Waits until a quorum has confirmed that this member leads, and its state includes everything
+    /// that was acknowledged before. Returns none if that fails.
     async fn confirm(&self, replica: &Arc<Replica>) -> Option<()> {
-        let voters = replica.shared.voters();
+        let cost = RoundCost::with_voters(replica.shared.voters());
         let replica = replica.clone();
         let round = move || {
             let replica = replica.clone();
@@ -140,13 +151,14 @@ impl Leases {
         };
         let confirmed = self
             .confirmations
-            .wait_for_round(&self.runtime, voters > 1, round);
+            .wait_for_round(&self.runtime, cost, round);
         confirmed.await.ok()
     }
 }
 
 /// Waits for grants and revocations that another member may have applied and acknowledged before
-/// this one (etcd: waitAppliedIndex of server/etcdserver/v3_server.go).
+/// this member (etcd: waitAppliedIndex of server/etcdserver/v3_server.go). Returns none after a
+/// timeout.
 async fn wait_for_committed(replica: &Replica) -> Option<()> {
     match replica.committed() {
         Some(index) => readable(replica, index).await,
@@ -159,6 +171,7 @@ async fn confirm_leadership(replica: &Replica) -> Option<()> {
     readable(replica, index).await
 }
 
+/// Waits until a read may use this member's state as of `index`. Returns none after a timeout.
 async fn readable(replica: &Replica, index: u64) -> Option<()> {
     let readable = wait_readable(replica, index);
     let limit = replica.timeouts.request_timeout;
@@ -174,22 +187,37 @@ pub(crate) async fn renew(
     if let Some(renewal) = leases.renew_immediately(replica, id) {
         return Ok(Some(renewal));
     }
-    // Each stream of renewals has memory for this future, and moves it.
+    // The future is boxed, because otherwise each stream of renewals would have memory for it, and
+    // would move it.
     Box::pin(with_retries(replica, || renew_once(replica, leases, id))).await
 }
 
-async fn renew_once(replica: &Arc<Replica>, leases: &Leases, id: i64) -> Option<Option<Renewal>> {
-    let Some(leader) = leader(replica)? else {
+/// Makes one attempt to renew a lease, on this member or on the leader.
+async fn renew_once(
+    replica: &Arc<Replica>,
+    leases: &Leases,
+    id: i64,
+) -> Result<Option<Renewal>, NoAnswer> {
+    let leader = replica.shared.leadership().leader;
+    if leader == replica.shared.member_id {
         return leases.renew_locally(replica, id).await;
-    };
+    }
+
+    let control = replica.links(leader).ok_or(NoAnswer)?.control;
     let request = LeaseRenewRequest { id };
-    let response = leader.call(Kind::LeaseRenew, &request).await;
-    let response: LeaseRenewResponse = response.ok()?;
-    let renewal = Renewal {
+    let response = control.call(Kind::LeaseRenew, &request).await;
+    let response: LeaseRenewResponse = response.map_err(|_| NoAnswer)?;
+
+    if !response.leader {
+        return Err(NoAnswer);
+    }
+    if !response.found {
+        return Ok(None);
+    }
+    Ok(Some(Renewal {
         ttl: response.ttl,
         checkpointed: response.checkpointed,
-    };
-    response.leader.then(|| response.found.then_some(renewal))
+    }))
 }
 
 /// Returns the remaining whole seconds of a lease from the leader; none if it does not exist.
@@ -201,37 +229,44 @@ pub(crate) async fn remaining(
     with_retries(replica, || remaining_once(replica, leases, id)).await
 }
 
-async fn remaining_once(replica: &Arc<Replica>, leases: &Leases, id: i64) -> Option<Option<i64>> {
-    let Some(leader) = leader(replica)? else {
-        return leases.remaining_locally(replica, id).await;
-    };
-    let request = LeaseRemainingRequest { id };
-    let response = leader.call(Kind::LeaseRemaining, &request).await;
-    let response: LeaseRemainingResponse = response.ok()?;
-    let remaining = response.found.then_some(response.remaining);
-    response.leader.then_some(remaining)
-}
-
-/// Returns the connection to the leader, or `Some(None)` if this member leads.
-fn leader(replica: &Replica) -> Option<Option<FrameClient>> {
+/// Makes one attempt to read the remaining seconds of a lease, on this member or on the leader.
+async fn remaining_once(
+    replica: &Arc<Replica>,
+    leases: &Leases,
+    id: i64,
+) -> Result<Option<i64>, NoAnswer> {
     let leader = replica.shared.leadership().leader;
     if leader == replica.shared.member_id {
-        return Some(None);
+        return leases.remaining_locally(replica, id).await;
     }
-    Some(Some(replica.links(leader)?.control))
+
+    let control = replica.links(leader).ok_or(NoAnswer)?.control;
+    let request = LeaseRemainingRequest { id };
+    let response = control.call(Kind::LeaseRemaining, &request).await;
+    let response: LeaseRemainingResponse = response.map_err(|_| NoAnswer)?;
+
+    if !response.leader {
+        return Err(NoAnswer);
+    }
+    if !response.found {
+        return Ok(None);
+    }
+    Ok(Some(response.remaining))
 }
 
 /// Repeats a request to the leader until it has a result, or the request timeout has passed.
 async fn with_retries<T, F>(replica: &Replica, request: impl Fn() -> F) -> Result<T, ReadError>
 where
-    F: Future<Output = Option<T>>,
+    F: Future<Output = Result<T, NoAnswer>>,
 {
     let deadline = Instant::now() + replica.timeouts.request_timeout;
     loop {
         let leader = replica.shared.leadership().leader;
-        if let Some(result) = replica.ask_leader(leader, deadline, request()).await {
+        let attempt = request().map(|answer| answer.ok());
+        if let Some(result) = replica.ask_leader(leader, deadline, attempt).await {
             return Ok(result);
         }
+
         if replica.shared.is_stopped() {
             return Err(ReadError::Stopped);
         }

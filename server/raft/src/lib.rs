@@ -1,14 +1,16 @@
-//! Everything that depends on openraft: the log storage, the state machine's adapter, the peer
-//! network, proposals, the read index, snapshots.
+//! Replicates the commands of a member with raft. This crate has everything that depends on
+//! openraft: the log storage, the state machine's adapter, the requests between members, proposals,
+//! linearizable reads and snapshots. It also detects that a member's data is damaged, or is not
+//! that of its cluster.
 //!
-//! Guarantees: a command with a successful response is on the disks of a quorum and applied on the
-//! member that responded. A linearizable read sees all writes that were acknowledged before it
-//! started. Does not depend on how requests are executed, on users, nor on the client API. Only
-//! `apply/visible_state` looks at the kind of a request.
+//! Guarantees: a command with a successful response is on the disks of a quorum, and is applied on
+//! the member that responded. A linearizable read sees all writes that were acknowledged before it
+//! started. The crate does not depend on how requests are executed, on users, or on the client API.
+//! Only `apply/visible_state` looks at the kind of a request.
 //!
 //! [`RaftHandle`] is the interface for other crates. Its tasks work on the `Replica`, which owns
-//! openraft's instance. The parts that openraft calls cannot refer to that instance, so they use
-//! `SharedState`.
+//! openraft's instance. The parts that openraft calls are created before that instance and cannot
+//! refer to it, so they use `SharedState`.
 
 mod apply;
 mod damage;

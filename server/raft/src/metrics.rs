@@ -1,4 +1,5 @@
-//! Metrics of the raft group.
+//! The metrics of the raft group for `/metrics`, and the log lines that etcd writes when it counts
+//! the same events.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +7,7 @@ use crate::error::ProposeError;
 
 metastore_metrics::metrics! {
     pub(crate) struct GroupMetrics {
-        /// Includes the same leader after it was lost.
+        /// A leader that returns after it was lost counts as a change, too.
         leader_changes: Counter = "etcd_server_leader_changes_seen_total", "The number of leader changes seen.";
         failed_proposals: Counter = "etcd_server_proposals_failed_total", "The total number of failed proposals seen.";
         slow_read_indexes: Counter = "etcd_server_slow_read_indexes_total", "The total number of pending read indexes not in sync with leader's or timed out read index requests.";
@@ -22,8 +23,8 @@ metastore_metrics::metrics! {
 }
 
 impl GroupMetrics {
-    /// Counts and logs a slow ReadIndex request. Alert rules look for etcd's text, although nothing
-    /// is retried here.
+    /// Counts and logs a slow ReadIndex request. The text is etcd's, because alert rules look for
+    /// it, although nothing is retried here.
     #[cold]
     pub(crate) fn report_slow_read_index(&self, took: Duration, limit: Duration) {
         self.slow_read_indexes.inc();
@@ -50,9 +51,10 @@ impl GroupMetrics {
     }
 }
 
-/// A command that waits for its outcome.
+/// Stands for a command that waits for its outcome, and counts the command if it fails.
 pub(crate) struct ProposalGuard<'a> {
     metrics: &'a GroupMetrics,
+    /// Whether the command has ended in a way that does not count as a failure.
     settled: bool,
 }
 

@@ -1,8 +1,12 @@
-//! Tells the processes apart that run under one member id, which copies of a data directory do
-//! (docs/decisions/0086-identity-of-processes.md).
+//! Tells apart the processes that run under one member id, as happens when a data directory is
+//! copied (docs/decisions/0086-identity-of-processes.md).
 //!
-//! `table` decides which process counts as another member, and `proof` whether this process must
-//! stop. They do no I/O. Guarantees: silence proves nothing, so it neither rejects nor stops one.
+//! `table` decides which process counts as another member, and `proof` decides whether this process
+//! must stop. These two do no I/O. `copy_marker` is the file that keeps a stopped copy from
+//! starting again.
+//!
+//! Guarantees: silence proves nothing, so no process is rejected or stopped because a call was not
+//! answered.
 
 pub(crate) mod copy_marker;
 pub(crate) mod proof;

@@ -1,5 +1,5 @@
-//! This member's replica of the raft group: openraft's instance, the log, the peers, and what they
-//! report.
+//! This member's replica of the raft group: openraft's instance, the log, the connections to the
+//! peers, and what they report. All tasks and request handlers of this crate share one `Replica`.
 
 pub(crate) mod admission;
 pub(crate) mod disk_space;
@@ -51,6 +51,7 @@ pub(crate) struct Replica {
     pub(crate) visible: Arc<VisibleState>,
     pub(crate) disk_space: Arc<DiskSpace>,
     pub(crate) timeouts: Timeouts,
+    /// When this member last became the leader.
     elected: Mutex<Option<Instant>>,
     /// Notifies the task that keeps the membership in sync when the [`RaftView`] has changed.
     pub(crate) view_changed: Notify,
@@ -61,27 +62,32 @@ pub(crate) struct Replica {
     pub(crate) earlier_length: AtomicU64,
 }
 
+/// The parts from which a start builds the [`Replica`].
+pub(crate) struct ReplicaParts {
+    pub(crate) raft: OpenRaft,
+    pub(crate) log: LogStore,
+    pub(crate) history: HistoryCheck,
+    pub(crate) process: OwnProcess,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) shared: Arc<SharedState>,
+    pub(crate) visible: Arc<VisibleState>,
+    pub(crate) disk_space: Arc<DiskSpace>,
+    pub(crate) timeouts: Timeouts,
+}
+
 impl Replica {
-    pub(crate) fn new(
-        (raft, log): (OpenRaft, LogStore),
-        history: HistoryCheck,
-        process: OwnProcess,
-        peers: Arc<Peers>,
-        (shared, visible): (Arc<SharedState>, Arc<VisibleState>),
-        disk_space: Arc<DiskSpace>,
-        timeouts: Timeouts,
-    ) -> Self {
+    pub(crate) fn new(parts: ReplicaParts) -> Self {
         Self {
-            raft,
-            log,
-            history,
-            process,
+            raft: parts.raft,
+            log: parts.log,
+            history: parts.history,
+            process: parts.process,
             admissions: Admissions::default(),
-            peers,
-            shared,
-            visible,
-            disk_space,
-            timeouts,
+            peers: parts.peers,
+            shared: parts.shared,
+            visible: parts.visible,
+            disk_space: parts.disk_space,
+            timeouts: parts.timeouts,
             elected: Mutex::new(None),
             view_changed: Notify::new(),
             is_log_stalled: AtomicBool::new(false),
@@ -89,7 +95,8 @@ impl Replica {
         }
     }
 
-    /// Returns the links to a member of the current membership, for a request.
+    /// Returns the connections to a member of the current membership. The caller is expected to
+    /// send a request, so the next check of the connections looks for its response.
     pub(crate) fn links(&self, id: u64) -> Option<PeerLinks> {
         self.shared.record(Event::RequestSent);
         let metrics = self.raft.server_metrics();
@@ -103,6 +110,7 @@ impl Replica {
         self.shared.leadership().leader == self.shared.member_id
     }
 
+    /// Returns the last durable vote.
     pub(crate) fn vote(&self) -> Vote {
         self.raft.server_metrics().borrow_watched().vote
     }
@@ -134,15 +142,21 @@ impl Replica {
         }
     }
 
-    /// Sends a Hello request to another member. Returns none if it does not respond in time, or has
-    /// another history. A member that has removed this one by `--force-new-cluster` is still heard.
+    /// Sends a Hello request to another member. Returns none if that member does not respond in
+    /// time, or has another history. The exception is a member that has removed this one by
+    /// `--force-new-cluster`: its response is returned despite its other history.
     pub(crate) async fn call_hello(&self, id: u64) -> Option<HelloResponse> {
         let mut links = self.links(id)?;
         let request = self.hello_request();
         let call = tokio::time::timeout(self.timeouts.call_timeout, links.calls.hello(request));
         let response = call.await.ok()?.ok()?.into_inner();
+
         let is_removed = self.is_removed_by(&response);
-        (self.check_hello(id, &response).is_ok() || is_removed).then_some(response)
+        if self.check_hello(id, &response).is_ok() || is_removed {
+            Some(response)
+        } else {
+            None
+        }
     }
 
     /// Returns the other voters whose response to a Hello request passes `filter`.
@@ -152,17 +166,19 @@ impl Replica {
     ) -> BTreeSet<u64> {
         let voters = self.other_voters();
         let responses = join_all(voters.iter().map(|id| self.call_hello(*id))).await;
-        let passes = |(id, response): (u64, Option<_>)| filter(&response?).then_some(id);
-        voters
-            .into_iter()
-            .zip(responses)
-            .filter_map(passes)
-            .collect()
+
+        let mut found = BTreeSet::new();
+        for (id, response) in voters.into_iter().zip(responses) {
+            if response.is_some_and(|response| filter(&response)) {
+                found.insert(id);
+            }
+        }
+        found
     }
 
     /// Waits for the result of a request to `leader` until `deadline`, or until this member no
-    /// longer takes it for the leader. The request gets no shorter timeout, because a repeated one
-    /// would be just as slow.
+    /// longer takes that member for the leader. The request gets no shorter timeout, because a
+    /// repeated request would be just as slow.
     pub(crate) async fn ask_leader<T>(
         &self,
         leader: u64,
@@ -177,6 +193,7 @@ impl Replica {
                 leads = leadership.changed().await.is_ok() && leadership.borrow().leader == leader;
             }
         };
+
         tokio::select! {
             biased;
             result = request => result,

@@ -1,8 +1,9 @@
-//! Detects that entries do not get through although heartbeats do, as with a wrong MTU
-//! (docs/decisions/0090-blocked-replication.md).
+//! A background task that detects that entries do not get through although heartbeats do, as with a
+//! wrong MTU (docs/decisions/0090-blocked-replication.md). It runs the checks of a follower and of
+//! a leader every second.
 //!
 //! Guarantees: a leader hands over only to a quorum whose members exchange large messages. Slow
-//! links and slow disks change nothing. While entries are acknowledged, no message is sent.
+//! links and slow disks change nothing. While entries are acknowledged, the task sends no message.
 
 mod follower;
 mod handover;
@@ -26,7 +27,7 @@ pub(crate) async fn watch_replication(replica: Arc<Replica>) {
     let mut last_check = Instant::now();
     while !replica.shared.is_stopped() {
         tokio::time::sleep(POLL_INTERVAL).await;
-        // A process that was suspended has observed nothing meanwhile.
+        // A process that was suspended has observed nothing meanwhile, so that time does not count.
         let longest_round = POLL_INTERVAL + replica.timeouts.call_timeout;
         let elapsed = last_check.elapsed().min(longest_round);
         last_check = Instant::now();

@@ -1,4 +1,4 @@
-//! Requests to other members, and the handlers of theirs.
+//! Sends requests to other members, and handles their requests.
 
 mod connection_log;
 pub(crate) mod grpc_service;

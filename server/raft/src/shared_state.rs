@@ -1,5 +1,6 @@
-//! The state that the parts of this crate share: the leader, the applied index, the waiting
-//! clients.
+//! The state that the parts of this crate share: the leader, the applied index, the members and the
+//! waiting clients. It does not refer to openraft's instance, so the parts that openraft calls can
+//! use it, too.
 
 mod arrivals;
 mod damage;
@@ -29,8 +30,8 @@ pub struct Leadership {
     /// The leader; 0 if it is unknown or has lost contact with this member.
     pub leader: u64,
     pub term: u64,
-    /// Whether this member has no vote. A member that becomes a voter after catching up already
-    /// counts as one.
+    /// Whether this member is a learner in the table of members. A member that gets its vote as
+    /// soon as it has caught up already counts as a voter.
     pub is_learner: bool,
 }
 
@@ -42,16 +43,17 @@ pub(crate) struct SharedState {
     pub(crate) damage: DamageState,
     pub(crate) replication: ReplicationState,
     leadership_machine: Mutex<LeadershipMachine>,
-    /// Notified when the next tick of that machine becomes due earlier.
+    /// Notified when the next tick of `leadership_machine` becomes due earlier.
     tick_advanced: Notify,
     leadership: watch::Sender<Leadership>,
     /// When the last leader was lost.
     leader_lost: Mutex<Option<Instant>>,
+    /// The index after the last applied entry.
     applied: watch::Sender<u64>,
     /// The term of the last entry that was applied, and whose clients have their responses.
     settled: watch::Sender<u64>,
     members: watch::Sender<Arc<Members>>,
-    /// The origin of `members`, which each append needs.
+    /// The origin of `members`. It has its own field, because each append needs it.
     origin: AtomicU64,
     removed: watch::Sender<bool>,
     voters: AtomicUsize,
@@ -91,6 +93,7 @@ impl SharedState {
         self.leadership.subscribe()
     }
 
+    /// Publishes the leader, which is 0 if there is none, and the term.
     pub(crate) fn set_leadership(&self, leader: u64, term: u64) {
         self.leadership.send_if_modified(|previous| {
             let current = Leadership {
@@ -99,12 +102,14 @@ impl SharedState {
                 is_learner: self.members.borrow().is_learner(self.member_id),
             };
             let changed = *previous != current;
+
             if current.leader != 0 && current.leader != previous.leader {
                 self.group_metrics.leader_changes.inc();
             }
             if current.leader == 0 && previous.leader != 0 {
                 *self.leader_lost.lock() = Some(Instant::now());
             }
+
             *previous = current;
             changed
         });
@@ -133,16 +138,18 @@ impl SharedState {
         self.members.subscribe()
     }
 
-    /// Publishes the members. Called before clients get their responses, so that a learner or
-    /// removed member rejects requests in time.
+    /// Publishes the table of members. The caller must do this before clients get their responses,
+    /// so that a learner or a removed member rejects requests in time.
     pub(crate) fn set_members(&self, now: Arc<Members>) {
         if Arc::ptr_eq(&self.members.borrow(), &now) {
             return;
         }
+
         let is_learner = now.is_learner(self.member_id);
         if now.is_removed(self.member_id) {
             self.set_removed();
         }
+
         self.origin.store(now.origin(), Ordering::Relaxed);
         self.members.send_replace(now);
         self.leadership.send_if_modified(|leadership| {
@@ -199,8 +206,8 @@ impl SharedState {
         }
     }
 
-    /// Returns whether an entry of a later term than `term` has been applied. After that no other
-    /// entry of a leader of `term` can be applied.
+    /// Returns whether `term` is settled: an entry of a later term has been applied. After that, no
+    /// further entry of the leader of `term` can be applied.
     pub(crate) fn is_settled(&self, term: u64) -> bool {
         *self.settled.borrow() > term
     }
@@ -235,11 +242,11 @@ impl SharedState {
         }
     }
 
-    /// Resolves when the next tick of that machine is due.
+    /// Resolves when the next tick of the state machine of leadership is due.
     pub(crate) async fn wait_leadership_tick(&self) {
         loop {
             let next = self.leadership_machine().next_tick();
-            // Even a timer that is due can take a millisecond.
+            // This is checked first, because even a timer that is due can take a millisecond.
             if next <= Instant::now() {
                 return;
             }

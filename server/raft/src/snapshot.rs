@@ -1,9 +1,10 @@
-//! Transfers the state of a member to another one.
+//! Sends the state of the leader to a follower that lacks entries which are purged already.
 //!
-//! A snapshot contains all rows of the engine at one batch boundary. They are read from a pinned
-//! engine snapshot in key order, and split into numbered chunks with checksums. The receiver writes
-//! the chunks into a staged engine as they arrive. An interrupted transfer resumes after the last
-//! received chunk. Both members keep serving requests.
+//! A snapshot contains all rows of the engine as they were between two batches. The rows are read
+//! in key order from a snapshot of the engine, which stays pinned meanwhile, and are split into
+//! numbered chunks with checksums. The receiver writes the chunks into a staged engine as they
+//! arrive. An interrupted transfer resumes after the last received chunk. Both members keep serving
+//! requests.
 
 mod cache;
 mod chunks;
@@ -23,7 +24,7 @@ use crate::types::{self, TypeConfig, Vote};
 use crate::wire;
 
 pub(crate) use cache::{PinnedSnapshot, SnapshotCache};
-pub(crate) use chunks::first_row;
+pub(crate) use chunks::split_first_row;
 pub(crate) use rejections::Rejections;
 
 use chunks::read_chunks;
@@ -34,10 +35,12 @@ pub(crate) const FORMAT: u32 = 1;
 
 /// The snapshot data that openraft passes on.
 pub(crate) enum SnapshotData {
-    /// Only a position: this member's state is durable up to it, so the log can be purged.
+    /// The snapshot has no data. It only says that this member's state is durable up to its
+    /// position, so the log can be purged.
     Position,
     /// A state to be sent.
     Pinned(Arc<PinnedSnapshot>),
+    /// A state that was received, and is to be installed.
     Received(StagedEngine),
 }
 
@@ -58,6 +61,7 @@ pub(crate) async fn send(
             "a snapshot without a state cannot be sent",
         ));
     };
+
     let request = SnapshotProgressRequest {
         snapshot_id: pinned.id,
     };
@@ -66,8 +70,10 @@ pub(crate) async fn send(
     let log_failure = |error: &Status| {
         tracing::warn!(snapshot_index, remote_peer_id, %error, "failed to send database snapshot");
     };
-    // This is repeated ten times a second while the receiver is down or its disk is full, so that
-    // it catches up at once.
+
+    // The receiver is first asked how many chunks it has. openraft repeats this ten times a second
+    // while the receiver is down or its disk is full, so that the receiver catches up at once. So
+    // only the first rejection for a full disk is logged.
     let progress = client.snapshot_progress(request).await;
     let progress = progress.inspect_err(|error| {
         if error.code() == Code::ResourceExhausted && rejections.record_full_disk() {
@@ -76,12 +82,14 @@ pub(crate) async fn send(
     });
     let skip = progress?.into_inner().chunks;
     rejections.record_free_space();
+
     // From the receiver's first response until it has installed the state, the log after the
-    // snapshot is retained. If that response comes too late for this state, openraft tries again
-    // with a newer one.
+    // snapshot is retained. If that response comes so late that the state has expired, openraft
+    // tries again with a newer state.
     let transfer = cache
         .begin_transfer(&pinned)
         .ok_or_else(|| Status::aborted("the snapshot has expired before its transfer"))?;
+
     let (sender, receiver) = mpsc::channel(CHUNKS_AHEAD);
     let header = SnapshotHeader {
         format: FORMAT,
@@ -99,6 +107,7 @@ pub(crate) async fn send(
         skip,
         "sending database snapshot"
     );
+
     metastore_blocking::spawn_blocking(move || read_chunks(&pinned, header, skip, &sender));
     let response = client.snapshot(ReceiverStream::new(receiver)).await;
     let response = response.inspect_err(|error| {

@@ -1,14 +1,17 @@
-//! The directory of a member's engine, and its replacement by a received state.
+//! The directory of a member's engine: opens the engine at the start, and replaces it by a snapshot
+//! that the leader has sent.
 //!
 //! ```text
 //! state/CURRENT   the number of the directory in use, in decimal
 //! state/<n>/      an engine
 //! ```
 //!
-//! A received state is written next to the one in use, and replaces it when `CURRENT` is renamed.
+//! A received state is written next to the one in use. It replaces that one at the moment when a
+//! new `CURRENT` is renamed into place.
 //!
 //! Guarantees that a start deletes other states, tables and dumps only after it has read the
-//! current state and the log that continues it. Otherwise they may be the only copy of the data.
+//! current state and the log that continues it. Until then these files may be the only copy of the
+//! data.
 
 use std::fs::{self, File};
 use std::io;
@@ -23,7 +26,8 @@ use metastore_wal::{Position, Wal};
 use parking_lot::Mutex;
 
 use crate::error::{DataState, StartError};
-use crate::history::{chain, known::KnownHistory, marker};
+use crate::history::marker::{self, Marker};
+use crate::history::{chain, known::KnownHistory};
 use crate::log::continuity;
 use crate::log::store::LogEntry;
 
@@ -64,6 +68,7 @@ pub struct StateDirectory {
     path: PathBuf,
     kind: Kind,
     options: Options,
+    /// The number of the directory in use.
     number: Mutex<u64>,
 }
 
@@ -81,9 +86,13 @@ impl StateDirectory {
         let current = read_current(path, &numbers)?;
         let number = current.unwrap_or(1);
         let state = path.join(number.to_string());
+
+        // The steps below delete files in these cases, so the state must be shown to be complete
+        // first.
         if offline::needs_recovery(kind, &state)? || numbers.len() > 1 {
             check_complete(kind, &state, log)?;
         }
+
         if current.is_none() {
             write_current(path, number).map_err(io_error(path))?;
         }
@@ -91,6 +100,7 @@ impl StateDirectory {
         let sync = |directory: File| directory.sync_all();
         File::open(path).and_then(sync).map_err(io_error(path))?;
         remove_others(path, number).map_err(io_error(path))?;
+
         let engine = metastore_engine::open(kind, &state, options.clone())?;
         let directory = Self {
             path: path.to_owned(),
@@ -101,8 +111,8 @@ impl StateDirectory {
         Ok((directory, engine))
     }
 
-    /// Returns the directories that can contain the engine in use if any file may be corrupt, the
-    /// most likely one first.
+    /// Returns the directories that can contain the engine in use, the most likely one first. This
+    /// is for a member of which any file, including `CURRENT`, may be corrupt.
     pub fn candidates(path: &Path) -> Vec<PathBuf> {
         let mut numbers = list_states(path).unwrap_or_default();
         let current = read_current(path, &numbers).ok().flatten();
@@ -125,33 +135,22 @@ impl StateDirectory {
     /// Returns what can still be read of the history of a member that does not run. Changes
     /// nothing.
     pub fn read_history(path: &Path, log: &Path, kind: Kind) -> KnownHistory {
-        let lost_index = marker::read_lost_index(path);
-        if lost_index == Some(Some(marker::EVERYTHING)) {
+        let marker = marker::read(path);
+        if marker == Some(Marker::LOST_EVERYTHING) {
             return KnownHistory::default();
         }
-        let read_state = |state: &PathBuf| {
-            let rows = Snapshot::of(offline::read(kind, state).ok()??).ok()?;
-            let applied = AppliedState::read_from(&rows).ok()?.applied?;
-            let history = AppliedState::read_history(&rows).ok()?;
-            let report = HistoryReport {
-                applied: Some(chain::decode(history, Some(applied))),
-                origin: AppliedState::read_origin(&rows).ok(),
-                origin_content: AppliedState::read_origin_content(&rows).ok().flatten(),
-                ..HistoryReport::default()
-            };
-            let is_auth_enabled = AppliedState::read_auth_enabled(&rows).unwrap_or(false);
-            Some((report, is_auth_enabled))
-        };
-        let found = Self::candidates(path).iter().find_map(read_state);
-        let (state, is_auth_enabled) = found.unwrap_or_default();
+
+        let candidates = Self::candidates(path);
+        let found = candidates
+            .iter()
+            .find_map(|state| read_state_history(kind, state));
         let committed = Wal::<LogEntry>::verify(log, u64::MAX)
             .ok()
             .and_then(|log| log.committed);
         KnownHistory {
-            is_diverged: lost_index == Some(None),
-            state,
-            is_auth_enabled,
+            is_diverged: marker == Some(Marker::Diverged),
             committed: committed.map(|Position { term, index }| LogId { term, index }),
+            ..found.unwrap_or_default()
         }
     }
 
@@ -181,9 +180,9 @@ impl StateDirectory {
         Ok(())
     }
 
-    /// Deletes the directories that are not in use. The replaced engine is closed when its last
-    /// reader is dropped; its open files stay readable until then, and its background work can
-    /// create more while the directory is being deleted.
+    /// Deletes the directories that are not in use. The replaced engine is closed only when its
+    /// last reader is dropped, and its open files stay readable until then. Its background work can
+    /// create more files while the directory is being deleted, so the deletion is tried twice.
     pub(crate) fn remove_unused(&self) {
         let keep = *self.number.lock();
         let remove = || remove_others(&self.path, keep);
@@ -193,10 +192,33 @@ impl StateDirectory {
     }
 }
 
-/// An engine that is being filled.
+/// An engine that is being filled with a received snapshot.
 pub(crate) struct StagedEngine {
     number: u64,
     pub(crate) engine: Arc<dyn Engine>,
+}
+
+/// Returns what the engine in the directory `state` tells about its history; none if it cannot be
+/// read, or has applied nothing.
+fn read_state_history(kind: Kind, state: &Path) -> Option<KnownHistory> {
+    let Ok(Some(rows)) = offline::read(kind, state) else {
+        return None;
+    };
+    let rows = Snapshot::of(rows).ok()?;
+    let applied = AppliedState::read_from(&rows).ok()?.applied?;
+    let history = AppliedState::read_history(&rows).ok()?;
+
+    let report = HistoryReport {
+        applied: Some(chain::decode(history, Some(applied))),
+        origin: AppliedState::read_origin(&rows).ok(),
+        origin_content: AppliedState::read_origin_content(&rows).ok().flatten(),
+        ..HistoryReport::default()
+    };
+    Some(KnownHistory {
+        state: report,
+        is_auth_enabled: AppliedState::read_auth_enabled(&rows).unwrap_or(false),
+        ..KnownHistory::default()
+    })
 }
 
 fn io_error(path: &Path) -> impl FnOnce(io::Error) -> StateError {
@@ -210,8 +232,8 @@ fn write_current(path: &Path, number: u64) -> io::Result<()> {
     replace_file(&name, &new, number.to_string().as_bytes())
 }
 
-/// Returns the number in `CURRENT`, which must be one of `states` unless the member is new. Only
-/// the first state needs no such file.
+/// Returns the number in `CURRENT`, which must be one of `states` unless the member is new. Returns
+/// none if the file is missing and there is at most the first state, which needs no such file.
 fn read_current(path: &Path, states: &[u64]) -> Result<Option<u64>, StateError> {
     let content = match metastore_files::read_to_string(path.join(CURRENT)) {
         Ok(content) => content,
@@ -219,6 +241,7 @@ fn read_current(path: &Path, states: &[u64]) -> Result<Option<u64>, StateError> 
         Err(_) if matches!(states, [] | [1]) => return Ok(None),
         Err(_) => String::new(),
     };
+
     match content.trim().parse() {
         Ok(number) if states.contains(&number) || (number == 1 && states.is_empty()) => {
             Ok(Some(number))
@@ -243,6 +266,7 @@ fn check_complete(kind: Kind, state: &Path, log: &Path) -> Result<(), StateError
     Ok(continuity::check_start(&summary, log, applied)?)
 }
 
+/// Returns the numbers of all engines in a state directory.
 fn list_states(path: &Path) -> io::Result<Vec<u64>> {
     let mut numbers = Vec::new();
     for entry in fs::read_dir(path)? {

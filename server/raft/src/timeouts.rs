@@ -1,11 +1,11 @@
-//! The timeouts of a replica.
+//! The timeouts that the tasks of raft share.
 
 use std::time::Duration;
 
-/// Duration of one sync after which a member can count as stalled.
+/// A member can count as stalled when one sync of its log has run for this long.
 pub(crate) const SYNC_STALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// A member keeps up if its syncs are shorter. The margin keeps equally slow members from passing
-/// leadership around.
+/// A member keeps up if its syncs are shorter than this. The margin to [`SYNC_STALL_TIMEOUT`] keeps
+/// equally slow members from passing leadership around.
 pub(crate) const MAX_PEER_SYNC_TIME: Duration = Duration::from_secs(5);
 
 /// Timeouts of the group. All follow from the heartbeat interval and the election timeout.
@@ -21,9 +21,9 @@ pub(crate) struct Timeouts {
     /// Timeout for a request that another member answers without its disk.
     pub(crate) call_timeout: Duration,
     /// How long a response or a heartbeat may be missing before another connection is used. One
-    /// late heartbeat is not enough, but it happens before an election starts.
+    /// late heartbeat is not enough for that, but the time is shorter than an election timeout.
     pub(crate) failover_timeout: Duration,
-    /// How long a follower that lacks entries may receive no new byte before it is blocked.
+    /// How long a follower that lacks entries may receive no new byte before it counts as blocked.
     pub(crate) replication_timeout: Duration,
 }
 

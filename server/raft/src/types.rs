@@ -1,7 +1,7 @@
 //! openraft's types for MetaStore, and their encoding.
 //!
-//! Guarantees one encoding of an entry for the log and the peers. openraft's own types are never
-//! serialized, because they change between its releases.
+//! Guarantees that an entry has the same encoding in the log and in messages to other members.
+//! openraft's own types are never serialized, because they change between its releases.
 
 pub(crate) mod error_cause;
 mod membership;
@@ -38,8 +38,8 @@ openraft::declare_raft_types!(
 pub type LogId = LogIdOf<TypeConfig>;
 /// A vote: term, the member it is for, and whether a quorum granted it.
 pub type Vote = VoteOf<TypeConfig>;
-/// An entry of the log. Not defined as `EntryOf<TypeConfig>`, because implementing a trait for that
-/// would count as an implementation for every type of other crates.
+/// An entry of the log. It is not defined as `EntryOf<TypeConfig>`, because the compiler would take
+/// an implementation of a trait for that alias as one for every type of other crates.
 pub type Entry = openraft::Entry<CommittedLeaderId, EntryPayload<Proposal, Membership>>;
 /// The voters and the learners.
 pub type Membership = openraft::Membership<u64, PeerNode>;
@@ -70,7 +70,7 @@ pub enum DecodeError {
 
 /// The first byte of an encoded entry, which determines what follows. The numbers are never reused.
 pub(crate) mod kind {
-    /// Nothing follows: the first entry of a new leader.
+    /// Nothing follows. This is the first entry of a new leader.
     pub(crate) const BLANK: u8 = 1;
     /// An encoded `commandpb.Entry` follows.
     pub(crate) const PROPOSAL: u8 = 2;

@@ -1,4 +1,5 @@
-//! Converts openraft's messages to the peer protocol and back.
+//! Converts openraft's messages to the peer protocol and back. A function named `from_…` converts
+//! what another member has sent.
 //!
 //! openraft's types are never sent, because they change between its releases.
 
@@ -15,7 +16,8 @@ pub(crate) fn log_id(id: LogId) -> peerpb::LogId {
     }
 }
 
-/// Every index has a next one, so the last possible index is not used.
+/// Converts a received log id. The highest possible index is lowered by one, so that every index
+/// has a next one.
 pub(crate) fn from_log_id(id: peerpb::LogId) -> LogId {
     types::log_id(id.term, id.index.min(u64::MAX - 1))
 }
@@ -62,12 +64,13 @@ pub(crate) fn append_request(
     }
 }
 
-/// Rejects entries that do not follow each other. The log would reject them, too, but then this
-/// member stops.
+/// Rejects entries that do not follow each other. The log would reject them, too, but that would
+/// stop this member.
 fn check_log_ids(request: &peerpb::AppendRequest) -> Result<(), Malformed> {
     let previous = request.prev.as_ref();
     let first = previous.map_or(0, |id| id.index.saturating_add(1));
     let mut term = previous.map_or(0, |id| id.term);
+
     let ids = request.entries.iter().filter_map(|entry| entry.id.as_ref());
     for (position, id) in ids.enumerate() {
         let expected = first.saturating_add(position as u64);
@@ -89,6 +92,7 @@ pub(crate) fn from_append_request(
     request: peerpb::AppendRequest,
 ) -> Result<AppendEntriesRequest<TypeConfig>, Malformed> {
     check_log_ids(&request)?;
+
     let entries: Result<Vec<Entry>, Malformed> = request
         .entries
         .into_iter()
@@ -98,6 +102,7 @@ pub(crate) fn from_append_request(
             types::decode_entry(id, entry.data).map_err(|error| Malformed(error.to_string()))
         })
         .collect();
+
     Ok(AppendEntriesRequest {
         vote: from_vote(request.vote)?,
         prev_log_id: request.prev.map(from_log_id),

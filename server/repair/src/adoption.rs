@@ -1,8 +1,11 @@
-//! Decides whether a process without an identity is the member that a cluster calls. Does no I/O.
+//! Decides whether a process without an identity, such as one with an empty data directory, is the
+//! member that a cluster calls with an offer. The service that answers offers asks before it
+//! considers a repair. This module does no I/O.
 //!
 //! The cluster calls an address, which may belong to another machine by now. The flags alone cannot
-//! tell: those of a member are outdated as soon as its cluster has changed. So a process is taken
-//! for another one only if its name differs, or if a peer in its flags says so.
+//! tell, because a member's flags are outdated as soon as its cluster has changed. So a process is
+//! taken for a different machine only if its name differs from that of the called member, or if a
+//! peer in its flags says that it belongs to another cluster.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +15,7 @@ use metastore_proto::peerpb::{MembersResponse, OfferRequest};
 /// How long a peer that does not respond delays a repair.
 pub(crate) const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the flags of this process say about it.
+/// What the flags of this process say about its member.
 #[derive(Debug, Clone, Default)]
 pub struct Flags {
     pub name: String,
@@ -34,12 +37,15 @@ pub(crate) struct Statements {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Adoption {
+    /// This process is the called member, and may be repaired.
     Allowed,
-    /// A peer in the flags may still respond.
+    /// A peer in the flags has not responded yet, and may still do so.
     Undecided,
-    /// The flags are those of the calling cluster, so this process must not found it again.
+    /// This process is not the called member, for the given reason. But its flags are those of the
+    /// calling cluster, so it must not found that cluster again.
     Refused(String),
-    /// This process belongs to another cluster, and goes on as if it had not been called.
+    /// This process belongs to another cluster, for the given reason, and goes on as if it had not
+    /// been called.
     Foreign(String),
 }
 
@@ -86,7 +92,8 @@ fn find_other_name<'a>(flags: &Flags, offer: &'a OfferRequest) -> Option<&'a str
     Some(&called.name)
 }
 
-/// Returns whether the peer at `url` founds or belongs to another cluster with this process.
+/// Returns whether the peer at `url` founds another cluster together with this process, or belongs
+/// to another cluster that lists this process.
 fn claims_this_process(
     flags: &Flags,
     url: &String,
@@ -98,7 +105,8 @@ fn claims_this_process(
     }
 
     if statement.members.is_empty() {
-        // Another emptied member of the calling cluster has the same outdated flags.
+        // The peer is a founder that has not begun yet. If the calling cluster lists it, it is
+        // another emptied member with the same outdated flags, and proves nothing.
         let is_called_too = offer
             .members
             .iter()

@@ -1,5 +1,6 @@
-//! Records beside the state whether authentication is enabled. A member needs to know that when it
-//! gets an offer, and its state may be unreadable by then.
+//! A background task that records in a file beside the state whether authentication is enabled. If
+//! it is, a damaged member accepts an offer only from a sender with a certificate, and its state
+//! may be unreadable when the offer comes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +18,8 @@ pub(crate) async fn run(node: Node, service: Arc<Service>) {
     let mut recorded = None;
     while !node.is_stopped() {
         let is_enabled = node.view().is_auth_enabled();
-        // After a start, the member may not have applied the entry that enables it yet.
+        // After a start, the member may not have applied the entry that enables authentication yet.
+        // So "disabled" is recorded only once the member has a leader.
         let is_certain = is_enabled || node.header(0).leader_id != 0;
 
         if is_certain && recorded != Some(is_enabled) {

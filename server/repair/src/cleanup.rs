@@ -1,4 +1,6 @@
-//! Verifies a repaired member, and then deletes the files that earlier repairs have set aside.
+//! A task that runs once after each start. It verifies that a repaired member has the data of the
+//! others, and then deletes the files that earlier repairs have set aside. The newest of these
+//! files are kept.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,30 +12,46 @@ use crate::is_recent;
 use crate::service::Service;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Each attempt reads all data of all members, so the pause doubles from this one on.
+/// The first pause between two comparisons. It doubles each time, because each comparison reads all
+/// data of all members.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// `is_new`: whether this process has set files aside. Otherwise an earlier one may have left this
-/// work undone.
-pub(crate) async fn run(node: Node, service: Arc<Service>, is_new: bool) -> anyhow::Result<()> {
+/// What this process has found in the data directory at its start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Start {
+    /// This process has completed a repair by setting the old files aside.
+    AfterRepair,
+    /// No repair was pending. An earlier process may still have left the cleanup undone.
+    Ordinary,
+}
+
+pub(crate) async fn run(node: Node, service: Arc<Service>, start: Start) -> anyhow::Result<()> {
     let list = move |location: &Location| {
         let repairs = replacement::list_repairs(location);
-        // A member without a directory sets nothing aside, so the last files may be those of an
-        // earlier repair.
+        // The newest repair that has files is kept. It need not be the last repair, because a
+        // member without a directory sets nothing aside.
         let kept = repairs
             .iter()
             .rposition(|repair| repair.has_files(location));
         let mut superseded = repairs[..kept.unwrap_or(0)].to_vec();
-        superseded.retain(|repair| repair.has_files(location) || (is_new && !is_recent(repair)));
+        superseded.retain(|repair| {
+            repair.has_files(location) || (start == Start::AfterRepair && !is_recent(repair))
+        });
         (repairs.last().copied(), superseded)
     };
     let (last, superseded) = service.with_directory(list).await?;
     if let Some(last) = last {
         node.metrics().set_repairs(last.number, last.unix_time);
     }
-    if (!is_new && superseded.is_empty()) || !wait_verified(&node).await {
+
+    if start == Start::Ordinary && superseded.is_empty() {
         return Ok(());
     }
+    if !wait_verified(&node).await {
+        return Ok(());
+    }
+
+    // The record of a recent repair stays without its files, because it counts for the daily limit.
     let delete = move |location: &Location| {
         superseded
             .iter()
@@ -44,15 +62,14 @@ pub(crate) async fn run(node: Node, service: Arc<Service>, is_new: bool) -> anyh
     Ok(())
 }
 
-/// Returns false if the node stops first.
+/// Waits until this member serves, and its data has the hash of another member. Returns false if
+/// the node stops first.
 async fn wait_verified(node: &Node) -> bool {
     let mut pause = RETRY_INTERVAL;
     while !node.is_stopped() {
-        if !node
-            .view()
-            .members()
-            .has_published(node.header(0).member_id)
-        {
+        let members = node.view().members();
+        let has_started = members.has_published(node.header(0).member_id);
+        if !has_started {
             tokio::time::sleep(POLL_INTERVAL).await;
         } else if has_hash_of_peer(node).await {
             return true;
@@ -68,11 +85,12 @@ async fn has_hash_of_peer(node: &Node) -> bool {
     let Ok(own) = node.hash_kv(0).await else {
         return false;
     };
+
     let members = node.view().members();
     let hashes = node
         .peer_query()
         .hashes(members.iter(), own.hash_revision)
         .await;
     let mut hashes = hashes.into_iter().filter_map(|(_, hash)| hash.ok());
-    hashes.any(|other| (other.hash, other.compact_revision) == (own.hash, own.compact_revision))
+    hashes.any(|other| other.hash == own.hash && other.compact_revision == own.compact_revision)
 }

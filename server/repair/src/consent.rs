@@ -1,4 +1,10 @@
-//! Decides how a member that needs a repair answers an offer. Does no I/O.
+//! Decides how a member that needs a repair answers an offer. The service on the peer port collects
+//! the facts, and acts on the answer. This module does no I/O.
+//!
+//! A repair takes two offers of a leader. The member consents to the first by naming a new id, and
+//! the leader replaces the old id by it. A later offer is addressed to the new id, and lets the
+//! member join. An offer is settled if its sender leads a quorum in which no removed member has a
+//! vote.
 
 use std::time::Duration;
 
@@ -12,23 +18,34 @@ pub(crate) const MAX_REPAIRS: usize = 3;
 /// How long after the start of the process the volume of a separate log may still be mounted.
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The ids that a member's files record.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Ids {
+    pub(crate) cluster: u64,
+    pub(crate) member: u64,
+}
+
 /// What the member knows about its old files.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct OldMember {
-    /// The ids of its cluster and its own, unless it has no data or they cannot be read.
-    pub(crate) ids: Option<(u64, u64)>,
+    /// None if the member has no data, or if its ids cannot be read.
+    pub(crate) ids: Option<Ids>,
+    /// The member's history, as its node knew it and as its files still show it.
     pub(crate) histories: Vec<KnownHistory>,
-    /// Whether it still follows a leader, and so can be ahead of an offer.
+    /// Whether the member still follows a leader, and so can have newer entries than an offer
+    /// shows.
     pub(crate) is_running: bool,
-    /// Whether it has an identity, and `--wal-dir` has no log.
+    /// Whether the member has an identity, but its `--wal-dir` has no log.
     pub(crate) lacks_separate_log: bool,
 }
 
+/// The member that has received an offer.
 pub(crate) struct Receiver<'a> {
     pub(crate) peer_urls: &'a [String],
     pub(crate) engine: &'a str,
-    /// The id that only this process knows.
+    /// The id with which the member would return. Only this process knows it until it consents.
     pub(crate) new_id: u64,
+    /// The number of repairs of this data directory within the last day.
     pub(crate) recent_repairs: usize,
     /// The time since the start of this process.
     pub(crate) uptime: Duration,
@@ -39,81 +56,124 @@ pub(crate) struct Receiver<'a> {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// An administrator has to act.
+    /// The member does not repair itself, for the given reason. An administrator has to act.
     Refuse(String),
+    /// The member cannot be repaired yet. The reason may be empty.
     Wait(String),
+    /// The member asks the leader to replace it by the new id.
     Consent,
-    /// The new id has replaced the old one for good.
+    /// The new id has replaced the old one for good, so the member may move its files and join.
     Join,
 }
 
 impl Receiver<'_> {
     pub(crate) fn answer(&self, offer: &OfferRequest) -> Answer {
-        let is_replaced = offer.receiver == self.new_id;
-        match self.find_refusal(offer) {
-            Some(reason) => Answer::Refuse(reason),
-            None if is_replaced && offer.is_settled => Answer::Join,
-            // Only a consent discloses the new id, so no such sender gets to the case above.
-            None if !self.can_trust_sender() => Answer::Wait(Obstacle::NoCertificates.to_string()),
-            None if self.old.lacks_separate_log && self.uptime < MOUNT_TIMEOUT => {
-                Answer::Wait("--wal-dir has no log, and its volume may still be mounted".to_owned())
-            }
-            None if !is_replaced && offer.is_settled && offer.obstacle.is_empty() => {
-                Answer::Consent
-            }
-            None => Answer::Wait(offer.obstacle.clone()),
+        if let Some(reason) = self.find_refusal(offer) {
+            return Answer::Refuse(reason);
         }
+
+        // Only a consent discloses the new id, so a sender that is not trusted cannot name it.
+        let is_replaced = offer.receiver == self.new_id;
+        if is_replaced && offer.is_settled {
+            return Answer::Join;
+        }
+
+        if !self.can_trust_sender() {
+            return Answer::Wait(Obstacle::NoCertificates.to_string());
+        }
+        if self.old.lacks_separate_log && self.uptime < MOUNT_TIMEOUT {
+            let reason = "--wal-dir has no log, and its volume may still be mounted";
+            return Answer::Wait(reason.to_owned());
+        }
+        if !is_replaced && offer.is_settled && offer.obstacle.is_empty() {
+            return Answer::Consent;
+        }
+        Answer::Wait(offer.obstacle.clone())
     }
 
-    /// Returns whether an offer is a reason to keep waiting once the cluster has rejected the
-    /// member. A sender that calls a stopped member by its old id does not know of its removal.
+    /// Returns whether an offer is a reason to keep waiting after the cluster has rejected the
+    /// member. An offer that calls a stopped member by its old id is no such reason, because its
+    /// sender does not know of the member's removal yet.
     pub(crate) fn is_expected(&self, offer: &OfferRequest) -> bool {
-        let has_old_id = self.old.ids.is_some_and(|(_, id)| id == offer.receiver);
+        let has_old_id = self.old.ids.is_some_and(|ids| ids.member == offer.receiver);
         self.find_refusal(offer).is_none() && (self.old.is_running || !has_old_id)
     }
 
+    /// Returns whether the sender has a certificate, or needs none because authentication is off.
     fn can_trust_sender(&self) -> bool {
         let mut histories = self.old.histories.iter();
         self.has_peer_certificates || !histories.any(|history| history.is_auth_enabled)
     }
 
+    /// Returns why the member must not be repaired by the cluster of this offer, if there is a
+    /// reason.
     fn find_refusal(&self, offer: &OfferRequest) -> Option<String> {
-        let (cluster_id, old_id) = self.old.ids.unzip();
-        let listed = offer
-            .members
-            .iter()
-            .filter(|member| member.id == offer.receiver);
-        let is_addressed = [old_id, Some(self.new_id)].contains(&Some(offer.receiver))
-            || old_id.is_some_and(|id| offer.removed.contains(&id))
-            || listed
-                .flat_map(|member| &member.peer_urls)
-                .any(|url| self.peer_urls.contains(url));
-        let history = offer.history.clone().unwrap_or_default();
-        let is_complete = offer.is_settled && !self.old.is_running;
-        let mut histories = self.old.histories.iter();
-        if !is_addressed {
-            Some("the cluster lists other peer URLs than --initial-advertise-peer-urls".to_owned())
-        } else if cluster_id.is_some_and(|id| id != offer.cluster_id) {
-            Some(format!(
+        if !self.is_addressed(offer) {
+            let reason = "the cluster lists other peer URLs than --initial-advertise-peer-urls";
+            return Some(reason.to_owned());
+        }
+        if self
+            .old
+            .ids
+            .is_some_and(|ids| ids.cluster != offer.cluster_id)
+        {
+            return Some(format!(
                 "the files are not those of the cluster {:x}",
                 offer.cluster_id
-            ))
-        } else if offer.engine != self.engine {
-            Some(format!("the cluster has --storage-engine={}", offer.engine))
-        } else if let Some(difference) =
-            histories.find_map(|own| own.find_difference(&history, is_complete))
-        {
-            Some(format!(
-                "the files may have the only copy of a write: they differ from the cluster, because {difference}"
-            ))
-        } else if self.recent_repairs >= MAX_REPAIRS {
-            Some(too_often())
-        } else {
-            None
+            ));
         }
+        if offer.engine != self.engine {
+            return Some(format!("the cluster has --storage-engine={}", offer.engine));
+        }
+
+        if let Some(difference) = self.find_difference(offer) {
+            return Some(format!(
+                "the files may have the only copy of a write: they differ from the cluster, because {difference}"
+            ));
+        }
+        if self.recent_repairs >= MAX_REPAIRS {
+            return Some(too_often());
+        }
+        None
+    }
+
+    /// Returns whether an offer is meant for this member, by one of its ids or by its peer URLs.
+    fn is_addressed(&self, offer: &OfferRequest) -> bool {
+        if offer.receiver == self.new_id {
+            return true;
+        }
+        if let Some(ids) = self.old.ids
+            && (offer.receiver == ids.member || offer.removed.contains(&ids.member))
+        {
+            return true;
+        }
+
+        let members = offer.members.iter();
+        let called = members.filter(|member| member.id == offer.receiver);
+        let mut called_urls = called.flat_map(|member| &member.peer_urls);
+        called_urls.any(|url| self.peer_urls.contains(url))
+    }
+
+    /// Returns how the old files differ from the history of the sender, if they do.
+    fn find_difference(&self, offer: &OfferRequest) -> Option<String> {
+        let history = offer.history.clone().unwrap_or_default();
+        // Only a leader is sure to have all committed entries, and a running member can have
+        // received more of them since the offer was made.
+        let has_all_entries = offer.is_settled && !self.old.is_running;
+
+        for own in &self.old.histories {
+            if let Some(difference) = own.find_difference(&history) {
+                return Some(difference);
+            }
+            if has_all_entries && let Some(missing) = own.find_missing_entry(&history) {
+                return Some(missing);
+            }
+        }
+        None
     }
 }
 
+/// Returns the reason for which a member refuses after [`MAX_REPAIRS`].
 pub(crate) fn too_often() -> String {
     format!("this member was repaired {MAX_REPAIRS} times within a day; check its disk")
 }
@@ -158,7 +218,10 @@ mod tests {
             uptime: Duration::ZERO,
             has_peer_certificates: false,
             old: OldMember {
-                ids: Some((1, 2)),
+                ids: Some(Ids {
+                    cluster: 1,
+                    member: 2,
+                }),
                 histories: vec![KnownHistory {
                     state: applied(1, 50),
                     ..KnownHistory::default()

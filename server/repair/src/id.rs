@@ -1,5 +1,6 @@
-//! The ids of repaired members. They end with a checksum, by which any leader tells an interrupted
-//! repair from a member that an administrator has added and is about to start.
+//! The ids of repaired members. Such an id is random, and ends with a checksum. By that checksum
+//! any leader can tell a member whose repair was interrupted, and which needs another offer, from a
+//! member that an administrator has added and is about to start.
 
 const CHECKSUM_BITS: u32 = 24;
 
@@ -11,6 +12,7 @@ pub(crate) fn is_of_repair(id: u64) -> bool {
     id == with_checksum(id)
 }
 
+/// Replaces the low bits of an id by the checksum of the others.
 fn with_checksum(id: u64) -> u64 {
     let random = id >> CHECKSUM_BITS;
     let checksum = crc32c::crc32c(&random.to_be_bytes()) >> (u32::BITS - CHECKSUM_BITS);

@@ -1,4 +1,6 @@
-//! Asks the peers in `--initial-cluster` which cluster they belong to, and tells them the same.
+//! Asks the peers in `--initial-cluster` which cluster they belong to, and answers the same
+//! question for them. A process without an identity does this while it waits for offers, to find
+//! out whether a cluster that calls it is its own.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,7 +26,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) struct InitialPeers {
     connect: Connect,
     asked_since: Mutex<Instant>,
-    /// A response stays when its peer falls silent, as it does while it starts.
+    /// The last response from each URL. It is kept when its peer falls silent, as a peer does while
+    /// it starts.
     responses: Mutex<BTreeMap<String, MembersResponse>>,
 }
 
@@ -44,7 +47,7 @@ impl InitialPeers {
         }
     }
 
-    /// Asks each of these peers again and again.
+    /// Asks the peers at `urls` again and again, until the future is dropped.
     pub(crate) async fn poll(&self, urls: &[String]) -> Infallible {
         *self.asked_since.lock() = Instant::now();
         join_all(urls.iter().map(|url| self.poll_peer(url))).await;
@@ -66,8 +69,9 @@ impl InitialPeers {
     }
 }
 
-/// Returns the route by which an empty process says that it founds this cluster. The response is
-/// that of a founder without a quorum: it lists no members, so no joining member uses it.
+/// Returns the route with which an empty process answers that it is going to found this cluster.
+/// The response is that of a founder without a quorum: it lists no members, so no joining member
+/// uses it.
 pub(crate) fn founder_route(cluster_id: u64) -> Router {
     let respond = tower::service_fn(move |_: tonic::Request<MembersRequest>| async move {
         Ok(tonic::Response::new(MembersResponse {

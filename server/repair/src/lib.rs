@@ -4,11 +4,11 @@
 //! The leader offers a damaged member a new id if the others have a quorum without it (`offers`,
 //! `obstacle`). The member refuses if its files show a write that the cluster lacks (`service`,
 //! `consent`), or if it has no identity and is not the member that was called (`adoption`). With
-//! authentication, each side requires a certificate of the other (`auth_record`).
-//! [`Repairer`] runs both sides around a member.
+//! authentication, each side requires a certificate of the other (`auth_record`). The binary runs
+//! its member inside a [`Repairer`], which starts both the sending and the answering of offers.
 //!
-//! Guarantees: no id votes with files that it did not begin with, and old files are moved only
-//! after a quorum without them has taken their vote away.
+//! Guarantees: no member id votes with other files than those that it began with. Old files are
+//! moved only after a quorum of the other members has taken the vote of the old id away.
 
 mod adoption;
 mod auth_record;
@@ -31,6 +31,7 @@ use std::time::{Duration, UNIX_EPOCH};
 /// The time in which repairs are counted for their limits.
 const LIMIT_PERIOD: Duration = Duration::from_secs(24 * 3600);
 
+/// Returns whether a repair still counts for the daily limit.
 fn is_recent(repair: &metastore_data_dir::replacement::Repair) -> bool {
     unix_time().abs_diff(repair.unix_time) < LIMIT_PERIOD.as_secs()
 }

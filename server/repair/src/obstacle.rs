@@ -1,13 +1,15 @@
-//! Decides whether this member may replace another one now. Does no I/O.
+//! Decides whether this member may replace a damaged member now. The sender of offers asks after
+//! each survey, and puts the obstacle, if there is one, into its offer. This module does no I/O.
 
 use metastore_proto::etcdserverpb::Member;
 use metastore_raft::Survey;
 
-/// Maximum number of replacements of one member by one leader in a day. It holds even if the
-/// member's disk forgets its own count, and leaves room for interrupted repairs.
+/// Maximum number of replacements of one member by one leader in a day. The member has a lower
+/// limit of its own. This one holds even if the member's disk forgets its count, and leaves room
+/// for interrupted repairs.
 const MAX_REPLACEMENTS: usize = 6;
 
-/// The receiver of an offer logs the text.
+/// Why a member cannot be replaced now. The receiver of the offer logs the text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Obstacle {
     #[error("another process is this member, and its files are intact")]
@@ -30,65 +32,75 @@ pub(crate) enum Obstacle {
     TooOften,
 }
 
+/// The cluster as this member sees it before an offer.
 pub(crate) struct Situation<'a> {
+    /// The id of this member.
     pub(crate) local: u64,
     pub(crate) leader: u64,
     pub(crate) members: &'a [Member],
     pub(crate) survey: &'a Survey,
-    /// The new id of a member that this one has just replaced, and that may not respond yet.
+    /// The new id of a member that this member has just replaced, and that may not respond yet.
     pub(crate) restarting: Option<u64>,
     pub(crate) is_auth_enabled: bool,
+    /// Whether this member verifies the certificates of all its peers.
     pub(crate) has_peer_certificates: bool,
 }
 
+/// Returns whether a member has ever run, which it shows by publishing its client URLs.
 pub(crate) fn has_started(member: &Member) -> bool {
     !member.client_urls.is_empty()
 }
 
 impl Situation<'_> {
-    /// Returns the term in which `target` may be replaced, after its `replacements` of the last
-    /// day.
+    /// Returns the term in which this member may replace `target`. `replacements` is the number of
+    /// times that it has replaced that member within the last day.
     pub(crate) fn check(&self, target: &Member, replacements: usize) -> Result<u64, Obstacle> {
         let survey = self.survey;
         if survey.intact.contains(&target.id) {
             return Err(Obstacle::Intact);
         }
         self.check_quorum(target.id)?;
-        let term = survey
-            .leader_term
-            .filter(|_| survey.intact.contains(&self.local));
-        let term = term.ok_or_else(|| Obstacle::NotLeader(self.name(self.leader)))?;
-        let is_verified = self.has_peer_certificates
-            && target
-                .peer_urls
-                .iter()
-                .all(|url| url.starts_with("https://"));
+
+        let term = match survey.leader_term {
+            Some(term) if survey.intact.contains(&self.local) => term,
+            Some(_) | None => return Err(Obstacle::NotLeader(self.name(self.leader))),
+        };
+
+        let is_https = |url: &String| url.starts_with("https://");
+        let is_verified = self.has_peer_certificates && target.peer_urls.iter().all(is_https);
+        if self.is_auth_enabled && !is_verified {
+            return Err(Obstacle::NoCertificates);
+        }
+
+        // No other change of the members may be in progress.
+        if survey.has_removed_voter {
+            return Err(Obstacle::Removal);
+        }
         let is_joining = |member: &&Member| {
             let is_coming =
                 survey.intact.contains(&member.id) || self.restarting == Some(member.id);
             is_coming && member.id != target.id && !has_started(member)
         };
-        if self.is_auth_enabled && !is_verified {
-            Err(Obstacle::NoCertificates)
-        } else if survey.has_removed_voter {
-            Err(Obstacle::Removal)
-        } else if let Some(member) = self.members.iter().find(is_joining) {
-            Err(Obstacle::Joining(self.name(member.id)))
-        } else if replacements >= MAX_REPLACEMENTS {
-            Err(Obstacle::TooOften)
-        } else {
-            Ok(term)
+        if let Some(member) = self.members.iter().find(is_joining) {
+            return Err(Obstacle::Joining(self.name(member.id)));
         }
+
+        if replacements >= MAX_REPLACEMENTS {
+            return Err(Obstacle::TooOften);
+        }
+        Ok(term)
     }
 
-    /// A quorum of all voters that lacks the target shares another member with each quorum that has
-    /// included it.
+    /// Checks that the other voters that keep up with the log are a quorum of all voters. Such a
+    /// quorum shares a member with each quorum that has included the target, so no acknowledged
+    /// write is lost with the target's files.
     fn check_quorum(&self, target: u64) -> Result<(), Obstacle> {
         let Survey {
             voters, current, ..
         } = self.survey;
         let others = voters.iter().copied().filter(|id| *id != target);
         let (present, missing): (Vec<_>, Vec<_>) = others.partition(|id| current.contains(id));
+
         let quorum = voters.len() / 2 + 1;
         if present.len() + missing.len() < quorum {
             Err(Obstacle::TooFewVoters)
@@ -100,6 +112,7 @@ impl Situation<'_> {
         }
     }
 
+    /// Returns how a message names a member.
     fn name(&self, id: u64) -> String {
         match self.members.iter().find(|member| member.id == id) {
             Some(member) if member.name.is_empty() => member.peer_urls.join(","),

@@ -1,5 +1,6 @@
-//! Calls the members that may need a repair. The leader replaces one that consents; the others only
-//! tell it what it waits for.
+//! The background task that sends offers to the members that may need a repair. It runs on every
+//! member with `--auto-repair`. The leader replaces a member that consents. The offers of followers
+//! only tell that member what it is waiting for.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A replaced member that has not responded within this time no longer delays other repairs.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// A replacement that this member has made as the leader.
 struct Replacement {
     peer_urls: Vec<String>,
     new_id: u64,
@@ -27,7 +29,8 @@ struct Replacement {
 struct Sender {
     node: Node,
     has_peer_certificates: bool,
-    /// Those that this member has made. Locked from a survey until its replacement.
+    /// The replacements of the last day. The lock is held from a survey until the replacement that
+    /// follows it, so that only one member is replaced at a time.
     replacements: Mutex<Vec<Replacement>>,
 }
 
@@ -38,32 +41,34 @@ pub(crate) async fn run(node: Node, has_peer_certificates: bool) {
         has_peer_certificates,
         replacements: Mutex::default(),
     });
-    let mut calls = BTreeMap::<u64, JoinHandle<_>>::new();
+
+    // Each suspect has at most one call at a time.
+    let mut calls = BTreeMap::<u64, JoinHandle<()>>::new();
     while !node.is_stopped() {
         calls.retain(|_, call| !call.is_finished());
-        for member in node
-            .view()
-            .members()
-            .iter()
-            .filter(|member| sender.is_suspect(member))
-        {
-            let call = || tokio::spawn(sender.clone().call(member.clone()));
-            calls.entry(member.id).or_insert_with(call);
+        for member in node.view().members().iter() {
+            if sender.is_suspect(member) {
+                let call = || tokio::spawn(sender.clone().call(member.clone()));
+                calls.entry(member.id).or_insert_with(call);
+            }
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 impl Sender {
+    /// Returns whether another member may need a repair: it has run before or is being repaired,
+    /// and does not respond with intact files.
     fn is_suspect(&self, member: &Member) -> bool {
         member.id != self.node.header(0).member_id
             && (has_started(member) || id::is_of_repair(member.id))
             && !self.node.replacer().seems_intact(member.id)
-            // The list of a halted member is outdated.
+            // A halted member makes no offers, because its list of members is outdated.
             && self.node.damage().is_none_or(|damage| damage.severity < Severity::Halted)
     }
 
-    /// Returns an offer that only describes the cluster.
+    /// Returns an offer that only describes the cluster. It is not settled, so it cannot lead to a
+    /// consent.
     fn describe(&self, receiver: u64) -> OfferRequest {
         let node = &self.node;
         let header = node.header(0);
@@ -82,28 +87,36 @@ impl Sender {
         }
     }
 
-    async fn call(self: Arc<Self>, member: Member) -> Option<()> {
+    /// Sends an offer to a member, and replaces that member if it consents.
+    async fn call(self: Arc<Self>, member: Member) {
         let node = &self.node;
         let replacer = self.node.replacer();
-        // Most suspects are down, and need no survey. An emptied founder must hear of its cluster
-        // at once.
-        node.peer_query()
-            .offer_repair(&member, self.describe(member.id))
-            .await?;
+
+        // The first offer comes before the survey. Most suspects are down and need no survey, and
+        // an emptied founder must hear of its cluster at once.
+        let description = self.describe(member.id);
+        let response = node.peer_query().offer_repair(&member, description).await;
+        if response.is_none() {
+            return;
+        }
+
         let mut replacements = self.replacements.lock().await;
         replacements.retain(|earlier| earlier.time.elapsed() < LIMIT_PERIOD);
         let earlier = replacements
             .iter()
             .filter(|earlier| earlier.peer_urls == member.peer_urls)
             .count();
+
+        // The survey is valid only as long as the members stay the same.
         let members = node.view().members();
         let is_unchanged =
             || node.view().members() == members && members.get(member.id) == Some(&member);
         let survey = replacer.survey().await;
         let mut offer = self.describe(member.id);
         if !is_unchanged() {
-            return None;
+            return;
         }
+
         let situation = Situation {
             local: offer.sender,
             leader: node.header(0).leader_id,
@@ -116,18 +129,24 @@ impl Sender {
             is_auth_enabled: node.view().is_auth_enabled(),
             has_peer_certificates: self.has_peer_certificates,
         };
-        let term = situation.check(&member, earlier);
-        offer.obstacle = term
-            .as_ref()
-            .err()
-            .map(ToString::to_string)
-            .unwrap_or_default();
+        let checked = situation.check(&member, earlier);
+        if let Err(obstacle) = &checked {
+            offer.obstacle = obstacle.to_string();
+        }
         offer.is_settled = survey.leader_term.is_some() && !survey.has_removed_voter;
-        let new_id = node.peer_query().offer_repair(&member, offer).await?.new_id;
-        if id::is_of_repair(new_id)
-            && is_unchanged()
-            && replacer.replace(term.ok()?, &member, new_id).await
-        {
+
+        let Some(response) = node.peer_query().offer_repair(&member, offer).await else {
+            return;
+        };
+        let new_id = response.new_id;
+        if !id::is_of_repair(new_id) || !is_unchanged() {
+            return;
+        }
+        let Ok(term) = checked else {
+            return;
+        };
+
+        if replacer.replace(term, &member, new_id).await {
             tracing::warn!(
                 peer_urls = ?member.peer_urls,
                 old_id = format_args!("{:x}", member.id),
@@ -140,6 +159,5 @@ impl Sender {
                 time: Instant::now(),
             });
         }
-        Some(())
     }
 }

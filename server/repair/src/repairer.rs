@@ -1,4 +1,6 @@
-//! Runs a member, and waits for offers instead of ending if it needs a repair.
+//! Runs a member with `--auto-repair`. If the member ends with an error that a repair can cure, the
+//! process does not exit, but answers offers on the peer port until the leader has replaced the
+//! member. Then it prepares new files, and asks its caller for a restart.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -15,21 +17,22 @@ use tokio::time::sleep;
 
 use crate::adoption::Flags;
 use crate::cause::Cause;
-use crate::consent::{MAX_REPAIRS, OldMember, too_often};
+use crate::cleanup::Start;
+use crate::consent::{Ids, MAX_REPAIRS, OldMember, too_often};
 use crate::service::{Phase, Service, describe};
 use crate::{auth_record, cleanup, id, initial_peers, offers, unix_time};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How long an empty member waits for a former cluster before it founds one.
+/// How long an empty member waits for a call of its former cluster before it founds a cluster.
 const FOUNDER_TIMEOUT: Duration = Duration::from_secs(4);
-/// A cluster that still lists the peer URLs calls within this time.
+/// A cluster that still lists this member's peer URLs calls within this time.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(10);
 /// A member that could not start tries again after this time, as its supervisor would make it do
-/// without `--auto-repair`. It is longer than the wait for a late mount.
+/// without `--auto-repair`. The time is longer than the wait for a late mount of `--wal-dir`.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 pub struct Options {
-    /// As the flags name it, even if it contains an import.
+    /// The data directory as the flags name it, even if the member's files are an import within it.
     pub location: Location,
     pub flags: Flags,
     /// Connects to the peers in the flags.
@@ -38,26 +41,33 @@ pub struct Options {
     pub has_peer_certificates: bool,
 }
 
+/// How [`Repairer::run`] has ended.
 pub enum Outcome<T> {
-    /// The result of the member, or of its peer port.
+    /// The process ends with this result of the member, or of its peer port.
     Ended(T),
-    /// The data directory has other files. A new process must open them, because threads of this
-    /// one may use the old paths.
+    /// The process must be restarted, usually because the data directory has other files now. A new
+    /// process must open them, because threads of this process may still use the old paths.
     Restart,
 }
 
 pub struct Repairer {
     service: Arc<Service>,
-    has_new_files: bool,
+    start: Start,
 }
 
 impl Repairer {
-    /// Puts the files in place that the previous process has prepared, if any.
+    /// Completes a repair that the previous process has prepared, if there is one: moves the old
+    /// files aside, and puts the new ones in their place.
     pub fn open(options: Options) -> anyhow::Result<Self> {
         let old_files = replacement::finish(&options.location)?;
-        if let Some(path) = &old_files {
-            tracing::warn!(path = %path.display(), "moved the old files of this member; it joins with a new id");
-        }
+        let start = match &old_files {
+            Some(path) => {
+                tracing::warn!(path = %path.display(), "moved the old files of this member; it joins with a new id");
+                Start::AfterRepair
+            }
+            None => Start::Ordinary,
+        };
+
         Ok(Self {
             service: Arc::new(Service::new(
                 options.location,
@@ -65,19 +75,22 @@ impl Repairer {
                 options.connect,
                 options.has_peer_certificates,
             )),
-            has_new_files: old_files.is_some(),
+            start,
         })
     }
 
-    /// To be called when the member has started its node. Returns further routes for its peer port.
+    /// Starts the background tasks of repairs. The member calls this when it has started its node.
+    /// Returns the route for offers, which the member must add to its peer port.
     pub fn attach(&self, node: &Node) -> Router {
         *self.service.phase.lock() = Phase::Running(node.clone());
+
         tokio::spawn(offers::run(
             node.clone(),
             self.service.has_peer_certificates,
         ));
         tokio::spawn(auth_record::run(node.clone(), self.service.clone()));
-        let cleanup = cleanup::run(node.clone(), self.service.clone(), self.has_new_files);
+
+        let cleanup = cleanup::run(node.clone(), self.service.clone(), self.start);
         tokio::spawn(async move {
             if let Err(error) = cleanup.await {
                 tracing::warn!(
@@ -86,6 +99,7 @@ impl Repairer {
                 );
             }
         });
+
         self.routes()
     }
 
@@ -94,8 +108,11 @@ impl Repairer {
         Router::new().route_service(&format!("/{SERVICE_NAME}/Offer"), server)
     }
 
-    /// Runs `member`, which must have stopped its node and closed its ports when it ends. While no
-    /// node runs, `serve` has the peer port; it returns only if the process must end.
+    /// Runs `member`, and repairs it if necessary.
+    ///
+    /// - `member` must have stopped its node and closed its ports when it ends.
+    /// - `cause_of` tells whether the result of `member` calls for a repair.
+    /// - `serve` serves the peer port while no node runs. It returns only if the process must end.
     pub async fn run<T, F: Future<Output = T>>(
         &self,
         member: impl Future<Output = T>,
@@ -109,6 +126,8 @@ impl Repairer {
             never = self.serve_without_files(&serve) => match never {},
         };
 
+        // The leader has replaced this member, so its new files are prepared for the next process.
+        // If the cluster has run etcd, they must keep etcd out, too.
         let applied = offer
             .history
             .as_ref()
@@ -131,6 +150,8 @@ impl Repairer {
         Ok(Outcome::Restart)
     }
 
+    /// Runs the member, and then waits for offers if it needs a repair. The caller drops this
+    /// future when the member has been replaced.
     async fn supervise<T, F: Future<Output = T>>(
         &self,
         member: impl Future<Output = T>,
@@ -140,6 +161,9 @@ impl Repairer {
         let service = &self.service;
         let placement_at_start = Placement::read(&service.location);
         let was_blank = replacement::is_blank(&service.location);
+
+        // An empty founder may be an emptied member. It first gives its former cluster time to
+        // call.
         let is_new = |waited| waited > FOUNDER_TIMEOUT && service.caller.lock().is_none();
         if service.flags.founded_cluster.is_some()
             && was_blank
@@ -154,6 +178,8 @@ impl Repairer {
         let has_started = service.node().is_some();
         let mut cause = cause_of(&ended);
         let mut old = OldMember::default();
+        // A founder that was emptied and has accepted no write loses nothing by a repair, although
+        // its history is not that of its cluster.
         match service.node() {
             Some(node) if is_unused_founder(&node) => {
                 node.replacer().record_without_writes()?;
@@ -161,12 +187,13 @@ impl Repairer {
             }
             Some(node) => {
                 old = describe(&node);
-                service
-                    .is_expected
-                    .fetch_or(has_successor(&node, &service.flags.peer_urls), Relaxed);
+                if has_successor(&node, &service.flags.peer_urls) {
+                    service.is_expected.store(true, Relaxed);
+                }
             }
             None => {}
         }
+
         let Some(cause) = cause else {
             return Ok(Outcome::Ended(ended));
         };
@@ -175,8 +202,9 @@ impl Repairer {
             return Ok(Outcome::Ended(ended));
         }
 
-        // A volume can be mounted just after the start has failed. The start of a blank member
-        // creates the directories itself.
+        // The wait ends when the directories differ from this placement. After a failed start the
+        // placement from before it counts, because a volume can be mounted just after the failure.
+        // But the start of a blank member creates the directories itself.
         let placement = if has_started || was_blank {
             Placement::read(&service.location)
         } else {
@@ -184,10 +212,12 @@ impl Repairer {
         };
         let is_over = |waited| match cause {
             Cause::Rejected => waited > OFFER_TIMEOUT && !service.is_expected.load(Relaxed),
-            // Only this process may know that the files of a member that has run are gone.
+            // A member that has run waits without a limit, because only this process may know that
+            // its files are gone.
             Cause::Files if has_started => false,
             Cause::Files => waited > RETRY_INTERVAL && !service.has_consented.load(Relaxed),
         };
+
         if let Some(outcome) = self.wait(old, placement, is_over, serve).await? {
             return Ok(outcome);
         }
@@ -200,8 +230,8 @@ impl Repairer {
         }
     }
 
-    /// Takes the peer port of a node whose files are gone. Its process may have the last copy, so
-    /// no error ends it.
+    /// Answers offers on the peer port of a node whose files are gone, but that still serves
+    /// clients. Its process may have the last copy of the data, so no error ends it.
     async fn serve_without_files<T, F: Future<Output = T>>(
         &self,
         serve: &impl Fn(Router) -> F,
@@ -213,12 +243,12 @@ impl Repairer {
                 break describe(&node);
             }
         };
+
         loop {
             let placement = Placement::read(&self.service.location);
-            if !matches!(
-                self.wait(old.clone(), placement, |_| false, serve).await,
-                Ok(Some(Outcome::Restart))
-            ) {
+            let waited = self.wait(old.clone(), placement, |_| false, serve);
+            let has_other_files = matches!(waited.await, Ok(Some(Outcome::Restart)));
+            if !has_other_files {
                 sleep(OFFER_TIMEOUT).await;
                 self.service
                     .log_wait("the peer port cannot be opened; are its certificates gone?");
@@ -226,8 +256,11 @@ impl Repairer {
         }
     }
 
-    /// Answers offers until the directories are no longer those of `placement`. `is_over` gets the
-    /// time that has passed, and ends the wait without an outcome.
+    /// Answers offers on the peer port, until one of these happens:
+    ///
+    /// - The directories are no longer those of `placement`. The outcome is a restart.
+    /// - `serve` returns. The outcome has its result.
+    /// - `is_over` returns true for the time that has passed. There is no outcome.
     async fn wait<T, F: Future<Output = T>>(
         &self,
         old: OldMember,
@@ -241,7 +274,8 @@ impl Repairer {
         let has_identity = old.ids.is_some();
         *service.phase.lock() = Phase::Stopped(old, placement);
 
-        // Followers replace a leader sooner if its port refuses their connections.
+        // The port stays closed for a moment. If this member has led, its followers replace it
+        // sooner when the port refuses their connections.
         sleep(POLL_INTERVAL).await;
         let since = Instant::now();
         let watch = async {
@@ -258,6 +292,8 @@ impl Repairer {
             None
         };
 
+        // A process without an identity also asks the peers in its flags which cluster it belongs
+        // to.
         let mut routes = self.routes();
         let mut asked_peers: &[String] = &[];
         if !has_identity {
@@ -278,32 +314,36 @@ impl Repairer {
         Ok(outcome)
     }
 
-    /// Adds what the files still tell.
+    /// Adds to `old` what the member's files still tell about it.
     async fn inspect(&self, mut old: OldMember, placement: Placement) -> anyhow::Result<OldMember> {
         let (identity, history) = self.service.with_directory(replacement::inspect).await?;
         let has_separate_log = self.service.location.log_directory.is_some();
         old.lacks_separate_log =
             identity.is_some() && has_separate_log && !placement.has_separate_log();
-        old.ids = identity
-            .map(|identity| (identity.cluster_id, identity.member_id))
-            .or(old.ids);
+        if let Some(identity) = identity {
+            old.ids = Some(Ids {
+                cluster: identity.cluster_id,
+                member: identity.member_id,
+            });
+        }
         old.histories.push(history);
         Ok(old)
     }
 }
 
 /// Returns whether a stopped member had founded its cluster a second time, and no client has
-/// changed it.
+/// changed that cluster.
 fn is_unused_founder(node: &Node) -> bool {
     let view = node.view();
     node.replacer().has_other_history()
         && view.members().len() == 1
         && node.store().revision() == 1
         && view.lease_count() == 0
-        && view.auth().users().count() + view.auth().roles().count() == 0
+        && view.auth().users().count() == 0
+        && view.auth().roles().count() == 0
 }
 
-/// Returns whether a member has applied its own replacement.
+/// Returns whether a member has applied its own replacement, which gives its peer URLs to a new id.
 fn has_successor(node: &Node, peer_urls: &[String]) -> bool {
     let own_id = node.header(0).member_id;
     let members = node.view().members();

@@ -1,4 +1,6 @@
-//! Answers the offers of other members on the peer port.
+//! The gRPC service that answers the offers of other members on the peer port. It collects the
+//! facts about this member, lets `adoption` and `consent` decide, and records the result for the
+//! `Repairer`, which waits for it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -15,24 +17,32 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
 use crate::adoption::{self, Adoption, Flags};
-use crate::consent::{Answer, OldMember, Receiver};
+use crate::consent::{Answer, Ids, OldMember, Receiver};
 use crate::initial_peers::InitialPeers;
 use crate::{id, is_recent};
 
 /// The same reason is logged at most once in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// Followers cannot know why the leader waits, so their reasons are not logged for this long after
-/// its call.
+/// a call of the leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_LOGGED_REASONS: usize = 16;
 
+/// What this process currently does with its member.
 #[derive(Clone)]
 pub(crate) enum Phase {
-    /// The files are being opened or inspected.
+    /// The files are being opened or inspected, so no offer is answered.
     Unknown,
     Running(Node),
-    /// With the directories that were inspected.
+    /// No node runs. The placement identifies the directories that were inspected.
     Stopped(OldMember, Placement),
+}
+
+/// What the response to an offer says.
+enum Reply {
+    /// The response names the new id, so the leader may replace this member.
+    Consent,
+    NoConsent,
 }
 
 pub(crate) struct Service {
@@ -42,18 +52,22 @@ pub(crate) struct Service {
     /// Whether each caller has a verified certificate.
     pub(crate) has_peer_certificates: bool,
     started: Instant,
+    /// The id with which the member returns after a repair.
     new_id: u64,
     pub(crate) phase: Mutex<Phase>,
-    /// The cluster that has called while the member needed a repair, unless that is a foreign one.
+    /// The id of the cluster that has called while the member needed a repair, unless this process
+    /// belongs to another cluster.
     pub(crate) caller: Mutex<Option<u64>>,
-    /// Whether a leader may be adding the new id, which only this process knows.
+    /// Whether the member has consented, so that a leader may be adding the new id. Only this
+    /// process can join with that id, so it must not restart meanwhile.
     pub(crate) has_consented: AtomicBool,
-    /// Whether one of those offers shows that the cluster waits for this member.
+    /// Whether an offer or the member's own state has shown that the cluster waits for this member.
     pub(crate) is_expected: AtomicBool,
-    /// The offer with which the member may join.
+    /// The offer that allows the member to join with its new id; none until it has arrived.
     replaced: watch::Sender<Option<OfferRequest>>,
     /// When a leader has last called.
     leader_called: Mutex<Option<Instant>>,
+    /// When each recent reason was logged.
     logged: Mutex<BTreeMap<String, Instant>>,
 }
 
@@ -81,6 +95,7 @@ impl Service {
         }
     }
 
+    /// Returns the node, if the member has started one and does not wait for offers without it.
     pub(crate) fn node(&self) -> Option<Node> {
         match &*self.phase.lock() {
             Phase::Running(node) => Some(node.clone()),
@@ -124,15 +139,20 @@ impl Service {
         }
     }
 
-    /// Returns the member if it needs a repair.
+    /// Returns what is known about the member if it needs a repair; none if it needs none, or if
+    /// its files have not been inspected.
     fn old_member(&self, offer: &OfferRequest) -> Option<OldMember> {
         let phase = self.phase.lock().clone();
         match phase {
             Phase::Unknown => None,
             Phase::Stopped(old, placement) => {
-                (placement == Placement::read(&self.location)).then_some(old)
+                if placement != Placement::read(&self.location) {
+                    return None;
+                }
+                Some(old)
             }
             Phase::Running(node) => {
+                // A running member stops if the offer shows that it was replaced.
                 let own = node.header(0);
                 let is_removed =
                     offer.cluster_id == own.cluster_id && offer.removed.contains(&own.member_id);
@@ -141,20 +161,24 @@ impl Service {
                     node.replacer()
                         .report_replaced(offer.sender, offer.history.clone()?);
                 }
-                // If the files are gone, others may have taken their place, which must be inspected
-                // first.
-                (node.damage()?.severity < Severity::Gone).then(|| describe(&node))
+
+                // If the files are gone, other files may have taken their place, which must be
+                // inspected first.
+                if node.damage()?.severity >= Severity::Gone {
+                    return None;
+                }
+                Some(describe(&node))
             }
         }
     }
 
-    /// Returns whether the member consents. An error is a refusal.
-    async fn answer(&self, offer: OfferRequest) -> anyhow::Result<bool> {
+    /// Decides about an offer. An error is a refusal, and has its reason.
+    async fn answer(&self, offer: OfferRequest) -> anyhow::Result<Reply> {
         let Some(old) = self.old_member(&offer) else {
-            return Ok(false);
+            return Ok(Reply::NoConsent);
         };
         if !self.is_called_member(&old, &offer)? {
-            return Ok(false);
+            return Ok(Reply::NoConsent);
         }
 
         let is_beside_leader = self.is_beside_leader(&offer);
@@ -167,28 +191,31 @@ impl Service {
             has_peer_certificates: self.has_peer_certificates,
             old,
         };
-        self.is_expected
-            .fetch_or(receiver.is_expected(&offer), Relaxed);
+        if receiver.is_expected(&offer) {
+            self.is_expected.store(true, Relaxed);
+        }
+
         match receiver.answer(&offer) {
             Answer::Refuse(reason) => anyhow::bail!(reason),
             Answer::Wait(_) if is_beside_leader => {}
             Answer::Wait(reason) => self.log_wait(&reason),
             Answer::Join => drop(self.replaced.send_replace(Some(offer))),
             Answer::Consent => {
+                // The member consents only if its disk can take the new files.
                 self.with_directory(move |location| {
                     replacement::check(location, offer.state_bytes)
                 })
                 .await??;
                 self.has_consented.store(true, Relaxed);
-                return Ok(true);
+                return Ok(Reply::Consent);
             }
         }
-        Ok(false)
+        Ok(Reply::NoConsent)
     }
 
     /// Returns whether an offer is known to be meant for this process. An error is a refusal.
     fn is_called_member(&self, old: &OldMember, offer: &OfferRequest) -> anyhow::Result<bool> {
-        // The ids of a member with an identity are compared later.
+        // A member with an identity needs no adoption. Its ids are compared with the offer later.
         let adoption = if old.ids.is_some() || old.is_running {
             Adoption::Allowed
         } else {
@@ -209,7 +236,8 @@ impl Service {
         }
     }
 
-    /// Returns whether the offer is a follower's, while a leader calls, too.
+    /// Returns whether the offer is not settled, as that of a follower, while a leader has recently
+    /// called, too. Records the time of a leader's call.
     fn is_beside_leader(&self, offer: &OfferRequest) -> bool {
         let mut called = self.leader_called.lock();
         if offer.is_settled {
@@ -238,6 +266,7 @@ impl Service {
             .all(|time| time.elapsed() > 2 * LOG_INTERVAL)
     }
 
+    /// Returns whether a reason should be logged now, and records that it is.
     fn is_due(&self, reason: &str) -> bool {
         let mut logged = self.logged.lock();
         logged.retain(|_, time| time.elapsed() < LOG_INTERVAL);
@@ -254,8 +283,17 @@ impl Service {
 pub(crate) fn describe(node: &Node) -> OldMember {
     let own = node.header(0);
     let state = node.replacer().history();
+    // A member without a state has no origin, and counts as a member without ids.
+    let mut ids = None;
+    if state.origin.is_some() {
+        ids = Some(Ids {
+            cluster: own.cluster_id,
+            member: own.member_id,
+        });
+    }
+
     OldMember {
-        ids: state.origin.map(|_| (own.cluster_id, own.member_id)),
+        ids,
         histories: vec![KnownHistory {
             state,
             is_auth_enabled: node.view().is_auth_enabled(),
@@ -272,14 +310,14 @@ impl Repair for Service {
         &self,
         request: Request<OfferRequest>,
     ) -> Result<Response<OfferResponse>, Status> {
-        let consents = self
-            .answer(request.into_inner())
-            .await
-            .unwrap_or_else(|reason| {
+        let new_id = match self.answer(request.into_inner()).await {
+            Ok(Reply::Consent) => self.new_id,
+            Ok(Reply::NoConsent) => 0,
+            Err(reason) => {
                 self.log_refusal(&format!("{reason:#}"));
-                false
-            });
-        let new_id = if consents { self.new_id } else { 0 };
+                0
+            }
+        };
         Ok(Response::new(OfferResponse { new_id }))
     }
 }

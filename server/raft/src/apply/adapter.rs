@@ -1,9 +1,9 @@
-//! Connects the state machine to openraft: applies committed entries, returns their outcomes and
-//! provides snapshots.
+//! Connects the state machine to openraft. openraft calls this adapter to apply committed entries,
+//! to get a snapshot for a follower, and to install a snapshot of the leader.
 //!
-//! Each batch of entries is applied, then published (`publish_events`), then the applied index
-//! advances, and then the waiting clients get their responses. So after a response no read or watch
-//! on this member returns older data.
+//! The adapter first applies a group of entries, then publishes their watch events, then advances
+//! the applied index, and only then responds to the waiting clients. So after a response, no read
+//! or watch on this member returns older data.
 
 use std::io;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use openraft::{EntryPayload, LogIdOptionExt, OptionalSend};
 use prost::Message;
 
 use crate::apply::flush::StateFlusher;
-use crate::apply::history_recorder::HistoryRecorder;
+use crate::apply::history_recorder::{HistoryRecorder, ProposalSource};
 use crate::apply::visible_state::{VisibleState, changes_only_keys};
 use crate::error::ProposeError;
 use crate::log::store::{EntryStream, LogStore};
@@ -38,7 +38,7 @@ type C = TypeConfig;
 /// reader waits for new data while a long log is replayed.
 const MAX_ENTRIES_PER_BATCH: usize = 64;
 
-/// An entry with more commands counts as slow.
+/// An entry with more commands than this counts as slow, so it is not applied on raft's thread.
 const MAX_INLINE_COMMANDS: usize = 512;
 /// Time after which applying yields to other tasks. Raft has only one thread, and heartbeats must
 /// not be delayed.
@@ -56,14 +56,15 @@ pub(crate) struct StateMachineAdapter {
     pub(crate) visible: Arc<VisibleState>,
     pub(crate) history: Arc<HistoryRecorder>,
     pub(crate) directory: Arc<StateDirectory>,
-    /// An entry that takes longer to apply is logged.
+    /// An entry that takes longer than this to apply is logged.
     pub(crate) slow_apply: Duration,
     pub(crate) is_slow_command: IsSlowCommand,
     pub(crate) flusher: Arc<StateFlusher>,
     pub(crate) snapshot_cache: Arc<SnapshotCache>,
 }
 
-/// Sequence numbers and outcomes of the batches for which clients wait.
+/// The sequence number and the outcomes of each applied batch of commands whose clients still wait
+/// for their responses.
 type PendingOutcomes = Vec<(u64, Vec<Outcome>)>;
 
 impl StateMachineAdapter {
@@ -82,13 +83,17 @@ impl StateMachineAdapter {
         let position = log_position(entry.log_id);
         let proposal = match (&entry.payload, batch) {
             (EntryPayload::Normal(proposal), Some(batch)) if batch.origin != 0 => {
-                Some((batch.origin, proposal.checksum()))
+                Some(ProposalSource {
+                    member_id: batch.origin,
+                    checksum: proposal.checksum(),
+                })
             }
             _ => None,
         };
         self.history.record(&mut self.machine, position, proposal);
 
-        // A proposal can reach the leader although its connection was given up.
+        // A proposal can reach the leader although this member has given up its connection. Then
+        // only the applied entry shows that the proposal was not lost.
         if let (EntryPayload::Normal(proposal), Some(batch)) = (&entry.payload, batch)
             && batch.origin == self.shared.member_id
         {
@@ -105,6 +110,7 @@ impl StateMachineAdapter {
                 let since = Instant::now();
                 let outcomes = self.machine.apply(position, batch, has_waiter);
                 let outcomes = outcomes.map_err(io::Error::other)?;
+
                 let took = since.elapsed();
                 if took > self.slow_apply && batch.commands.len() > 1 {
                     warn_slow_apply(took, self.slow_apply, position, batch);
@@ -118,8 +124,8 @@ impl StateMachineAdapter {
         Ok(())
     }
 
-    /// Halts the member if its own files are the cause of an error. Returns any other error, which
-    /// stops raft.
+    /// Halts the member if the error was caused by corruption of its own files. Returns any other
+    /// error, which stops raft.
     #[cold]
     fn halt_if_corrupt(&self, error: io::Error) -> io::Result<()> {
         if !is_corruption(&error) {
@@ -139,6 +145,7 @@ impl StateMachineAdapter {
         self.machine.publish_events();
         self.shared.set_members(self.view.members());
         self.shared.set_applied(last.index + 1);
+
         for (sequence, outcomes) in pending_outcomes.drain(..) {
             self.shared.waiters.complete(sequence, outcomes);
         }
@@ -149,8 +156,8 @@ impl StateMachineAdapter {
             .for_each(|responder| responder.send(()));
     }
 
-    /// Asserts that a received state continues the replaced one. Called before its members are
-    /// published.
+    /// Asserts that an installed snapshot continues the state that it has replaced. The caller must
+    /// not have published the snapshot's members yet, because the former origin is compared.
     fn assert_installed(&self, meta: &SnapshotMeta, previous_revision: i64) {
         assert_eq!(
             self.machine.applied(),
@@ -171,8 +178,10 @@ impl StateMachineAdapter {
         if let Some(pinned) = self.snapshot_cache.reusable() {
             return Ok(pinned);
         }
-        // An engine without disk space may lag behind, but its persisted state is a valid snapshot.
-        // An error would stop raft, and no entry is applied while this waits.
+
+        // An engine without disk space may lag behind the store, but the state that it has
+        // persisted is a valid snapshot, too. That state is also the fallback, because an error
+        // would stop raft, and no entry is applied while this function waits.
         let snapshot = if self.store.has_backlog() {
             self.store.persisted_snapshot()
         } else {
@@ -180,6 +189,7 @@ impl StateMachineAdapter {
         };
         let snapshot = snapshot.or_else(|_| self.store.persisted_snapshot());
         let snapshot = snapshot.map_err(io::Error::other)?;
+
         let applied_state = AppliedState::read_from(&snapshot).map_err(io::Error::other)?;
         let meta = types::position_of(&applied_state)?;
         let pinned = PinnedSnapshot::new(meta, self.directory.kind().name(), snapshot.view);
@@ -188,8 +198,8 @@ impl StateMachineAdapter {
     }
 }
 
-/// Lets raft continue without the effects of an entry. The log retains the entry, because the
-/// flushed position stays behind.
+/// Lets raft continue although a halted member has not applied an entry. The log retains the entry,
+/// because the position of the last flush stays before it.
 #[cold]
 fn skip_entry(responder: Option<ApplyResponder<C>>) {
     if let Some(responder) = responder {
@@ -197,7 +207,7 @@ fn skip_entry(responder: Option<ApplyResponder<C>>) {
     }
 }
 
-/// Reads `stored` up to the entry `id`, and returns that.
+/// Reads `stored` up to the entry `id`, and returns that entry.
 async fn read_entry(stored: &mut EntryStream, id: LogId) -> io::Result<types::Entry> {
     while let Some(entry) = stored.next().await.transpose()? {
         if entry.log_id == id {
@@ -209,7 +219,8 @@ async fn read_entry(stored: &mut EntryStream, id: LogId) -> io::Result<types::En
     )))
 }
 
-/// An entry with many commands can be slow, although none of them gets its own warning.
+/// Logs a slow entry. An entry with many commands can be slow, although none of the commands is
+/// slow enough to get its own warning.
 #[cold]
 fn warn_slow_apply(took: Duration, expected: Duration, position: LogPosition, entry: &Entry) {
     tracing::warn!(
@@ -279,16 +290,21 @@ impl RaftStateMachine<C> for StateMachineAdapter {
         let mut unpublished = None;
         let mut stored = None;
         let mut slice_start = Instant::now();
+
         while let Some(item) = entries.next().await {
             if slice_start.elapsed() > MAX_APPLY_SLICE {
                 tokio::task::yield_now().await;
                 slice_start = Instant::now();
             }
+
             let (mut entry, responder) = item?;
             if self.shared.damage.is_halted() {
                 skip_entry(responder);
                 continue;
             }
+
+            // The log gives openraft only placeholders for the proposals, to save memory. So the
+            // proposal is read from the log now.
             if matches!(&entry.payload, EntryPayload::Normal(proposal) if proposal.is_placeholder())
             {
                 let first = entry.log_id.index;
@@ -299,20 +315,28 @@ impl RaftStateMachine<C> for StateMachineAdapter {
                 let stored = stored.get_or_insert_with(|| self.log.entries(first..end));
                 entry = read_entry(stored, entry.log_id).await?;
             }
+
             let batch = match &entry.payload {
                 EntryPayload::Normal(proposal) => {
                     Some(proposal.take_entry().map_err(io::Error::other)?)
                 }
                 EntryPayload::Blank | EntryPayload::Membership(_) => None,
             };
+
             let is_slow = batch.as_ref().is_some_and(|batch| self.is_slow(batch));
             if is_slow && let Some(last) = unpublished.take() {
                 // The clients of earlier entries do not wait for this one.
                 self.publish(last, &mut pending_outcomes, &mut responders);
             }
+
+            // While a slow entry changes only keys, reads may use the state before it.
             let mut commands = batch.iter().flat_map(|batch| &batch.commands);
-            let only_keys = is_slow && commands.all(changes_only_keys);
-            self.visible.entry_started(entry.log_id.index, only_keys);
+            if is_slow && commands.all(changes_only_keys) {
+                self.visible.slow_entry_started(entry.log_id.index);
+            } else {
+                self.visible.entry_started(entry.log_id.index);
+            }
+
             // An entry that takes long or may wait for the engine must not block raft's thread.
             let blocks = is_slow || self.store.is_engine_lagging();
             let mut apply = || self.apply_entry(&entry, batch.as_ref(), &mut pending_outcomes);
@@ -326,6 +350,7 @@ impl RaftStateMachine<C> for StateMachineAdapter {
                 skip_entry(responder);
                 continue;
             }
+
             self.visible.entry_applied(entry.log_id.index);
             unpublished = Some(entry.log_id);
             responders.extend(responder);
@@ -334,6 +359,7 @@ impl RaftStateMachine<C> for StateMachineAdapter {
                 unpublished = None;
             }
         }
+
         if let Some(last) = unpublished {
             self.publish(last, &mut pending_outcomes, &mut responders);
         }
@@ -356,6 +382,7 @@ impl RaftStateMachine<C> for StateMachineAdapter {
                 "a snapshot without a state cannot be installed",
             ));
         };
+
         let incoming_leader_snapshot_index = meta.last_log_id.next_index();
         let current_applied_index = self.shared.applied();
         tracing::info!(
@@ -363,6 +390,7 @@ impl RaftStateMachine<C> for StateMachineAdapter {
             incoming_leader_snapshot_index,
             "applying snapshot"
         );
+
         let previous_revision = self.store.revision();
         self.snapshot_cache.clear();
         self.visible.replacing_state(incoming_leader_snapshot_index);
@@ -381,17 +409,21 @@ impl RaftStateMachine<C> for StateMachineAdapter {
             self.directory.remove_unused();
             io::Result::Ok(())
         })?;
+
         self.assert_installed(meta, previous_revision);
         self.flusher.set_durable(meta.clone());
         self.shared.damage.clear(Severity::Halted);
         self.shared.set_members(self.view.members());
         self.shared.set_applied(incoming_leader_snapshot_index);
-        // The installed state does not contain the outcomes of its commands.
+
+        // The snapshot may include commands for which clients of this member wait, but it does not
+        // contain their outcomes.
         self.shared.waiters.fail_all(ProposeError::ConnectionLost);
         if let Some(last) = meta.last_log_id {
             self.shared
                 .set_settled_term(last.committed_leader_id().term);
         }
+
         tracing::info!(
             current_applied_index,
             incoming_leader_snapshot_index,
@@ -410,7 +442,7 @@ impl RaftStateMachine<C> for StateMachineAdapter {
 }
 
 /// Reports the position up to which the state is durable, which openraft calls building a snapshot.
-/// The flush has already been done.
+/// The `StateFlusher` has already done the flush.
 pub(crate) struct FlushedSnapshotBuilder {
     flusher: Arc<StateFlusher>,
 }

@@ -1,8 +1,9 @@
-//! Makes the applied state durable and records its position, which openraft calls a snapshot of
-//! this member.
+//! Makes the applied state durable, and records up to which log entry it is. openraft calls that
+//! position a snapshot of this member. The task that purges the log requests the flushes.
 //!
-//! openraft treats an error of a snapshot as fatal, but a full disk is not. So the flush runs
-//! outside of openraft, can fail and be retried, and openraft is notified only after a success.
+//! openraft treats an error of a snapshot as fatal, but a full disk must not stop the member. So
+//! the flush runs outside of openraft, where it can fail and be retried, and openraft is notified
+//! only after a success.
 
 use std::io;
 use std::sync::Arc;
@@ -16,12 +17,14 @@ use crate::types::{self, SnapshotMeta};
 
 pub(crate) struct StateFlusher {
     store: Store,
+    /// The position up to which the state is durable.
     durable: Mutex<SnapshotMeta>,
+    /// Tells the log which entries are flushed, so that it can assert that no other one is purged.
     purge_limit: Arc<PurgeLimit>,
 }
 
 impl StateFlusher {
-    /// The state with which the store was opened is durable.
+    /// Creates the flusher for a store that was just opened, whose state is therefore durable.
     pub(crate) fn new(store: Store, log: &LogStore) -> io::Result<Self> {
         let snapshot = store.snapshot().map_err(failed)?;
         let durable = snapshot_meta(&snapshot)?;
@@ -37,9 +40,9 @@ impl StateFlusher {
     /// Makes everything durable that was applied before the call. Blocks on the disk.
     ///
     /// # Errors
-    /// The engine cannot flush; what was durable before still is. Retry after
-    /// [`io::ErrorKind::StorageFull`] and [`io::ErrorKind::Interrupted`] (another state has
-    /// replaced this one).
+    /// The engine cannot flush. The state that was durable before stays durable. The caller should
+    /// retry after [`io::ErrorKind::StorageFull`], and after [`io::ErrorKind::Interrupted`], which
+    /// means that a received snapshot has replaced the state or that the store has stopped.
     pub(crate) fn flush(&self) -> io::Result<()> {
         let engine = self.store.engine();
         self.flush_once().map_err(|error| {
@@ -57,12 +60,14 @@ impl StateFlusher {
         let snapshot = self.store.snapshot().map_err(failed)?;
         let position = snapshot_meta(&snapshot)?;
         drop(snapshot);
+
         self.store.flush().map_err(failed)?;
         self.set_durable(position);
         Ok(())
     }
 
-    /// Records that another state, which is durable up to `position`, has replaced the store's.
+    /// Records that the state is durable up to `position`, after a flush or the installation of a
+    /// snapshot. An earlier position than the recorded one is ignored.
     pub(crate) fn set_durable(&self, position: SnapshotMeta) {
         let mut durable = self.durable.lock();
         if position.last_log_id > durable.last_log_id {
@@ -81,6 +86,7 @@ fn snapshot_meta(snapshot: &Snapshot) -> io::Result<SnapshotMeta> {
     types::position_of(&applied_state)
 }
 
+/// Converts an error of the store, so that its kind tells whether the flush may be retried.
 fn failed(error: Error) -> io::Error {
     match &error {
         source if source.is_out_of_space() => io::Error::new(io::ErrorKind::StorageFull, error),

@@ -1,4 +1,7 @@
-//! Keeps the history of the applied entries in the state, and describes it for other members.
+//! Records the history of the applied entries in the state, and reports it to other members, which
+//! compare it with their own. The adapter of the state machine calls the recorder for each entry.
+//!
+//! The history consists of runs. A run covers consecutive entries of one term, with a checksum.
 
 use std::sync::Arc;
 
@@ -13,6 +16,13 @@ use crate::log::store::LogStore;
 use crate::shared_state::SharedState;
 use crate::wire;
 
+/// The running member that has proposed an entry, and the checksum of its proposal.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ProposalSource {
+    pub(crate) member_id: u64,
+    pub(crate) checksum: u32,
+}
+
 pub(crate) struct HistoryRecorder {
     shared: Arc<SharedState>,
     log: LogStore,
@@ -22,8 +32,9 @@ pub(crate) struct HistoryRecorder {
 
 struct Recorded {
     history: History,
+    /// A random number that changes when the member restarts or receives a snapshot.
     state_id: u64,
-    /// The buffer for the row of the current run.
+    /// The buffer in which the current run is encoded for the engine.
     row: Vec<u8>,
 }
 
@@ -51,54 +62,72 @@ impl HistoryRecorder {
         }))
     }
 
-    /// Continues with the history of a received state.
+    /// Continues with the history of a snapshot that was just installed.
     pub(crate) fn reload(&self, machine: &StateMachine) -> Result<(), FatalError> {
         *self.recorded.lock() = Recorded::load(machine)?;
         Ok(())
     }
 
-    /// Adds the entry that `machine` applies next, so that both reach the engine in one batch.
-    /// `proposal` has the member that has proposed it, and its checksum.
+    /// Adds the entry that `machine` applies next to the history, so that the entry and the history
+    /// reach the engine in one batch. `proposal` is none unless a running member has proposed the
+    /// entry.
     pub(crate) fn record(
         &self,
         machine: &mut StateMachine,
         position: LogPosition,
-        proposal: Option<(u64, u32)>,
+        proposal: Option<ProposalSource>,
     ) {
-        let (proposer, proposal) = proposal.unzip();
         let link = Link {
             position,
             revision: self.store.revision(),
-            proposal,
+            proposal: proposal.map(|proposal| proposal.checksum),
         };
         let Recorded { history, row, .. } = &mut *self.recorded.lock();
         let run = chain::extend(history, link);
-        let is_new_proposer = proposer.is_some_and(|id| chain::add_proposer(history, id));
-        let has_changed = run.start == position.index || is_new_proposer;
-        let earlier = has_changed.then(|| chain::encode_earlier_runs(history));
+        let is_new_proposer = match proposal {
+            Some(proposal) => chain::add_proposer(history, proposal.member_id),
+            None => false,
+        };
+
+        // The current run is written with each entry, and the rest only when it has changed.
+        let begins_run = run.start == position.index;
+        let earlier = if begins_run || is_new_proposer {
+            Some(chain::encode_earlier_runs(history))
+        } else {
+            None
+        };
         row.clear();
         run.encode_raw(row);
         machine.set_raft_history(earlier.as_deref(), row);
     }
 
+    /// Returns whether the history may have begun in etcd, and has no proposal of this member yet.
     pub(crate) fn lacks_own_switch(&self) -> bool {
         chain::lacks_switch(&self.recorded.lock().history, self.shared.member_id)
     }
 
+    /// Returns the members whose proposals prove that they have switched from etcd to MetaStore.
     pub(crate) fn switched_members(&self) -> Vec<u64> {
         self.recorded.lock().history.switched_members.clone()
     }
 
-    /// Returns the origin of the state; none while there is no state.
+    /// Returns the origin of the state, or none while the member has applied nothing.
     pub(crate) fn origin(&self) -> Option<u64> {
-        (self.shared.applied() > 0).then(|| self.shared.origin())
+        if self.shared.applied() == 0 {
+            return None;
+        }
+        Some(self.shared.origin())
     }
 
+    /// Describes the state and the log of this member for another member.
     pub(crate) fn report(&self) -> HistoryReport {
         let shared = &self.shared;
         let members = self.shared.members();
-        // The log is read first, so that no entry is in neither part.
+
+        // The log is read before the history. Otherwise an entry that is applied meanwhile would be
+        // missing from both.
         let unapplied_terms = self.log.last_ids_per_term(shared.applied());
+
         let ids = || members.iter().map(|member| member.id);
         let recorded = self.recorded.lock();
         HistoryReport {

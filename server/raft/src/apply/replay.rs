@@ -1,4 +1,5 @@
-//! Applies the log of a member that does not run.
+//! Applies the log of a member that does not run, without raft. This serves the tools that read a
+//! stopped member's data, such as an offline backup, and `--force-new-cluster`.
 
 use std::io;
 use std::ops::Range;
@@ -12,48 +13,56 @@ use crate::log::continuity;
 use crate::log::store::LogEntry;
 use crate::types::Entry;
 
-/// What happens to the entries after a missing one.
+/// What the replay does when an entry is missing from the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AtGap {
+    /// The entries after the gap are not applied.
     Stop,
+    /// The entries after the gap are applied, although the state lacks the missing ones.
     Continue,
 }
 
+/// What a replay has found out about the log.
 #[derive(Debug, Default)]
 pub struct Replayed {
-    /// Number of the last entries that were not known to be committed.
+    /// The number of entries at the end of the log that were applied, although they were not known
+    /// to be committed.
     pub unconfirmed_entries: u64,
-    /// The indexes that were not applied, and the revision before each range of them.
+    /// Each range of indexes that was not applied, with the revision of the store before it.
     pub gaps: Vec<(Range<u64>, i64)>,
-    /// Whether the state proves that the log has lost its end, or is another one.
+    /// Whether the state proves that the log has lost its end, or belongs to another history.
     pub has_lost_end: bool,
 }
 
-/// Applies the entries of `log` that `machine` does not include. `member_id` is that of their
-/// owner, if it is known.
+/// Applies the entries of `log` that `machine` does not include yet. `member_id` is the id of the
+/// member that has written the log, if it is known.
 ///
 /// The log learns up to a second late that an entry is committed. So the entries after that point
 /// are applied too, because their clients may have a response.
 ///
 /// # Errors
-/// The state is corrupt, or the log belongs to another one or to a later version.
+/// The state is corrupt, or the log belongs to another state or to a later version.
 pub fn apply_log(
     log: &SalvagedLog,
     machine: &mut StateMachine,
     member_id: Option<u64>,
     at_gap: AtGap,
 ) -> io::Result<Replayed> {
-    let voter = continuity::sole_voter(machine.raft_membership());
-    let is_alone = voter.is_some() && voter == member_id.or(voter);
+    let is_alone = match continuity::sole_voter(machine.raft_membership()) {
+        Some(voter) => member_id.is_none_or(|id| id == voter),
+        None => false,
+    };
     let mut replayed = Replayed {
         has_lost_end: continuity::has_lost_end(&log.summary, machine.applied(), is_alone),
         ..Replayed::default()
     };
+
     let read = |index| Some(log.entries::<LogEntry>(index).next()?.ok()?.into());
     if continuity::has_other_history(&log.summary, machine, read) {
         replayed.has_lost_end = true;
         return Ok(replayed);
     }
+
     let next = |machine: &StateMachine| machine.applied().map_or(0, |last| last.index + 1);
     let committed = log.summary.committed.map(|last| last.index);
     for entry in log.entries::<LogEntry>(next(machine)) {
@@ -70,10 +79,15 @@ pub fn apply_log(
                 gap.for_each(|index| machine.apply_empty_entry(LogPosition { term, index }));
             }
         }
+
         apply_entry(machine, &entry)?;
         machine.publish_events();
-        replayed.unconfirmed_entries += u64::from(Some(entry.log_id.index) > committed);
+        if Some(entry.log_id.index) > committed {
+            replayed.unconfirmed_entries += 1;
+        }
     }
+
+    // The entries that the loop has not reached are a gap, too.
     let rest = next(machine)..log.summary.last.map_or(0, |last| last.index + 1);
     if !rest.is_empty() {
         replayed.gaps.push((rest, machine.store().revision()));
@@ -81,6 +95,7 @@ pub fn apply_log(
     Ok(replayed)
 }
 
+/// Applies one entry for which no client waits.
 pub(crate) fn apply_entry(machine: &mut StateMachine, entry: &Entry) -> io::Result<()> {
     let position = log_position(entry.log_id);
     if machine
@@ -89,6 +104,7 @@ pub(crate) fn apply_entry(machine: &mut StateMachine, entry: &Entry) -> io::Resu
     {
         return Err(io::Error::other("the log does not belong to the state"));
     }
+
     match &entry.payload {
         EntryPayload::Blank => machine.apply_empty_entry(position),
         EntryPayload::Membership(membership) => apply_membership(machine, entry.log_id, membership),

@@ -1,5 +1,9 @@
-//! What the clients of this member can see while an entry is applied. `read/slow_entry.rs` compares
-//! it between members.
+//! Tracks what the clients of this member can see while entries are applied.
+//!
+//! An entry that deletes millions of keys takes seconds to apply. A linearizable read need not wait
+//! for such a slow entry if no client of another member can see more than the clients of this one.
+//! `read/slow_entry.rs` makes that comparison, and the adapter of the state machine keeps this
+//! state up to date.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -8,8 +12,8 @@ use metastore_mvcc::Store;
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::peerpb;
 
-/// Time after which a read asks the other members again, and timeout for an answer in addition to
-/// two round trips.
+/// The time after which a read asks the other members again. A member also has this time to answer,
+/// in addition to two round trips.
 pub(crate) const ASK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How much of the log the clients of this member can see.
@@ -26,22 +30,22 @@ pub(crate) struct VisibleState {
     pub(crate) comparison: tokio::sync::Mutex<Option<Comparison>>,
 }
 
-/// A comparison of this member's state with those that the clients of the other members can see.
-/// All waiting reads and renewals share its result, so their number does not increase the number of
-/// queries.
+/// A comparison of this member's state with the states that the clients of the other members can
+/// see. All waiting reads and lease renewals share its result, so their number does not increase
+/// the number of queries.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Comparison {
     pub(crate) started: Instant,
-    /// The index of the last entry in this member's log at the start. Up to there it knew all
-    /// members.
+    /// The index of the last entry in this member's log when the comparison started. The comparison
+    /// has included all members that were added up to that entry.
     pub(crate) last_log: Option<u64>,
-    /// Whether no client of another member could see more than those of this one.
+    /// Whether no client of another member could see more than the clients of this member.
     pub(crate) is_newest: bool,
 }
 
 impl Comparison {
-    /// Returns whether a read can use the result, if it started at `since` and `index` was the last
-    /// committed entry.
+    /// Returns whether a read can use this result. The read has started at `since`, when `index`
+    /// was the last committed entry.
     pub(crate) fn is_valid_for(&self, index: u64, since: Instant) -> bool {
         if self.is_newest {
             self.started >= since && self.last_log >= Some(index)
@@ -63,23 +67,25 @@ impl VisibleState {
         }
     }
 
-    /// Called before an entry is applied. A slow entry may only change what the store's revision
-    /// covers.
-    pub(crate) fn entry_started(&self, index: u64, is_slow: bool) {
-        if is_slow {
-            self.slow_entry.store(index + 1, Ordering::Release);
-        } else {
-            self.index.store(index + 1, Ordering::Release);
-        }
+    /// Records that an entry is about to be applied, whose effects clients may see at any time.
+    pub(crate) fn entry_started(&self, index: u64) {
+        self.index.store(index + 1, Ordering::Release);
     }
 
-    /// Called after an entry was applied, and before its clients get their responses.
+    /// Records that a slow entry is about to be applied. All its commands must satisfy
+    /// [`changes_only_keys`], so that the store's revision tells whether clients can see it.
+    pub(crate) fn slow_entry_started(&self, index: u64) {
+        self.slow_entry.store(index + 1, Ordering::Release);
+    }
+
+    /// Records that an entry was applied. Its clients must not have got their responses yet.
     pub(crate) fn entry_applied(&self, index: u64) {
         self.index.store(index + 1, Ordering::Release);
         self.slow_entry.store(0, Ordering::Release);
     }
 
-    /// Called before a snapshot is installed that contains all entries below `applied`.
+    /// Records that a snapshot is about to be installed, which contains all entries below
+    /// `applied`.
     pub(crate) fn replacing_state(&self, applied: u64) {
         self.index.store(applied, Ordering::Release);
     }
@@ -94,9 +100,12 @@ impl VisibleState {
         self.has_caught_up.load(Ordering::Acquire)
     }
 
-    /// Returns what the clients can see; none if they may have seen more before the last start.
+    /// Returns what the clients can see, or none if they may have seen more before the last start.
     pub(crate) fn describe(&self) -> Option<peerpb::VisibleState> {
-        self.has_caught_up().then(|| peerpb::VisibleState {
+        if !self.has_caught_up() {
+            return None;
+        }
+        Some(peerpb::VisibleState {
             index: self.index.load(Ordering::Acquire),
             revision: self.store.revision(),
         })
@@ -108,8 +117,7 @@ impl VisibleState {
     }
 }
 
-/// Returns whether all effects of a command that reads of keys can notice are covered by the
-/// store's revision.
+/// Returns whether a read of keys can notice the command only by a higher revision of the store.
 pub(crate) fn changes_only_keys(command: &Command) -> bool {
     matches!(
         command.request,

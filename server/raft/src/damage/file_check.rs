@@ -1,5 +1,5 @@
-//! Notices that the files of a running member are gone, and passes each corrupt read on to the task
-//! that confirms it.
+//! Notices that the files of a running member are gone, and passes each corrupt read on to the
+//! scrub task, which confirms it. The task that purges the log runs both checks every second.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,23 +18,26 @@ pub(crate) struct FileCheck {
     pub(super) store: Store,
     pub(super) state_directory: PathBuf,
     log_directory: PathBuf,
-    /// Where the last corrupt reads began.
+    /// The places at which the last corrupt reads began. The scrub task takes them.
     pub(super) corrupt_reads: Mutex<Vec<Place>>,
+    /// Wakes the scrub task when `corrupt_reads` has new places.
     pub(super) read_failed: Notify,
-    /// What the retention of the log should do next.
+    /// The repair that the task that purges the log should carry out next.
     pub(crate) repair: Mutex<Option<Repair>>,
 }
 
 /// How the member gets rid of a damaged file whose content it has elsewhere.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repair {
+    /// The state is flushed, which makes the memory engine write a new dump.
     Flush,
     /// The log is purged before this index.
     Purge(u64),
 }
 
 impl FileCheck {
-    /// Confirms the findings of the last run, and starts the scrub.
+    /// Confirms the damage that the previous run of the member has recorded, and starts the scrub
+    /// task. From now on, the member is halted if its store reports corruption.
     pub(crate) fn start(
         replica: &Arc<Replica>,
         store: &Store,
@@ -49,6 +52,7 @@ impl FileCheck {
         };
         store.on_health(Arc::new(halt_if_corrupt.clone()));
         halt_if_corrupt(&store.health());
+
         let this = Arc::new(Self {
             replica: replica.clone(),
             store: store.clone(),
@@ -62,16 +66,18 @@ impl FileCheck {
         this
     }
 
-    /// Returns whether the member has lost its files, which is final. Call it before anything is
-    /// written under their paths.
+    /// Returns whether the member has lost its files, which is final. The caller must check this
+    /// before it writes anything under their paths, because these may belong to a restore by now.
     pub(crate) fn is_gone(&self) -> bool {
         let damage = &self.replica.shared.damage;
         let log = self.replica.log.wal();
         if damage.severity() == Severity::Gone {
             return true;
         }
+
         let engine = self.store.engine();
-        // A received snapshot replaces the engine before it deletes the directory.
+        // The installation of a snapshot deletes the directory of the former engine, but replaces
+        // that engine first. So the files are lost only if the engine is still the current one.
         let directory = if engine.is_gone() && Arc::ptr_eq(&engine, &self.store.engine()) {
             &self.state_directory
         } else if log.is_gone() {
@@ -79,6 +85,7 @@ impl FileCheck {
         } else {
             return false;
         };
+
         log.abandon_directory();
         engine.abandon_directory();
         let cause = format!(
@@ -89,7 +96,7 @@ impl FileCheck {
         true
     }
 
-    /// Collects the corrupt reads of the engine and of the log. To be called regularly.
+    /// Passes the corrupt reads of the engine and of the log on to the scrub task.
     pub(crate) fn collect_corrupt_reads(&self) {
         let state = self.store.engine().take_corrupt_read().map(Place::State);
         let log = self.replica.log.wal().take_corrupt_read().map(Place::Log);

@@ -1,7 +1,9 @@
-//! Confirms, counts, publishes and stores findings of corruption. Every call may block on the disk.
+//! Confirms, counts, publishes and stores findings of corruption. Only the scrub task uses this
+//! module after the start. Every call may block on the disk.
 //!
-//! A finding is a place that cannot be read, and ends when it can. The marker file only tells the
-//! next start where to read, so no content of it can cause a false alarm.
+//! A finding is a place in the state or in the log that cannot be read. It ends when the place can
+//! be read again. The marker file only tells the next start where to read, so no content of that
+//! file can cause a false alarm.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,29 +15,42 @@ use metastore_wal::ScrubPosition;
 
 use super::file_check::{FileCheck, Repair};
 
-/// Contains the number of a segment (u64, big-endian; 0 for none), followed by a position in the
-/// engine, if there is one.
+/// The name of the marker file. It contains the number of a damaged segment of the log (u64,
+/// big-endian; 0 for none), followed by a damaged position in the engine, if there is one.
 const MARKER: &str = "DAMAGED";
-/// A member that has not replaced a file in this time needs help.
+/// If the member has not replaced a damaged file in this time, it reports that it is corrupt and
+/// needs help.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
-/// Size of one step of a scrub.
+/// The number of bytes that one step of a scrub reads.
 pub(super) const STEP_BYTES: u64 = 1 << 20;
 
+/// A position in the engine or in the log, at which a read begins.
 #[derive(Debug, Clone)]
 pub(super) enum Place {
     State(Vec<u8>),
     Log(ScrubPosition),
 }
 
-/// The result of reading from a place on.
+/// The result of a read that has begun at a [`Place`].
 pub(super) enum Verdict {
     Intact {
+        /// Whether the read has reached the end of the state or of the log.
         is_end: bool,
     },
     Corrupt(String),
     /// The operating system has returned an error that says nothing about the file, such as a lack
     /// of descriptors.
     Unreadable(String),
+}
+
+impl Verdict {
+    fn of_error(is_bad_block: bool, cause: String) -> Self {
+        if is_bad_block {
+            Self::Corrupt(cause)
+        } else {
+            Self::Unreadable(cause)
+        }
+    }
 }
 
 struct Finding {
@@ -46,7 +61,7 @@ struct Finding {
 
 pub(super) struct Findings {
     files: Arc<FileCheck>,
-    /// At most one for the state, and one for the log.
+    /// There is at most one finding for the state, and one for the log.
     list: Vec<Finding>,
     /// The content of the marker file, if it exists.
     marker: Option<Vec<u8>>,
@@ -55,6 +70,8 @@ pub(super) struct Findings {
 }
 
 impl Findings {
+    /// Reads the places again that the marker file names, and publishes those that are still
+    /// corrupt.
     pub(super) fn load(files: Arc<FileCheck>) -> Self {
         let marker = metastore_files::read(files.state_directory.join(MARKER)).ok();
         let mut this = Self {
@@ -63,6 +80,7 @@ impl Findings {
             needs_scrub: marker.is_some(),
             marker: marker.clone(),
         };
+
         if let Some((segment, position)) = marker.as_deref().and_then(<[u8]>::split_first_chunk) {
             this.confirm(Place::State(position.to_vec()), STEP_BYTES);
             if let segment @ 1.. = u64::from_be_bytes(*segment) {
@@ -78,46 +96,41 @@ impl Findings {
         !self.list.is_empty() || self.files.replica.shared.damage.is_halted()
     }
 
-    /// Reads about `max_bytes`, and advances `place`, at most to the damage.
+    /// Reads about `max_bytes` from `place` on, and advances `place`, at most up to the damage.
     pub(super) fn verify(&self, place: &mut Place, max_bytes: u64) -> Verdict {
-        let result = match place {
+        match place {
             Place::State(position) => {
                 let engine = self.files.store.engine();
                 let result = engine.scrub(position, max_bytes);
+                // A received snapshot has replaced the engine meanwhile, so its files no longer
+                // matter.
                 if !Arc::ptr_eq(&engine, &self.files.store.engine()) {
                     return Verdict::Intact { is_end: true };
                 }
-                result.map_err(|error| (error.is_bad_block(), error.to_string()))
+                match result {
+                    Ok(is_end) => Verdict::Intact { is_end },
+                    Err(error) => Verdict::of_error(error.is_bad_block(), error.to_string()),
+                }
             }
-            Place::Log(position) => {
-                let result = self.files.replica.log.wal().scrub(position, max_bytes);
-                result.map_err(|error| (error.is_bad_block(), error.to_string()))
-            }
-        };
-        match result {
-            Ok(is_end) => Verdict::Intact { is_end },
-            Err((true, cause)) => Verdict::Corrupt(cause),
-            Err((false, cause)) => Verdict::Unreadable(cause),
+            Place::Log(position) => match self.files.replica.log.wal().scrub(position, max_bytes) {
+                Ok(is_end) => Verdict::Intact { is_end },
+                Err(error) => Verdict::of_error(error.is_bad_block(), error.to_string()),
+            },
         }
     }
 
-    /// Repeats a corrupt read, and adds a finding if it fails again.
+    /// Repeats a corrupt read, and adds a finding if it fails again. Does nothing if the same part
+    /// of the member, the state or the log, has a finding already.
     pub(super) fn confirm(&mut self, mut place: Place, max_bytes: u64) {
         let kind = std::mem::discriminant(&place);
-        if self
-            .list
-            .iter()
-            .any(|known| std::mem::discriminant(&known.place) == kind)
-        {
+        let is_same_kind = |known: &Finding| std::mem::discriminant(&known.place) == kind;
+        if self.list.iter().any(is_same_kind) {
             return;
         }
+
         if let Verdict::Corrupt(cause) = self.verify(&mut place, max_bytes) {
-            self.files
-                .replica
-                .shared
-                .group_metrics
-                .damage_findings
-                .inc();
+            let metrics = &self.files.replica.shared.group_metrics;
+            metrics.damage_findings.inc();
             let since = Instant::now();
             self.list.push(Finding {
                 place,
@@ -127,7 +140,8 @@ impl Findings {
         }
     }
 
-    /// Drops the findings that can be read again, and acts on the others.
+    /// Drops the findings that can be read again. Saves and publishes the others, and requests
+    /// their repair.
     pub(super) fn update(&mut self) {
         for mut finding in std::mem::take(&mut self.list) {
             match self.verify(&mut finding.place, STEP_BYTES) {
@@ -135,6 +149,7 @@ impl Findings {
                 Verdict::Corrupt(_) | Verdict::Unreadable(_) => self.list.push(finding),
             }
         }
+
         if self.files.is_gone() {
             return;
         }
@@ -145,10 +160,13 @@ impl Findings {
         *self.files.repair.lock() = self.next_repair();
     }
 
+    /// Returns whether the running member has the content of the damaged file elsewhere. That is so
+    /// for a segment of the log, and for a dump of the memory engine.
     fn is_repairable(&self, finding: &Finding) -> bool {
         matches!(finding.place, Place::Log(_)) || self.files.store.engine().kind() == Kind::Memory
     }
 
+    /// Updates the damage in the shared state.
     fn publish(&self) {
         let severity_of = |finding: &Finding| {
             if self.is_repairable(finding) && finding.since.elapsed() < REPAIR_TIMEOUT {
@@ -157,40 +175,37 @@ impl Findings {
                 Severity::Corrupt
             }
         };
+
         let damage = &self.files.replica.shared.damage;
         for severity in [Severity::Corrupt, Severity::Repairing] {
-            match self
-                .list
-                .iter()
-                .find(|finding| severity_of(finding) == severity)
-            {
+            let mut findings = self.list.iter();
+            match findings.find(|finding| severity_of(finding) == severity) {
                 Some(finding) => damage.set(severity, &finding.cause),
                 None => damage.clear(severity),
             }
         }
     }
 
-    /// The state comes first: while it is damaged, the log may have the only copy of a value.
+    /// Returns the next repair, if one is possible. The state is repaired before the log, because
+    /// the log may have the only copy of a value while the state is damaged.
     fn next_repair(&self) -> Option<Repair> {
-        let is_log = |finding: &&Finding| matches!(finding.place, Place::Log(_));
-        let finding = self.list.iter().min_by_key(is_log)?;
+        let is_in_state = |finding: &&Finding| matches!(finding.place, Place::State(_));
+        let finding = self.list.iter().find(is_in_state).or(self.list.first())?;
         if !self.is_repairable(finding) || self.files.replica.shared.damage.is_halted() {
             return None;
         }
+
         match finding.place {
             Place::State(_) => Some(Repair::Flush),
             Place::Log(position) => {
-                let last = self
-                    .files
-                    .replica
-                    .log
-                    .wal()
-                    .retire_segment(position.segment())?;
+                let log = self.files.replica.log.wal();
+                let last = log.retire_segment(position.segment())?;
                 Some(Repair::Purge(last + 1))
             }
         }
     }
 
+    /// Writes or deletes the marker file, if the findings have changed.
     fn save(&mut self) -> io::Result<()> {
         let mut content = vec![0; 8];
         for finding in &self.list {
@@ -201,11 +216,13 @@ impl Findings {
                 }
             }
         }
+
         let marker = self.is_pending().then_some(content);
         if marker == self.marker {
             return Ok(());
         }
         self.marker = marker;
+
         let path = self.files.state_directory.join(MARKER);
         match &self.marker {
             Some(content) => replace_file(&path, &path.with_extension("new"), content),

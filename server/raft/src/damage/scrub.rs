@@ -1,5 +1,6 @@
-//! The task that slowly reads the state and the log, and keeps the findings up to date. It sleeps
-//! between two passes.
+//! The scrub: a background task that slowly reads the whole state and then the log, to find
+//! corruption before a client or a follower needs the data. It sleeps between two such passes. The
+//! same task keeps the findings, which are the confirmed corrupt places, up to date.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,10 +11,11 @@ use metastore_wal::ScrubPosition;
 use super::file_check::FileCheck;
 use super::findings::{Findings, Place, STEP_BYTES, Verdict};
 
+/// The pause between two steps of a pass.
 const STEP_INTERVAL: Duration = Duration::from_millis(250);
 /// The pause after a pass is this many times as long as the pass.
 const PAUSE_FACTOR: u32 = 50;
-/// Also the time before the first pass.
+/// The shortest pause after a pass, and also the time before the first pass.
 const MIN_PAUSE: Duration = Duration::from_secs(5 * 60);
 const MAX_PAUSE: Duration = Duration::from_secs(24 * 3600);
 
@@ -22,9 +24,10 @@ struct Scrub {
     findings: Findings,
     /// When the current pass has begun, or the next one begins.
     start: Instant,
-    /// Where the current pass continues.
+    /// The place at which the current pass continues; none between two passes.
     place: Option<Place>,
-    /// The last segment of the current pass. The log can grow faster than it is read.
+    /// The segment of the log with which the current pass ends. Without this limit a pass might
+    /// never end, because the log can grow faster than it is read.
     last_segment: u64,
 }
 
@@ -34,6 +37,7 @@ pub(super) async fn run(files: Arc<FileCheck>, findings: Findings) {
     let engine = files.store.engine();
     // This fails only when the runtime is shut down.
     let _ = metastore_blocking::spawn_blocking(move || engine.open_files()).await;
+
     let mut scrub = Scrub {
         files: files.clone(),
         findings,
@@ -48,18 +52,23 @@ pub(super) async fn run(files: Arc<FileCheck>, findings: Findings) {
         } else {
             STEP_INTERVAL.max(scrub.start.saturating_duration_since(Instant::now()))
         };
-        was_halted &= shared.damage.is_halted();
+
+        if was_halted && !shared.damage.is_halted() {
+            was_halted = false;
+        }
         tokio::select! {
             biased;
             () = shared.wait_stopped() => return,
             () = shared.damage.wait_for(Severity::Halted), if !was_halted => {
                 was_halted = true;
-                // A compaction of RocksDB does not tell which key it could not read.
+                // The cause may be a compaction of RocksDB, which does not tell which key it could
+                // not read. So a pass has to find the place.
                 scrub.findings.needs_scrub = true;
             }
             () = files.read_failed.notified() => {}
             () = tokio::time::sleep(pause) => {}
         }
+
         match metastore_blocking::spawn_blocking(move || scrub.step()).await {
             Ok(next) => scrub = next,
             Err(_) => return,
@@ -68,23 +77,29 @@ pub(super) async fn run(files: Arc<FileCheck>, findings: Findings) {
 }
 
 impl Scrub {
+    /// Confirms the corrupt reads of other tasks, continues or begins a pass, and updates the
+    /// findings. Blocks on the disk.
     fn step(mut self) -> Self {
         let corrupt_reads = std::mem::take(&mut *self.files.corrupt_reads.lock());
         for place in corrupt_reads {
             self.findings.confirm(place, u64::MAX);
         }
+
         let now = Instant::now();
-        if self.place.is_none()
-            && (std::mem::take(&mut self.findings.needs_scrub) || self.start <= now)
-        {
-            (self.start, self.place) = (now, Some(Place::State(Vec::new())));
+        if self.place.is_none() && (self.findings.needs_scrub || self.start <= now) {
+            self.findings.needs_scrub = false;
+            self.start = now;
+            self.place = Some(Place::State(Vec::new()));
         }
-        self.place = self.place.take().and_then(|place| self.advance(place));
+        if let Some(place) = self.place.take() {
+            self.place = self.advance(place);
+        }
+
         self.findings.update();
         self
     }
 
-    /// Reads one step. Returns the next place; none at the end of the pass.
+    /// Reads one step. Returns the next place, or none at the end of the pass.
     fn advance(&mut self, mut place: Place) -> Option<Place> {
         match self.findings.verify(&mut place, STEP_BYTES) {
             Verdict::Intact { is_end } => {
@@ -99,11 +114,15 @@ impl Scrub {
                 "the scrub failed to read a data file; check the disk"
             ),
         }
+
+        // The pass is done with the state or with the log, because it has reached the end or cannot
+        // read on.
         let replica = &self.files.replica;
         if let Place::State(_) = place {
             self.last_segment = replica.log.wal().current_segment();
             return Some(Place::Log(ScrubPosition::default()));
         }
+
         replica.shared.group_metrics.scrubs.inc();
         self.start =
             Instant::now() + (self.start.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE);

@@ -1,7 +1,8 @@
-//! Transfers leadership from a member with damaged files to one with less damage.
+//! A background task that transfers leadership from a member with damaged files to one with less
+//! damage.
 //!
-//! Guarantees that the member keeps leading while no such voter has its log, and that equally
-//! damaged members do not pass leadership around.
+//! Guarantees that the member keeps leading as long as no such voter has all committed entries, and
+//! that equally damaged members do not pass leadership around.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Runs until the group is stopped.
 pub(crate) async fn transfer_leadership_when_damaged(replica: Arc<Replica>) {
     let shared = &replica.shared;
-    // A halted member publishes no leader.
+    // openraft is asked, because a halted member publishes no leader, even if it leads.
     let is_leading = || replica.view().leader == Some(shared.member_id);
     while !shared.is_stopped() {
         tokio::select! {
@@ -27,18 +28,26 @@ pub(crate) async fn transfer_leadership_when_damaged(replica: Arc<Replica>) {
             () = shared.damage.wait_for(Severity::Repairing) => {}
             () = shared.wait_stopped() => return,
         }
+
+        // The other voters get the time of this sleep to receive the committed entries.
         let committed = replica.log.committed();
         tokio::time::sleep(POLL_INTERVAL).await;
-        let Some(damage) = shared.damage.worst().filter(|_| is_leading()) else {
+        let Some(damage) = shared.damage.worst() else {
             continue;
         };
+        if !is_leading() {
+            continue;
+        }
+
         let is_halted = damage.severity == Severity::Halted;
         if is_halted && replica.is_sole_voter() {
-            // No quorum needs this process, and the next one may get past the entry.
+            // The member exits: no quorum needs this process, and the next process may be able to
+            // apply the entry at which this one has halted.
             return replica
                 .disk_space
                 .set_failed(&damage.cause, DataState::Corrupt);
         }
+
         let is_better = |hello: &HelloResponse| {
             hello.damage < damage.severity as u32
                 && (hello.has_room || is_halted)

@@ -1,7 +1,8 @@
-//! Transfers leadership to a member with free disk space when the leader's disk is full.
+//! A background task that transfers leadership to a member with free disk space when the leader's
+//! disk is full.
 //!
-//! etcd's member would have exited by then. Guarantees that nothing changes if no other member has
-//! free disk space, or if the disk is full only for a moment.
+//! A member of etcd would exit in this situation. Guarantees that nothing changes if no other
+//! member has free disk space, or if the disk is full only for a moment.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,7 +14,8 @@ use crate::replica::Replica;
 
 /// Interval between two checks while the disk is full.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How long the disk must be full. A purge of the log may free disk space.
+/// How long the disk must be full before leadership is transferred. A purge of the log may free
+/// disk space meanwhile.
 const FULL_GRACE_PERIOD: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -28,6 +30,7 @@ pub(crate) async fn transfer_leadership_when_full(replica: Arc<Replica>) {
                 () = replica.shared.wait_stopped() => return,
             }
         }
+
         tokio::time::sleep(POLL_INTERVAL).await;
         if !(replica.is_leader() && replica.disk_space.is_full()) {
             full_since = None;
@@ -37,6 +40,7 @@ pub(crate) async fn transfer_leadership_when_full(replica: Arc<Replica>) {
         if since.elapsed() < FULL_GRACE_PERIOD {
             continue;
         }
+
         if let Some(target) = voter_with_disk_space(&replica).await {
             let member = format!("{target:x}");
             tracing::warn!(
@@ -50,7 +54,7 @@ pub(crate) async fn transfer_leadership_when_full(replica: Arc<Replica>) {
     }
 }
 
-/// Returns the voter with the longest log, of those with free disk space.
+/// Returns the voter with the longest log, of those that have free disk space and are not halted.
 async fn voter_with_disk_space(replica: &Replica) -> Option<u64> {
     let candidates = replica
         .find_voters(|hello| hello.has_room && hello.damage < Severity::Halted as u32)

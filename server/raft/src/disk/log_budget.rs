@@ -1,29 +1,32 @@
-//! Decides how much disk space the log may use for entries that the state already includes. Does
-//! no I/O.
+//! Decides how much disk space the log may use for entries that the state already includes, and
+//! that are retained only for slow followers. The task that purges the log asks before each purge.
+//! This module does no I/O.
 //!
-//! Guarantees that this space is given up well before writes are rejected, which begins at 128 MiB
-//! of free space, and before backups on the same disk are deleted, at 256 MiB.
+//! Guarantees that the log gives this space up well before writes are rejected, which begins at 128
+//! MiB of free space, and before backups on the same disk are deleted, which begins at 256 MiB.
 
-/// Retained entries use at most half of the space beyond this.
+/// The retained entries use at most half of the space that remains after this reserve.
 const RESERVED_BYTES: u64 = 512 << 20;
-/// With less free space, no follower can delay a purge.
+/// With less free space than this, no follower can delay a purge.
 const SCARCE_BYTES: u64 = 256 << 20;
-/// This much is retained for followers that are slightly behind, unless writes are rejected.
+/// This much of the log is retained for followers that are slightly behind, unless writes are
+/// rejected.
 const MIN_RETAINED_BYTES: u64 = 16 << 20;
 
-/// The file system of the log at one moment.
+/// The use of the log's file system at one moment.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LogBudget {
     pub(super) free_bytes: u64,
     pub(super) log_bytes: u64,
-    /// What the next flush of the engine writes to this file system.
+    /// The number of bytes that the next flush of the engine writes to this file system.
     pub(super) flush_bytes: u64,
-    /// Whether writes are rejected. The engine's disk can be the reason.
+    /// Whether writes are rejected for lack of space. The reason can also be the engine's disk.
     pub(super) is_full: bool,
 }
 
 impl LogBudget {
-    /// Returns the size of the log that may be retained. Neither appends nor purges change it.
+    /// Returns the size of the log that may be retained. Neither appends nor purges change the
+    /// result, because it depends on the sum of the free space and the log.
     pub(super) fn max_retained_bytes(self) -> u64 {
         let space = self.free_bytes + self.log_bytes;
         let share = space.saturating_sub(RESERVED_BYTES + self.flush_bytes) / 2;

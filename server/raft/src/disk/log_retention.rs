@@ -1,10 +1,11 @@
-//! Decides how long log entries are retained.
+//! The background task that flushes the state and purges the log. It decides how long log entries
+//! are retained, and also runs the regular checks of the files and of expired snapshots.
 //!
 //! An entry can be purged after the engine has flushed it and every follower has received it.
-//! Entries for slow followers are retained up to a limit, which also follows the disk space; after
-//! that the follower needs a snapshot. Nothing is purged while this member receives a snapshot
-//! (openraft issue 2116). Entries that the receiver of a snapshot will need are purged only if disk
-//! space is scarce. No entry is purged before it is flushed.
+//! Entries for slow followers are retained up to a limit, which also depends on the free disk
+//! space. A follower that is further behind needs a snapshot. Nothing is purged while this member
+//! receives a snapshot (openraft issue 2116). Entries that the receiver of a snapshot will need are
+//! purged only if disk space is scarce. No entry is purged before it is flushed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,19 +28,20 @@ use crate::timeouts::SYNC_STALL_TIMEOUT;
 use crate::types::error_cause::is_corruption;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A flush is due after this size of the log, or after this age of the oldest change.
+/// A flush is due when the log has grown by this size since the last flush, or when that flush has
+/// the age below.
 const MAX_UNFLUSHED_BYTES: u64 = 128 << 20;
 const MAX_UNFLUSHED_AGE: Duration = Duration::from_secs(60);
-/// The newest entries are retained even if no follower is known to lack them, because only the
-/// leader knows that, and it can change.
+/// This many of the newest entries are retained even if no follower is known to lack them. Only the
+/// leader knows what the followers lack, and this member may become the leader.
 const RECENT_ENTRIES: u64 = 10_000;
-/// Their maximum size while all members respond.
+/// The maximum size of those newest entries while all members respond.
 const RECENT_BYTES: u64 = 64 << 20;
-/// How long a follower that acknowledges nothing can postpone a purge. If its sync hangs, it
+/// How long a follower that acknowledges nothing can postpone a purge. A follower whose sync hangs
 /// rejects snapshots by then.
 const FOLLOWER_TIMEOUT: Duration = SYNC_STALL_TIMEOUT.saturating_add(Duration::from_secs(5));
-/// For how long the requests to such a follower are abandoned. openraft can have another one ready
-/// behind the one that hangs.
+/// For how long the requests to such a follower are abandoned. Once is not enough, because openraft
+/// can have another request ready behind the one that hangs.
 const RELEASE_TIME: Duration = POLL_INTERVAL.saturating_mul(2);
 
 pub(crate) struct LogRetention {
@@ -55,9 +57,11 @@ pub(crate) struct LogRetention {
     pub(crate) shares_disk: bool,
 }
 
-/// The position of the last flush.
+/// The progress of the member at one moment, such as that of the last flush.
 struct FlushPoint {
+    /// The number of bytes that the log has written since it was opened.
     bytes: u64,
+    /// The index after the last applied entry.
     applied: u64,
     at: Instant,
 }
@@ -71,15 +75,18 @@ impl LogRetention {
         // After a downtime the log may exceed its limit.
         let mut purge_due = true;
         let mut requested = RequestedPurge::default();
+
         while !self.replica.shared.is_stopped() {
             tick.tick().await;
             if self.files.is_gone() {
                 return;
             }
             self.files.collect_corrupt_reads();
+
             let budget = self.budget();
             requested.is_urgent = budget.is_scarce();
             self.release_stalled_followers(&mut requested);
+
             self.snapshot_cache.expire();
             if self.receiver.may_have_partial() {
                 let receiver = self.receiver.clone();
@@ -89,16 +96,22 @@ impl LogRetention {
             if self.receiver.is_busy() {
                 continue;
             }
+
+            // The scrub may ask for a flush or a purge, to get rid of a damaged file.
             let now = self.now();
             let repair = self.files.repair.lock().take();
             let damaged_end = match repair {
                 Some(Repair::Purge(end)) => Some(end),
                 Some(Repair::Flush) | None => None,
             };
+
+            // Entries that should be purged must be flushed first.
             let is_unflushed =
                 |end| self.flusher.durable().last_log_id.next_index() < end && end <= now.applied;
             let excess_end = self.excess_end(budget.max_retained_bytes());
-            purge_due |= damaged_end.is_some() || excess_end.is_some();
+            if damaged_end.is_some() || excess_end.is_some() {
+                purge_due = true;
+            }
             if self.is_due(&flushed, &now)
                 || (now.applied > flushed.applied && excess_end.is_some_and(is_unflushed))
                 || repair == Some(Repair::Flush)
@@ -109,6 +122,7 @@ impl LogRetention {
                 }
                 flushed = now;
             }
+
             if (purge_due || self.replica.disk_space.is_full()) && !self.receiver.is_busy() {
                 requested.end = requested.end.max(self.purge(damaged_end).await);
                 purge_due = false;
@@ -139,13 +153,15 @@ impl LogRetention {
         }
     }
 
-    /// Returns the index after the last segment that the newest `bytes` of the log do not reach.
+    /// Returns the index after the last entry that must be purged so that about `bytes` of the log
+    /// remain; none if the log is not longer.
     fn excess_end(&self, bytes: u64) -> Option<u64> {
         let last = self.replica.log.purge_index_for(bytes)?;
         Some(last + 1)
     }
 
-    /// Returns the index of the first of the recent entries.
+    /// Returns the index of the first of the newest entries, which are retained in any case.
+    /// `durable` is the index after the last flushed entry.
     fn recent_start(&self, durable: u64) -> u64 {
         let start = durable.saturating_sub(RECENT_ENTRIES);
         let Replica { shared, peers, .. } = &*self.replica;
@@ -157,11 +173,13 @@ impl LogRetention {
         }
     }
 
+    /// Returns whether a regular flush is due. `last` describes the previous one.
     fn is_due(&self, last: &FlushPoint, now: &FlushPoint) -> bool {
         // The memory engine writes its whole state with each flush, so it flushes less often.
         let max_unflushed_bytes = MAX_UNFLUSHED_BYTES
             .max(self.store.engine().estimated_flush_bytes() / 2)
             .min(self.max_log_bytes / 2);
+
         let bytes = now.bytes - last.bytes;
         let is_old = last.at.elapsed() > MAX_UNFLUSHED_AGE && bytes > 1 << 20;
         now.applied > last.applied
@@ -187,6 +205,8 @@ impl LogRetention {
             }
             return false;
         }
+
+        // openraft purges only entries that its last snapshot includes.
         let durable = self.flusher.durable().last_log_id;
         if self.replica.raft.trigger().snapshot().await.is_err() {
             return false;
@@ -196,12 +216,13 @@ impl LogRetention {
         updated.await.is_ok()
     }
 
-    /// openraft postpones a purge while a follower has not acknowledged the entries. This ends the
-    /// wait for a follower that is connected, but stores nothing.
+    /// Ends openraft's wait for followers that are connected, but store nothing. openraft postpones
+    /// a purge as long as a follower has not acknowledged the entries that were sent to it.
     fn release_stalled_followers(&self, requested: &mut RequestedPurge) {
         if self.replica.log.purged().next_index() >= requested.end {
             return;
         }
+
         for id in requested.stalled_followers(follower_progress(&self.replica), Instant::now()) {
             if let Some(links) = self.replica.links(id) {
                 tracing::warn!(
@@ -214,16 +235,17 @@ impl LogRetention {
         }
     }
 
-    /// Requests a purge of the entries that are durable and no longer needed. Returns the index
-    /// after the last of them. Those before `damaged_end` are not retained for followers.
+    /// Requests a purge of the entries that are durable and no longer needed, and returns the index
+    /// after the last of them. The entries before `damaged_end` are not retained for followers.
     async fn purge(&self, damaged_end: Option<u64>) -> u64 {
         if self.files.is_gone() {
             return 0;
         }
+
         let budget = self.budget();
         let durable = self.flusher.durable().last_log_id.next_index();
-        // The log may have the only copy of a damaged value, and no follower can get a snapshot
-        // instead.
+        // A corrupt member retains as much as it may. Its log may have the only copy of a damaged
+        // value, and it cannot send a snapshot to a follower instead of the entries.
         let is_damaged = self.replica.shared.damage.severity() >= Severity::Corrupt;
         let max_bytes = if is_damaged && !budget.is_full {
             self.max_log_bytes
@@ -231,14 +253,19 @@ impl LogRetention {
             self.max_log_bytes.min(budget.max_retained_bytes())
         };
 
-        let progress = follower_progress(&self.replica).into_values();
+        let slowest_follower = follower_progress(&self.replica).into_values().min();
         let retained = RetentionNeeds {
             durable,
             recent: self.recent_start(durable),
-            followers: progress.chain(is_damaged.then_some(0)).min(),
+            followers: if is_damaged {
+                Some(0)
+            } else {
+                slowest_follower
+            },
             too_many_bytes: self.excess_end(max_bytes).max(damaged_end),
             lacks_space: budget.is_full || budget.is_scarce(),
         };
+
         let select_end = |transfer| retained.purge_end(transfer);
         let end = self.snapshot_cache.plan_purge(select_end);
         if end > 0 {
@@ -253,7 +280,8 @@ impl LogRetention {
 struct RequestedPurge {
     /// The index after the last entry to purge.
     end: u64,
-    /// The progress of each follower that lacks such an entry, and since when it is unchanged.
+    /// For each follower that lacks such an entry: the index after its last entry, and since when
+    /// that index is unchanged.
     behind: BTreeMap<u64, (u64, Instant)>,
     /// Whether disk space is so scarce that the purge waits for no follower.
     is_urgent: bool,
@@ -261,17 +289,21 @@ struct RequestedPurge {
 
 impl RequestedPurge {
     /// Returns the followers that postpone the purge and have made no progress for
-    /// [`FOLLOWER_TIMEOUT`], or all that postpone an urgent one.
+    /// [`FOLLOWER_TIMEOUT`]. If the purge is urgent, returns all followers that postpone it.
+    /// `progress` has the index after the last entry of each follower.
     fn stalled_followers(&mut self, mut progress: BTreeMap<u64, u64>, now: Instant) -> Vec<u64> {
         progress.retain(|_, matched| *matched < self.end);
         if self.is_urgent {
             return progress.into_keys().collect();
         }
+
+        // The time of a follower starts again whenever it makes progress.
         self.behind
             .retain(|id, (matched, _)| progress.get(id) == Some(matched));
         for (id, matched) in progress {
             self.behind.entry(id).or_insert((matched, now));
         }
+
         let mut stalled = Vec::new();
         self.behind.retain(|id, (_, since)| {
             if now - *since >= FOLLOWER_TIMEOUT {
@@ -283,7 +315,7 @@ impl RequestedPurge {
     }
 }
 
-/// The entries that must be retained. Each number is an index plus one.
+/// The limits from which the end of a purge follows. Each number is the index after an entry.
 #[derive(Debug, Clone, Copy)]
 struct RetentionNeeds {
     /// The state is durable up to here.
@@ -292,8 +324,9 @@ struct RetentionNeeds {
     recent: u64,
     /// Every follower has the log up to here; none if this member has no followers.
     followers: Option<u64>,
-    /// Up to here the log exceeds its limit; none if it does not.
+    /// The log must be purged up to here to stay within its limit; none if it is within it.
     too_many_bytes: Option<u64>,
+    /// Whether disk space is so scarce that nothing is retained for the receiver of a snapshot.
     lacks_space: bool,
 }
 

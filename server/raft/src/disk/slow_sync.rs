@@ -1,5 +1,5 @@
-//! Watches for a write to the log that does not return. The log's own thread can report it only
-//! afterwards.
+//! A background task that watches for a sync of the log that does not return. The log's own thread
+//! can report a slow sync only afterwards.
 //!
 //! If the other members keep up meanwhile, this member has stalled: it is not ready, transfers its
 //! leadership, and reports no leader.
@@ -17,7 +17,8 @@ use crate::replica::Replica;
 use crate::timeouts::{MAX_PEER_SYNC_TIME, SYNC_STALL_TIMEOUT};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Duration after which the first line is logged. Each further line follows after twice the time.
+/// The duration of a sync after which the first warning is logged. Each further warning follows
+/// after twice the time.
 const MIN_LOGGED_TIME: Duration = Duration::from_secs(2);
 
 /// Runs until the group is stopped.
@@ -26,7 +27,9 @@ pub(crate) async fn watch_syncs(replica: Arc<Replica>) {
     let mut logged = Duration::ZERO;
     while !replica.shared.is_stopped() {
         tokio::time::sleep(POLL_INTERVAL).await;
+
         let running = metrics.running_sync_time();
+        // A shorter duration means that another sync has begun.
         if running < logged {
             logged = Duration::ZERO;
         }
@@ -34,25 +37,30 @@ pub(crate) async fn watch_syncs(replica: Arc<Replica>) {
             logged = running;
             tracing::warn!(took = ?running, "fdatasync has not returned; this member stores no writes until it does");
         }
+
         if running >= SYNC_STALL_TIMEOUT {
             handle_long_sync(&replica).await;
-        } else if (running.is_zero() || metrics.last_sync_time() < SYNC_STALL_TIMEOUT)
-            && replica.is_log_stalled.swap(false, Relaxed)
-        {
-            tracing::info!("fdatasync has returned; the raft log no longer stalls");
+        } else if running.is_zero() || metrics.last_sync_time() < SYNC_STALL_TIMEOUT {
+            let was_stalled = replica.is_log_stalled.swap(false, Relaxed);
+            if was_stalled {
+                tracing::info!("fdatasync has returned; the raft log no longer stalls");
+            }
         }
     }
 }
 
+/// Marks the log as stalled and transfers leadership, if the other voters keep up.
 async fn handle_long_sync(replica: &Replica) {
     let Some(voters) = quorum_that_keeps_up(replica).await else {
         return;
     };
-    if !replica.is_log_stalled.swap(true, Relaxed) {
+    let was_stalled = replica.is_log_stalled.swap(true, Relaxed);
+    if !was_stalled {
         tracing::warn!(
             "the raft log stalls while the other members keep up; this member is not ready"
         );
     }
+
     if replica.is_leader()
         && let Some(target) = replica.most_up_to_date_voter(|id| voters.contains(&id))
     {
@@ -64,8 +72,9 @@ async fn handle_long_sync(replica: &Replica) {
     }
 }
 
-/// Returns the other voters with quick syncs, if they are a quorum, and have continued without this
-/// member: it has not synced committed entries, or its vote for a later term.
+/// Returns the other voters with quick syncs, if they are a quorum and have continued without this
+/// member. They have continued if this member has not synced entries that are committed, or has not
+/// synced its vote for a later term.
 async fn quorum_that_keeps_up(replica: &Replica) -> Option<BTreeSet<u64>> {
     let synced = replica.raft.watch_log_progress().get();
     let lacks_entries = replica.log.committed() > synced.and_then(|synced| synced.last_log_id);
@@ -73,12 +82,13 @@ async fn quorum_that_keeps_up(replica: &Replica) -> Option<BTreeSet<u64>> {
     if !lacks_entries && !lacks_vote {
         return None;
     }
+
     let is_quick = |millis| Duration::from_millis(millis) < MAX_PEER_SYNC_TIME;
     let voters = replica
         .find_voters(|hello| hello.has_room && is_quick(hello.sync_millis))
         .await;
-    replica
-        .view()
-        .is_quorum(|id| voters.contains(&id))
-        .then_some(voters)
+    if !replica.view().is_quorum(|id| voters.contains(&id)) {
+        return None;
+    }
+    Some(voters)
 }

@@ -1,9 +1,10 @@
-//! Decides the feature level of the cluster, without I/O.
+//! Decides the feature level of the cluster from the levels that the members have announced. This
+//! module does no I/O.
 //!
-//! Guarantees: the level is never above that of this binary, nor above the last one that a member
-//! has announced. A member that is down does not change it, even after a restart of this one:
-//! comparable indexes are needed most when a quorum is lost. A member that has never started does
-//! not count.
+//! Guarantees: the level is never above that of this binary, nor above the last level that any
+//! member has announced. A member that is down does not change the level, even after a restart of
+//! this member, because the log indexes that level 1 makes comparable are needed most when a quorum
+//! is lost. A member that has never started does not count.
 
 use std::collections::BTreeMap;
 
@@ -13,19 +14,20 @@ use metastore_proto::FeatureLevel;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Member {
     pub(super) id: u64,
-    /// Whether the applied entries show that it has ever run.
+    /// Whether the applied entries show that the member has ever run.
     pub(super) has_started: bool,
 }
 
 pub(super) struct ClusterLevel {
     has_caught_up: bool,
     level: FeatureLevel,
-    /// The supported level of each member that has been in contact since the start.
+    /// The supported level of each member that has been in contact since this member's start.
     announced: BTreeMap<u64, FeatureLevel>,
 }
 
 impl ClusterLevel {
-    /// A later version may have saved the level.
+    /// Starts with the level that the previous run has saved. That run may have had a later
+    /// version, so the level is limited to what this binary supports.
     pub(super) fn new(saved: FeatureLevel) -> Self {
         Self {
             has_caught_up: false,
@@ -43,26 +45,30 @@ impl ClusterLevel {
     }
 
     /// Records that this member has applied everything that was committed at its start. Until then
-    /// its list can lack members and their starts, so only the report of another member raises the
-    /// level.
+    /// its list of members can lack members and their starts, so only the report of another member
+    /// raises the level.
     pub(super) fn set_caught_up(&mut self) {
         self.has_caught_up = true;
     }
 
-    /// Recomputes the level. `reported` is the result of another member, which may know those that
-    /// are down.
+    /// Recomputes and returns the level. `reported` is the result of another member, which may know
+    /// the levels of members that are down.
     pub(super) fn update(&mut self, others: &[Member], reported: FeatureLevel) -> FeatureLevel {
         self.announced
             .retain(|id, _| others.iter().any(|member| member.id == *id));
+
+        // This level is assumed for a member that has started, but has not been in contact.
         let assumed = reported.clamp(self.level, FeatureLevel::SUPPORTED);
         let limit = if self.has_caught_up {
             FeatureLevel::SUPPORTED
         } else {
             assumed
         };
-        let level_of = |member: &Member| {
-            let announced = self.announced.get(&member.id).copied();
-            announced.or(member.has_started.then_some(assumed))
+
+        let level_of = |member: &Member| match self.announced.get(&member.id) {
+            Some(announced) => Some(*announced),
+            None if member.has_started => Some(assumed),
+            None => None,
         };
         self.level = others.iter().filter_map(level_of).fold(limit, Ord::min);
         self.level

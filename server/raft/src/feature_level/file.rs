@@ -1,8 +1,8 @@
-//! The file with the last feature level.
+//! The file in the state directory that keeps the cluster's feature level for the next start.
 //!
-//! Members of level 1 use the same file, and only look whether it exists. So it is missing at level
-//! 0, and content that is not a number means level 1. It is not synced, because the other members
-//! correct it.
+//! Binaries that support only level 1 use the same file, and only look whether it exists. So the
+//! file is missing at level 0, and content that is not a number means level 1. The file is not
+//! synced, because the other members correct a wrong level.
 
 use std::path::Path;
 use std::{fs, io};
@@ -19,7 +19,8 @@ pub(super) fn load(state_directory: &Path) -> FeatureLevel {
     number.map_or(FeatureLevel::COUNTS_REVISIONS, FeatureLevel)
 }
 
-/// Saves the level that a member assumes, at its next start, of the members that it cannot reach.
+/// Saves the level that this member assumes, at its next start, for the members that it cannot
+/// reach.
 pub fn save(state_directory: &Path, level: FeatureLevel) -> io::Result<()> {
     let file = state_directory.join(FILE);
     if level == FeatureLevel::NONE {

@@ -1,5 +1,5 @@
-//! Starts a member: an empty one bootstraps the cluster or waits for the log of an existing one,
-//! and another one continues with its log.
+//! Decides at the start how a member gets its first log. An empty member bootstraps the cluster, or
+//! waits for the log of an existing cluster. A member that has a log continues with it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +15,14 @@ use crate::membership::removal::confirms_removal;
 use crate::replica::Replica;
 
 /// Minimum timeout for the Hello requests (etcd: BootstrapTimeout). Members that start at the same
-/// time wait for it.
+/// time do not answer each other yet, so they wait this long.
 const MIN_HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 const REMOVAL_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Bootstraps the cluster on an empty member, unless it already runs.
+/// Bootstraps the cluster on an empty member, unless the cluster already runs.
 ///
-/// The members take turns by rank, so that they do not all campaign at the same time after a
-/// simultaneous start.
+/// The members take turns in the order of their ids, so that they do not all campaign at the same
+/// time after a simultaneous start.
 pub(crate) async fn initialize_empty_member(
     replica: &Arc<Replica>,
     runtime: &Handle,
@@ -33,12 +33,14 @@ pub(crate) async fn initialize_empty_member(
     if options.initial_members.is_empty() {
         return Ok(());
     }
+
     if initialized || is_cluster_running(options).await? || options.joins {
         if !knows_members(replica) {
             runtime.spawn(poll_removal(replica.clone(), InitialPeers::new(options)));
         }
         return Ok(());
     }
+
     let rank = options
         .initial_members
         .keys()
@@ -55,6 +57,7 @@ pub(crate) async fn initialize_empty_member(
             tracing::debug!(error = %error, "another member has bootstrapped the cluster");
         }
     };
+
     if rank == 0 {
         initialize.await;
     } else {
@@ -69,7 +72,7 @@ async fn is_cluster_running(options: &Options) -> Result<bool, StartError> {
     for (id, response) in InitialPeers::new(options).call_all().await {
         check_peer(id, &response, options)?;
         // A member that is initialized but finds no leader may never get one. Then this member
-        // bootstraps in its turn, with the same entry.
+        // bootstraps in its turn, with the same first entry.
         is_running |= response.cluster_id == options.cluster_id
             && response.initialized
             && response.knows_leader;
@@ -81,8 +84,8 @@ fn knows_members(replica: &Replica) -> bool {
     replica.membership().nodes().next().is_some()
 }
 
-/// Asks the initial members whether this one was removed, until a log or a snapshot has told raft
-/// the members. From then on the prober asks those.
+/// Asks the initial members whether this member was removed, until a log or a snapshot has told
+/// raft who the members are. From then on the prober asks those members.
 async fn poll_removal(replica: Arc<Replica>, peers: InitialPeers) {
     loop {
         tokio::time::sleep(REMOVAL_POLL_INTERVAL).await;
@@ -98,10 +101,11 @@ async fn poll_removal(replica: Arc<Replica>, peers: InitialPeers) {
     }
 }
 
-/// The other initial members.
+/// The other members in `--initial-cluster`.
 struct InitialPeers {
     cluster_id: u64,
     local_id: u64,
+    /// Each peer URL with the id of its member.
     urls: Vec<(u64, String)>,
     connect: Connect,
     settings: Settings,
@@ -141,10 +145,10 @@ impl InitialPeers {
     }
 }
 
-/// Checks whether this member can form a cluster with the one that has responded. A member of
-/// another cluster will be replaced, so this one starts and waits for it (etcd:
-/// `isMemberBootstrapped` in server/etcdserver/cluster_util.go), unless that cluster knows this
-/// member's id.
+/// Checks whether this empty member can form a cluster with the member `id`, which has sent
+/// `response`. A member of another cluster is expected to be replaced, so this member starts and
+/// waits for that (etcd: `isMemberBootstrapped` in server/etcdserver/cluster_util.go), unless the
+/// other cluster knows this member's id.
 fn check_peer(id: u64, response: &HelloResponse, options: &Options) -> Result<(), StartError> {
     if response.cluster_id != options.cluster_id {
         return if response.asker_known {
@@ -153,7 +157,9 @@ fn check_peer(id: u64, response: &HelloResponse, options: &Options) -> Result<()
             Ok(())
         };
     }
-    // Checked for empty members, too: once there is a log, neither can change its engine.
+
+    // The engine is checked even if the other member is empty, too. Once there is a log, neither
+    // member can change its engine.
     let local_engine = options.identity.engine();
     if response.engine != local_engine {
         return Err(StartError::EngineMismatch {
@@ -162,10 +168,12 @@ fn check_peer(id: u64, response: &HelloResponse, options: &Options) -> Result<()
             local_engine: local_engine.to_owned(),
         });
     }
+
     if response.asker_removed {
         return Err(StartError::Removed(options.member_id));
     }
-    // If another member knows this one, this one has lost its data and must not vote again.
+    // If another member knows that this member has run, this member has lost its data and must not
+    // vote again.
     if response.asker_known {
         return Err(StartError::AlreadyBootstrapped(options.member_id));
     }

@@ -8,12 +8,13 @@
 //! unacknowledged one may be applied, as after any election.
 //!
 //! The other voters may have assigned revisions that this member has not seen, so the second entry
-//! can ask for a higher revision. Applying the entry does not raise it, because earlier versions
-//! would not: this member changes its state and purges the log, and later members get a snapshot.
+//! can ask for a higher revision. Applying the entry does not raise the revision, because earlier
+//! versions would not do the same. Instead this member changes its state directly and purges the
+//! log, so members that join later get a snapshot.
 //!
-//! Guarantees: the append is the only decision. A crash before it changes no data, and after it
-//! every start completes the remaining steps before raft runs, with or without the flag. Such a
-//! start may raise the revision a second time.
+//! Guarantees: the append of the two entries is the only decision. A crash before it changes no
+//! data. After it, every start completes the remaining steps before raft runs, with or without the
+//! flag. Such a start may raise the revision a second time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -35,7 +36,8 @@ const MAX_RAISED_REVISION: i64 = 1 << 62;
 
 /// Logs why the revision is not raised, if an administrator has asked for that.
 fn warn_without_effect(bump: &RevisionBump, reason: &str) {
-    // The default amount applies only to a store with certain keys.
+    // A bump with `if_any_key` is the default, which applies only to a store with one of these
+    // keys. The administrator has not asked for it.
     let is_requested = bump.amount > 0 && bump.if_any_key.is_empty();
     if is_requested {
         tracing::warn!(
@@ -53,8 +55,8 @@ pub(super) struct Survivor<'a> {
 }
 
 impl Survivor<'_> {
-    /// Completes an interrupted attempt. Then, with `force_new`, makes this member the only one,
-    /// unless it has no log.
+    /// Completes an attempt that a crash has interrupted. Then, if `force_new` is set, makes this
+    /// member the only one of its cluster, unless it has no log. Each start calls this function.
     pub(super) async fn recover(
         &mut self,
         force_new: Option<&RevisionBump>,
@@ -68,11 +70,14 @@ impl Survivor<'_> {
         Ok(())
     }
 
+    /// Appends the two entries that make this member the only one. `urls` are the peer URLs in its
+    /// flags.
     async fn append_entries(&mut self, bump: &RevisionBump, urls: &[String]) -> io::Result<()> {
-        // A crash can leave the state ahead of the log. Entries at indexes that are applied already
-        // would have no effect.
-        let applied = self.machine.applied();
-        if let Some(applied) = applied.filter(|applied| applied.index >= self.log.length()) {
+        // A crash can leave the state ahead of the log. New entries at indexes that are applied
+        // already would have no effect, so the log is first advanced to the state.
+        if let Some(applied) = self.machine.applied()
+            && applied.index >= self.log.length()
+        {
             self.purge(log_id(applied.term, applied.index)).await?;
         }
         let Some(last) = self.log.last() else {
@@ -95,6 +100,7 @@ impl Survivor<'_> {
                 bump.amount
             )));
         }
+
         let node = self.peer_node(urls);
         let only_member = OnlyMember {
             member_id: self.id,
@@ -104,11 +110,13 @@ impl Survivor<'_> {
         let voters = vec![BTreeSet::from([self.id])];
         let membership = Membership::new(voters, BTreeMap::from([(self.id, node)]));
         let membership = membership.map_err(io::Error::other)?;
+
         tracing::warn!(
             local_member_id = format_args!("{:x}", self.id),
             last_index = last.index,
             "forcing restart member: it is the only one of its cluster from now on"
         );
+
         let voted = self.log.vote().map_or(0, |vote| vote.leader_id.term);
         let term = voted.max(last.committed_leader_id().term) + 1;
         let entry = |offset: u64, payload| Entry {
@@ -120,15 +128,17 @@ impl Survivor<'_> {
             entry(1, EntryPayload::Membership(membership)),
             entry(2, EntryPayload::Normal(proposal)),
         ];
+
         self.log.save_vote(&Vote::new(term, self.id)).await?;
         self.log.append_and_wait(entries).await
     }
 
+    /// Returns the name and the peer URLs of this member for its new membership.
     fn peer_node(&self, configured_urls: &[String]) -> PeerNode {
         let members = self.machine.view().members();
         let current = members.get(self.id);
-        // A removed member is no longer in the table, and without a URL no other member could join
-        // it.
+        // A removed member is no longer in the table of members, and without a URL no other member
+        // could join it. So it uses the URLs in its flags.
         let peer_urls = current.map(|member| member.peer_urls.as_slice());
         let peer_urls = peer_urls.filter(|urls| !urls.is_empty());
         PeerNode {
@@ -155,12 +165,14 @@ impl Survivor<'_> {
         self.log.entries(next..self.log.length())
     }
 
-    /// Executes the steps after the append, if the log ends with it.
+    /// Executes the steps after the append, if the log ends with the two forced entries: applies
+    /// them, and raises the revision if they ask for it.
     async fn complete(&mut self) -> io::Result<()> {
         let Some((last, request)) = self.pending_request().await? else {
             return Ok(());
         };
         self.apply_log().await?;
+
         let Some(bump) = request.revision_bump else {
             return Ok(());
         };
@@ -173,17 +185,21 @@ impl Survivor<'_> {
             );
             return Ok(());
         }
-        // From here on no member can build the state from the log, even if an earlier version
-        // continues after a crash.
+
+        // After the first purge no member can build the state from the log, even if an earlier
+        // version continues after a crash. The last entry stays until the revision is raised, so
+        // that a start after a crash finds it.
         let term = last.committed_leader_id().term;
         self.purge(log_id(term, last.index - 1)).await?;
         self.bump_revision(bump.amount)?;
         self.purge(last).await
     }
 
-    /// Returns the last entry if this member has forced it, and raft has not run since.
+    /// Returns the id and the request of the last entry, if this member has forced that entry and
+    /// raft has not run since.
     async fn pending_request(&mut self) -> io::Result<Option<(LogId, OnlyMember)>> {
-        // A leader's vote is granted before it appends, so a usual start reads no entry.
+        // The forced entries follow a vote that no quorum has granted. A leader's vote is granted
+        // before it appends, so a usual start reads no entry here.
         let is_forced = |last: &LogId| {
             let vote = Vote::new(last.committed_leader_id().term, self.id);
             self.log.vote() == Some(vote) && self.log.purged() < Some(last.index)
@@ -191,6 +207,7 @@ impl Survivor<'_> {
         let Some(last) = self.log.last().filter(is_forced) else {
             return Ok(None);
         };
+
         let mut entries = self.log.entries(last.index..last.index + 1);
         let payload = entries.try_next().await?.map(|entry| entry.payload);
         let Some(EntryPayload::Normal(proposal)) = payload else {
@@ -203,16 +220,18 @@ impl Survivor<'_> {
         }
     }
 
-    /// Commits and applies all entries, and flushes the state. So no former leader can replace
-    /// them, and no later start finds a removal of this member that they have undone.
+    /// Commits and applies all entries, and flushes the state. So no former leader can replace the
+    /// entries, and no later start finds a removal of this member that they have undone.
     async fn apply_log(&mut self) -> io::Result<()> {
         let last = self.log.last();
         self.log.save_committed(last).await?;
         self.log.wait_until_durable().await?;
+
         let mut entries = self.unapplied_entries();
         while let Some(entry) = entries.try_next().await? {
             block_in_place(|| apply_entry(self.machine, &entry))?;
         }
+
         self.machine.publish_events();
         block_in_place(|| self.machine.store().flush()).map_err(io::Error::other)?;
         Ok(())

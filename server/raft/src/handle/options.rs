@@ -1,4 +1,4 @@
-//! The settings of a member of the raft group.
+//! The settings and the dependencies that the node passes to `RaftHandle::start`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -17,6 +17,7 @@ use crate::types::PeerNode;
 /// The settings that come from flags. The configuration and the node embed this struct.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settings {
+    /// The interval between two heartbeats of a leader.
     pub heartbeat: Duration,
     /// Time without contact to the leader after which a follower campaigns.
     pub election: Duration,
@@ -49,20 +50,22 @@ pub struct Options {
     /// Whether an empty member joins an existing cluster, and waits for its log instead of
     /// bootstrapping.
     pub joins: bool,
-    /// Set if all other members are permanently lost (etcd: --force-new-cluster). The bump applies
-    /// if one of them votes.
+    /// Set if all other members are permanently lost (etcd: --force-new-cluster). The revision is
+    /// raised as given if one of these members is a voter.
     pub force_new: Option<RevisionBump>,
-    /// The peer URLs in the flags. With `force_new` they are used if the cluster has forgotten this
-    /// member.
+    /// The peer URLs of this member in its flags. With `force_new` they are used if the cluster has
+    /// forgotten this member.
     pub peer_urls: Vec<String>,
     /// The peer URLs that the flags give to other members, which may be long outdated.
     pub configured_urls: Vec<String>,
     pub log_directory: PathBuf,
     pub settings: Settings,
+    /// Opens a connection to a peer URL.
     pub connect: Connect,
     pub identity: Arc<dyn LocalMemberInfo>,
     pub lessor: Arc<dyn PrimaryLessor>,
+    /// Tells which commands are rejected while the disk is full.
     pub needs_space: NeedsSpace,
-    /// A slow command does not run on raft's thread.
+    /// Tells which commands may take long to apply. Such a command is not applied on raft's thread.
     pub is_slow_command: IsSlowCommand,
 }

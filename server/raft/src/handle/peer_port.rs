@@ -1,4 +1,5 @@
-//! The peer port: gRPC calls and connections of other members.
+//! The routes that raft serves on the peer port. Other members use gRPC for rare calls, and upgrade
+//! an HTTP request to a connection of frames for entries, heartbeats and proposals.
 
 use axum::extract::Request;
 use axum::routing::get;
@@ -46,13 +47,15 @@ impl RaftHandle {
     }
 
     async fn serve_connection(self, upgrade: PeerUpgrade) {
-        // The member with the longer timeout sends fewer pings.
+        // The member with the longer timeout sends fewer pings, so that timeout applies to both
+        // ends.
         let idle_timeout = self.peer_idle_timeout.max(upgrade.idle_timeout);
         let incoming_peer = IncomingPeer {
             peers: self.replica.peers.clone(),
             from: upgrade.from.member,
             purpose: upgrade.purpose,
         };
+        // The connection is closed when another process answers at the peer URLs of its member.
         let replaced = self.replica.admissions.wait_replaced(upgrade.from);
         let handler = self.request_handler.clone();
 

@@ -1,5 +1,5 @@
-//! What the repair of a member needs from raft: the condition of the others, and one entry that
-//! replaces a member.
+//! What an automatic repair needs from raft: a survey of the condition of all members, and one log
+//! entry that replaces a member by a new id. The crate `repair` is the only caller.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,21 +21,24 @@ use crate::replica::progress::PeerView;
 use crate::rpc::prober::PeerProber;
 use crate::types::Proposal;
 
+/// The access of a repair to this member's replica.
 pub struct Replacer {
     replica: Arc<Replica>,
     prober: Arc<PeerProber>,
 }
 
-/// The group as this member has just seen it. The sets include this member.
+/// The raft group as this member has just seen it. The sets can include this member.
 #[derive(Debug, Clone, Default)]
 pub struct Survey {
-    /// Set if a quorum has confirmed this member as the leader.
+    /// The term in which a quorum has confirmed this member as the leader; none if it does not
+    /// lead.
     pub leader_term: Option<u64>,
     pub voters: BTreeSet<u64>,
-    /// The members that respond with the history of this one, and keep up with the log as far as it
-    /// can tell.
+    /// The members that respond with the same history as this member, and keep up with the log as
+    /// far as this member can tell.
     pub current: BTreeSet<u64>,
-    /// The members that respond with that history, and whose files need no replacement.
+    /// The members that respond with the same history as this member, and whose files need no
+    /// replacement.
     pub intact: BTreeSet<u64>,
     /// Whether the vote of a removed member may still count.
     pub has_removed_voter: bool,
@@ -56,6 +59,7 @@ impl Replacer {
         self.replica.is_reachable(id) && self.prober.was_intact(id)
     }
 
+    /// Returns the history of this member, as it reports it to others.
     pub fn history(&self) -> HistoryReport {
         self.replica.history.recorder.report()
     }
@@ -65,57 +69,57 @@ impl Replacer {
         self.replica.history.has_failed()
     }
 
-    /// Records for later starts that no client has changed that other history, so that a repair may
-    /// drop it.
+    /// Records for later starts that no client has written to this member's other history, so that
+    /// a repair may drop its files.
     pub fn record_without_writes(&self) -> std::io::Result<()> {
         self.replica.history.record_without_writes()
     }
 
-    /// Calls all other members. A leader has applied all committed entries afterwards.
+    /// Calls all other members, and returns their condition. If this member leads, it has applied
+    /// all committed entries afterwards.
     pub async fn survey(&self) -> Survey {
         let replica = &*self.replica;
         let local = self.replica.shared.member_id;
         let leadership = replica.shared.leadership();
         let others = replica.other_members();
         let responses = join_all(others.iter().map(|id| replica.call_hello(*id))).await;
+
         let leads = leadership.leader == local
             && wait_all_applied(replica).await.is_ok()
             && replica.shared.leadership() == leadership;
+
         let mut survey = Survey {
             leader_term: leads.then_some(leadership.term),
             voters: replica.membership().voter_ids().collect(),
-            has_removed_voter: replica
-                .shared
-                .members()
-                .removed()
-                .any(|id| replica.may_vote(id)),
             ..Survey::default()
         };
-        let mut add = |id, is_current: bool, damage: u32| {
-            survey.current.extend(is_current.then_some(id));
-            survey
-                .intact
-                .extend((damage < Severity::Corrupt as u32).then_some(id));
-        };
-        add(
-            local,
-            !replica.disk_space.is_full(),
-            replica.shared.damage.severity() as u32,
-        );
+        let members = replica.shared.members();
+        survey.has_removed_voter = members.removed().any(|id| replica.may_vote(id));
+
+        if !replica.disk_space.is_full() {
+            survey.current.insert(local);
+        }
+        if replica.shared.damage.severity() < Severity::Corrupt {
+            survey.intact.insert(local);
+        }
+
         for (id, response) in others.into_iter().zip(responses) {
-            if let Some(hello) = response {
-                add(
-                    id,
-                    hello.has_room && (!leads || replica.has_caught_up(id)),
-                    hello.damage,
-                );
+            let Some(hello) = response else {
+                continue;
+            };
+            // Only the leader knows how much of the log a member has.
+            if hello.has_room && (!leads || replica.has_caught_up(id)) {
+                survey.current.insert(id);
+            }
+            if hello.damage < Severity::Corrupt as u32 {
+                survey.intact.insert(id);
             }
         }
         survey
     }
 
-    /// Gives the peer URLs of a member to a new id, if this member still leads in `term`. Returns
-    /// whether that is applied.
+    /// Replaces the member `old` by a member with its peer URLs and the id `new_id`, if this member
+    /// still leads in `term`. Returns whether this member has applied the replacement.
     pub async fn replace(&self, term: u64, old: &Member, new_id: u64) -> bool {
         let proposal = Proposal::without_client(replacement(old, new_id).map(command));
         let appended = append(&self.replica.raft, proposal, term);
@@ -123,11 +127,14 @@ impl Replacer {
         self.replica.shared.members().get(new_id).is_some()
     }
 
-    /// Stops this member, whose peer URLs `sender` lists under a newer id, so that no other request
-    /// reaches it. A member that an administrator has restored, or may have because it is the sole
-    /// voter, is judged by its history.
+    /// Stops this member, because `sender` lists its peer URLs under a newer id, so that no other
+    /// request reaches this member. `history` is that of the sender.
+    ///
+    /// An administrator may have restored this member on purpose. If that is known, or possible
+    /// because it is the sole voter, the comparison of the histories decides whether it stops.
     pub fn report_replaced(&self, sender: u64, mut history: HistoryReport) {
         if self.replica.is_sole_voter() || self.replica.is_restored_without(&history) {
+            // The comparison only stops a member that the sender lists.
             history.members.push(self.replica.shared.member_id);
             // The check itself stops the member.
             let _ = self.replica.check_report(sender, None, history);
@@ -137,9 +144,11 @@ impl Replacer {
     }
 }
 
-/// Returns commands that all released members know, and that add `new_id` only if `old` is still a
-/// member. If it is, the first two fail, because its URLs are taken. Otherwise they use up the new
-/// id, and the second addition fails.
+/// Returns the commands that replace `old` by `new_id`. All released versions know these commands.
+/// Together they add `new_id` only if `old` is still a member:
+///
+/// - If it is, the first two commands fail, because its URLs are taken.
+/// - Otherwise the first two commands use up the new id, so the second addition fails.
 fn replacement(old: &Member, new_id: u64) -> [Request; 6] {
     let add = || {
         Request::MemberAdd(MemberAdd {
@@ -157,6 +166,7 @@ fn replacement(old: &Member, new_id: u64) -> [Request; 6] {
             alarm: alarm.into(),
         })
     };
+
     [
         add(),
         remove(new_id),

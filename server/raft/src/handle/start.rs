@@ -26,7 +26,7 @@ use crate::error::{DataState, Failure, StartError};
 use crate::feature_level::LevelTracker;
 use crate::handle::bootstrap;
 use crate::handle::force_new::Survivor;
-use crate::history::marker;
+use crate::history::marker::{self, StartMode};
 use crate::leadership;
 use crate::log::continuity;
 use crate::log::store::LogStore;
@@ -39,7 +39,7 @@ use crate::replica::disk_space::DiskSpace;
 use crate::replica::history_check::HistoryCheck;
 use crate::replica::own_process::OwnProcess;
 use crate::replica::twin_search::TwinSearch;
-use crate::replica::{OpenRaft, Replica, leadership_task};
+use crate::replica::{OpenRaft, Replica, ReplicaParts, leadership_task};
 use crate::replication::watch_replication;
 use crate::rpc::grpc_service::PeerService;
 use crate::rpc::network::NetworkFactory;
@@ -78,11 +78,16 @@ impl RaftHandle {
         directory: Arc<StateDirectory>,
         runtime: Handle,
     ) -> Result<Self, StartError> {
-        let (replica, flusher, snapshot_cache) =
-            open_replica(&options, machine, &store, &directory, &runtime).await?;
+        let OpenedReplica {
+            replica,
+            flusher,
+            snapshot_cache,
+        } = open_replica(&options, machine, &store, &directory, &runtime).await?;
+
         let queue = spawn_proposer(&runtime, &replica, options.settings.max_queued_bytes);
         let prober = start_prober(&runtime, &replica, &options, &directory);
         spawn_background_tasks(&runtime, &replica);
+
         let files = FileCheck::start(&replica, &store, directory.path(), &options.log_directory);
         let shares_disk = is_same_file_system(directory.path(), &options.log_directory);
         let receiver = Arc::new(SnapshotReceiver::new(directory, store.clone()));
@@ -97,6 +102,7 @@ impl RaftHandle {
             shares_disk,
         };
         runtime.spawn(retention.run());
+
         let service = Arc::new(PeerService {
             replica: replica.clone(),
             identity: options.identity.clone(),
@@ -106,6 +112,7 @@ impl RaftHandle {
         });
         let request_handler = Arc::new(PeerRequestHandler::new(&replica, &options.lessor));
         replica.peers.set_request_handler(&request_handler);
+
         let this = Self {
             replica,
             queue,
@@ -117,6 +124,7 @@ impl RaftHandle {
             peer_idle_timeout: idle_timeout(&options),
             prober,
         };
+
         bootstrap::initialize_empty_member(&this.replica, &this.runtime, &options).await?;
         let search = TwinSearch::new(
             this.replica.clone(),
@@ -129,19 +137,26 @@ impl RaftHandle {
     }
 }
 
-/// Opens the log and starts openraft. Also returns the parts that the retention of the log shares
-/// with it.
+/// A running replica, and the parts that openraft shares with the task that purges the log.
+struct OpenedReplica {
+    replica: Arc<Replica>,
+    flusher: Arc<StateFlusher>,
+    snapshot_cache: Arc<SnapshotCache>,
+}
+
+/// Opens the log and starts openraft.
 async fn open_replica(
     options: &Options,
     mut machine: StateMachine,
     store: &Store,
     directory: &Arc<StateDirectory>,
     runtime: &Handle,
-) -> Result<(Arc<Replica>, Arc<StateFlusher>, Arc<SnapshotCache>), StartError> {
+) -> Result<OpenedReplica, StartError> {
     let disk_space = DiskSpace::new(options.needs_space);
     let log = open_log(options, &mut machine, &disk_space).await?;
     check_markers(options, directory, &log)?;
     disk_space.follow_store_health(store);
+
     let flusher = Arc::new(StateFlusher::new(store.clone(), &log).map_err(other)?);
     let snapshot_cache = Arc::new(SnapshotCache::default());
     let applied = machine.applied().map_or(0, |position| position.index + 1);
@@ -157,6 +172,7 @@ async fn open_replica(
             data: DataState::of_storage_error(error.is_corruption()),
         })
     })?;
+
     let adapter = StateMachineAdapter {
         machine,
         view,
@@ -178,40 +194,49 @@ async fn open_replica(
         snapshot_cache.clone(),
         times,
     );
+
     let has_published = options.identity.has_published(shared.member_id);
     let history = HistoryCheck::new(history, &log, has_published, directory.path(), times);
     let raft = start_raft(options, times, network, &log, adapter).await?;
-    let raft = (raft, log);
-    let states = (shared.clone(), visible);
-    let replica = Replica::new(
+
+    let replica = Arc::new(Replica::new(ReplicaParts {
         raft,
+        log,
         history,
         process,
         peers,
-        states,
-        disk_space.clone(),
-        times,
-    );
-    let replica = Arc::new(replica);
+        shared: shared.clone(),
+        visible,
+        disk_space: disk_space.clone(),
+        timeouts: times,
+    }));
     runtime.spawn(disk_space.monitor_disk(directory.path().to_owned(), shared));
-    Ok((replica, flusher, snapshot_cache))
+    Ok(OpenedReplica {
+        replica,
+        flusher,
+        snapshot_cache,
+    })
 }
 
-/// Returns an error if an earlier run has recorded that the member must not start again.
+/// Returns an error if an earlier run has recorded in a marker file that the member must not start
+/// again. `--force-new-cluster` deletes these files.
 fn check_markers(
     options: &Options,
     directory: &StateDirectory,
     log: &LogStore,
 ) -> Result<(), StartError> {
-    let is_forced = options.force_new.is_some();
-    if is_forced {
+    let mode = match options.force_new {
+        Some(_) => StartMode::ForceNewCluster,
+        None => StartMode::Normal,
+    };
+    if mode == StartMode::ForceNewCluster {
         copy_marker::remove(directory.path()).map_err(other)?;
     }
     if let Some(failure) = copy_marker::read(directory.path()).map_err(other)? {
         return Err(StartError::Storage(failure));
     }
 
-    match marker::check(directory.path(), log.length(), is_forced).map_err(other)? {
+    match marker::check(directory.path(), log.length(), mode).map_err(other)? {
         Some(failure) => Err(StartError::Storage(failure)),
         None => Ok(()),
     }
@@ -221,8 +246,8 @@ fn other(error: impl std::fmt::Display) -> StartError {
     StartError::Other(error.to_string())
 }
 
-/// Returns how long a connection may receive nothing. The response to a ping must fit in, at any
-/// usable distance.
+/// Returns how long a connection may receive nothing. The response to a ping must arrive within
+/// this time, at any distance that the election timeout allows.
 fn idle_timeout(options: &Options) -> Duration {
     let settings = &options.settings;
     settings.peer_idle_timeout.max(settings.election * 2)
@@ -265,6 +290,8 @@ async fn open_log(
     let directory = &options.log_directory;
     let mut log = LogStore::open_checked(log_options(options, disk_space), |log| {
         continuity::check_start(log, directory, machine.applied())?;
+        // Without syncs a crash can take the end of the log, and a forced cluster continues with
+        // whatever is left.
         let accepts_loss = options.force_new.is_some() || !options.settings.fsync;
         let is_alone = continuity::sole_voter(machine.raft_membership()) == Some(options.member_id);
         if !accepts_loss && continuity::has_lost_end(log, machine.applied(), is_alone) {
@@ -272,14 +299,17 @@ async fn open_log(
         }
         Ok(())
     })?;
+
     let summary = log.wal().log_summary();
     let read = |index| {
+        // The log may have purged the entry, or may end before it.
         summary.term_at(index)?;
         Some(log.wal().read(index..index + 1).ok()?.pop()?.into())
     };
     if continuity::has_other_history(&summary, machine, read) {
         return Err(StartError::OtherHistory(directory.clone()));
     }
+
     let mut survivor = Survivor {
         id: options.member_id,
         log: &mut log,
@@ -314,13 +344,13 @@ async fn start_raft(
 /// Starts the task that proposes commands, and returns its queue.
 fn spawn_proposer(runtime: &Handle, replica: &Arc<Replica>, max_queued_bytes: usize) -> Arc<Queue> {
     let queue = Arc::new(Queue::new(max_queued_bytes));
-    // The high bits are random per run, so sequence numbers of earlier runs do not occur again.
+    // The first sequence number is random, so that the numbers of earlier runs do not occur again.
     let first_sequence = rand::random::<u64>() >> 1;
     runtime.spawn(Proposer::new(queue.clone(), replica.clone(), first_sequence).run());
     queue
 }
 
-/// Starts to check whether the other members can be reached.
+/// Starts the task that checks whether the other members can be reached.
 fn start_prober(
     runtime: &Handle,
     replica: &Arc<Replica>,
@@ -353,7 +383,8 @@ fn log_options(options: &Options, disk_space: &Arc<DiskSpace>) -> wal::Options {
     }
 }
 
-/// openraft's timers are off: `leadership` replaces them. So its intervals are only timeouts.
+/// Returns the configuration of openraft. Its timers are off, because the module `leadership`
+/// replaces them. So its intervals only serve as timeouts.
 fn config(cluster_id: u64, times: Timeouts) -> Result<Config, openraft::ConfigError> {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     Config {
@@ -370,11 +401,13 @@ fn config(cluster_id: u64, times: Timeouts) -> Result<Config, openraft::ConfigEr
         state_machine_channel_size: Some(1 << 20),
         install_snapshot_timeout: 60_000,
         max_payload_entries: 4096,
+        // The task that purges the log decides when a snapshot is built and how much of the log
+        // stays.
         replication_lag_threshold: u64::MAX,
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        // A leader must survive a follower that has lost entries, also if `rpc/network.rs` cannot
-        // tell.
+        // A leader must survive a follower that has lost entries, even in the cases in which
+        // `rpc/network.rs` cannot detect the loss and hide it from openraft.
         allow_log_reversion: Some(true),
         enable_leader_restore: Some(false),
         ..Config::default()

@@ -1,5 +1,9 @@
-//! Chains the checksums of the applied entries. A new chain begins with each term, so members that
-//! have begun to record at different entries have comparable chains after the next election.
+//! Builds the history of a member by chaining the checksums of the entries that it applies.
+//!
+//! A history is a list of runs. A run covers consecutive entries of one term, and has one checksum
+//! for all of them. Each term begins a new run, so members that have begun to record at different
+//! entries have comparable runs after the next election. The current run also has checkpoints,
+//! which are its checksums at earlier indexes, for the comparison with a member that lags.
 
 use metastore_proto::peerpb::{Checkpoint, History, HistoryRun};
 use metastore_state_machine::LogPosition;
@@ -7,20 +11,21 @@ use prost::Message;
 
 /// Maximum number of runs. The first one is always kept, because it tells how the history began.
 pub(super) const MAX_RUNS: usize = 100;
-/// Maximum number of switched members. The oldest is dropped, and is added again with its next
-/// proposal.
+/// Maximum number of members that are recorded as switched from etcd to MetaStore. The oldest is
+/// dropped, and is added again with its next proposal.
 pub(super) const MAX_SWITCHED_MEMBERS: usize = 32;
-/// Number of entries between the newest checkpoints. The distance grows with the age.
+/// Number of entries between the newest checkpoints. Older checkpoints are further apart.
 const CHECKPOINT_INTERVAL: u64 = 16;
 
-/// What the chain includes of an entry.
+/// The facts about an entry that go into the checksum of its run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Link {
     pub(crate) position: LogPosition,
     /// The revision of the store before the entry.
     pub(crate) revision: i64,
-    /// The checksum of the encoded batch, if a running member has proposed it. The batch contains a
-    /// random sequence number. Each member encodes the other entries itself.
+    /// The checksum of the encoded batch, if a running member has proposed it. Such a batch
+    /// contains a random sequence number, so no other history has the same checksum. The other
+    /// entries have none here, because each member encodes them itself.
     pub(crate) proposal: Option<u32>,
 }
 
@@ -35,14 +40,17 @@ pub(crate) fn imported(applied: LogPosition) -> History {
     history
 }
 
-/// Returns the history of a state from its two rows. An earlier version may have applied entries
-/// without updating them.
+/// Returns the history of a state from its two rows in the engine: one with the earlier runs, and
+/// one with the current run. `applied` is the last entry of the state.
 pub(crate) fn decode(rows: [Option<Vec<u8>>; 2], applied: Option<LogPosition>) -> History {
     let [earlier, current] = rows;
     let earlier = earlier.and_then(|row| History::decode(&row[..]).ok());
     let mut history = earlier.unwrap_or_default();
     let current = current.and_then(|row| HistoryRun::decode(&row[..]).ok());
     history.runs.extend(current);
+
+    // An earlier version may have applied entries without updating the rows. Then an empty run
+    // records at least the term of the last entry.
     let end = applied.map_or(0, |applied| applied.index + 1);
     history.runs.retain(|run| run.end <= end);
     if let Some(applied) = applied
@@ -53,7 +61,7 @@ pub(crate) fn decode(rows: [Option<Vec<u8>>; 2], applied: Option<LogPosition>) -
     history
 }
 
-/// Encodes the row with everything but the current run.
+/// Encodes the first of the two rows, which has everything but the current run and its checkpoints.
 pub(crate) fn encode_earlier_runs(history: &History) -> Vec<u8> {
     let earlier = history.runs.split_last().map(|(_, earlier)| earlier);
     let row = History {
@@ -73,7 +81,8 @@ pub(crate) fn lacks_switch(history: &History, member_id: u64) -> bool {
         && !history.switched_members.contains(&member_id)
 }
 
-/// Records that a member has proposed an entry. Returns whether that has changed the history.
+/// Records that a member has proposed an entry, which proves that it runs MetaStore. Returns
+/// whether that has changed the history.
 pub(crate) fn add_proposer(history: &mut History, member_id: u64) -> bool {
     if !lacks_switch(history, member_id) {
         return false;
@@ -88,10 +97,11 @@ pub(crate) fn add_proposer(history: &mut History, member_id: u64) -> bool {
 /// Adds the next entry, and returns its run.
 pub(crate) fn extend(history: &mut History, link: Link) -> HistoryRun {
     let LogPosition { term, index } = link.position;
-    let continues = |run: &HistoryRun| (run.term, run.end) == (term, index);
+    let continues = |run: &HistoryRun| run.term == term && run.end == index;
     if !history.runs.last().is_some_and(continues) {
         begin_run(history, term, index);
     }
+
     let run = history.runs.last_mut().expect("a run has begun");
     run.end += 1;
     let checksum = link.proposal;
@@ -104,9 +114,10 @@ pub(crate) fn extend(history: &mut History, link: Link) -> HistoryRun {
         });
         run.first_proposal = run.first_proposal.or(run.last_proposal);
     }
+
     if run.end.is_multiple_of(CHECKPOINT_INTERVAL) {
-        // A multiple of 2^n stays for 4 * 2^n entries, so a member that lags has some of the same
-        // checkpoints.
+        // A checkpoint at a multiple of 2^n stays for 4 * 2^n entries, so a member that lags has
+        // some of the same checkpoints.
         let is_recent = |old: &Checkpoint| {
             let age = run.end.saturating_sub(old.end);
             age.unbounded_shr(old.end.trailing_zeros()) < 4
@@ -117,6 +128,7 @@ pub(crate) fn extend(history: &mut History, link: Link) -> HistoryRun {
     *run
 }
 
+/// Returns the checkpoint after the last entry of a run.
 pub(super) fn end_of(run: &HistoryRun) -> Checkpoint {
     Checkpoint {
         end: run.end,

@@ -1,5 +1,7 @@
-//! The file that keeps a member from starting after another one has shown that it has lost data.
-//! Without it, the member would run again whenever that one is down.
+//! The marker file that keeps a member from starting after another member has shown that it has
+//! lost data. Without the file, the member would run again whenever that other member is down.
+//!
+//! The first line of the file has the index of a lost entry, or is empty. The rest is the reason.
 
 use std::path::Path;
 use std::{fs, io};
@@ -9,70 +11,115 @@ use metastore_engine::replace_file;
 use crate::error::{DataState, Failure};
 
 const FILE: &str = "OUTDATED";
-/// The lost index of a founder that has started again with an empty directory, and has accepted no
-/// write.
-pub(crate) const EVERYTHING: u64 = u64::MAX;
 
-/// Saves the reason. `lost_index` is an acknowledged entry that the log lacks; none if the member
-/// has entries of its own.
-pub(crate) fn save(directory: &Path, lost_index: Option<u64>, reason: &str) -> io::Result<()> {
-    let index = lost_index.map_or_else(String::new, |index| index.to_string());
+/// What the file records about the member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Marker {
+    /// The log lacks the entry at `index`, which the member has acknowledged.
+    Lost { index: u64 },
+    /// The member has committed entries that its cluster lacks.
+    Diverged,
+}
+
+impl Marker {
+    /// The marker of a founder that has started again with an empty directory, and has accepted no
+    /// write.
+    pub(crate) const LOST_EVERYTHING: Self = Self::Lost { index: u64::MAX };
+
+    /// Returns what the marker proves about the member's data.
+    pub(crate) fn data_state(self) -> DataState {
+        match self {
+            Self::Lost { .. } => DataState::Outdated,
+            Self::Diverged => DataState::MayBeOnlyCopy,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StartMode {
+    Normal,
+    /// An administrator has decided to continue with this member's data, whatever it lacks.
+    ForceNewCluster,
+}
+
+struct Content {
+    marker: Marker,
+    reason: String,
+}
+
+/// Writes the file into a state directory. It is durable on return.
+pub(crate) fn save(directory: &Path, marker: Marker, reason: &str) -> io::Result<()> {
+    let index = match marker {
+        Marker::Lost { index } => index.to_string(),
+        Marker::Diverged => String::new(),
+    };
     let file = directory.join(FILE);
     let content = format!("{index}\n{reason}\n");
     replace_file(&file, &file.with_extension("new"), content.as_bytes())
 }
 
-/// Returns why the member must not start. Deletes the file if the lost entries are back, or if
-/// `is_forced`.
+/// Returns why the member must not start, if the file exists. Deletes the file instead if the lost
+/// entries are back, or if a new cluster is forced.
 pub(crate) fn check(
     directory: &Path,
     log_length: u64,
-    is_forced: bool,
+    mode: StartMode,
 ) -> io::Result<Option<Failure>> {
     let file = directory.join(FILE);
-    let Some((lost_index, reason)) = read(&file)? else {
+    let Some(Content { marker, reason }) = read_content(&file)? else {
         return Ok(None);
     };
-    if is_forced || lost_index.is_some_and(|index| index < log_length) {
+
+    let has_entries_again = match marker {
+        Marker::Lost { index } => index < log_length,
+        Marker::Diverged => false,
+    };
+    if mode == StartMode::ForceNewCluster || has_entries_again {
         fs::remove_file(file)?;
         fs::File::open(directory)?.sync_all()?;
         return Ok(None);
     }
+
     Ok(Some(Failure {
         reason: format!(
             "{} records that this member must be replaced: {}",
             file.display(),
             reason.trim_end()
         ),
-        data: data_state(lost_index),
+        data: marker.data_state(),
     }))
-}
-
-/// Returns what a finding with this `lost_index` proves about the member's data.
-pub(crate) fn data_state(lost_index: Option<u64>) -> DataState {
-    match lost_index {
-        Some(_) => DataState::Outdated,
-        None => DataState::MayBeOnlyCopy,
-    }
 }
 
 /// Returns whether a state directory records that a log of this length lacks acknowledged entries.
 pub fn has_lost_entries(directory: &Path, log_length: u64) -> bool {
-    read_lost_index(directory).flatten() >= Some(log_length)
+    match read(directory) {
+        Some(Marker::Lost { index }) => index >= log_length,
+        Some(Marker::Diverged) | None => false,
+    }
 }
 
-/// Returns the `lost_index` of [`save`], if the file can be read.
-pub(crate) fn read_lost_index(directory: &Path) -> Option<Option<u64>> {
-    Some(read(&directory.join(FILE)).ok()??.0)
+/// Returns the marker of a state directory; none if the file does not exist or cannot be read.
+pub(crate) fn read(directory: &Path) -> Option<Marker> {
+    match read_content(&directory.join(FILE)) {
+        Ok(Some(content)) => Some(content.marker),
+        Ok(None) | Err(_) => None,
+    }
 }
 
-fn read(file: &Path) -> io::Result<Option<(Option<u64>, String)>> {
+/// Reads the file; returns none if it does not exist.
+fn read_content(file: &Path) -> io::Result<Option<Content>> {
     let content = match metastore_files::read(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         content => String::from_utf8_lossy(&content?).into_owned(),
     };
+
     let (index, reason) = content.split_once('\n').unwrap_or_default();
-    Ok(Some((index.parse().ok(), reason.to_owned())))
+    let marker = match index.parse() {
+        Ok(index) => Marker::Lost { index },
+        Err(_) => Marker::Diverged,
+    };
+    let reason = reason.to_owned();
+    Ok(Some(Content { marker, reason }))
 }
 
 #[cfg(test)]
@@ -82,17 +129,20 @@ mod tests {
     #[test]
     fn a_finding_stays_until_the_entries_are_back_or_a_cluster_is_forced() {
         let directory = tempfile::tempdir().unwrap();
-        let find = |length, is_forced| {
-            let failure = check(directory.path(), length, is_forced).unwrap();
+        let find = |length, mode| {
+            let failure = check(directory.path(), length, mode).unwrap();
             failure.map(|failure| failure.data)
         };
-        save(directory.path(), Some(7), "rolled back").unwrap();
+        save(directory.path(), Marker::Lost { index: 7 }, "rolled back").unwrap();
         assert!(has_lost_entries(directory.path(), 7) && !has_lost_entries(directory.path(), 8));
-        assert_eq!(find(7, false), Some(DataState::Outdated));
-        assert_eq!(find(8, false), None);
-        save(directory.path(), None, "founded again").unwrap();
-        assert_eq!(find(u64::MAX, false), Some(DataState::MayBeOnlyCopy));
-        assert_eq!(find(0, true), None);
-        assert_eq!(find(0, false), None);
+        assert_eq!(find(7, StartMode::Normal), Some(DataState::Outdated));
+        assert_eq!(find(8, StartMode::Normal), None);
+        save(directory.path(), Marker::Diverged, "founded again").unwrap();
+        assert_eq!(
+            find(u64::MAX, StartMode::Normal),
+            Some(DataState::MayBeOnlyCopy)
+        );
+        assert_eq!(find(0, StartMode::ForceNewCluster), None);
+        assert_eq!(find(0, StartMode::Normal), None);
     }
 }

@@ -92,7 +92,7 @@ fn founder(log: &str) -> Local {
 fn verdicts(local: &Local, vote: Option<Vote>, report: &HistoryReport) -> [Verdict; 2] {
     let (mut reports, start) = (PeerReports::new(CONFIRMATION_TIME), Instant::now());
     [start, start + CONFIRMATION_TIME]
-        .map(|now| reports.judge(now, local, (2, vote), report.clone()))
+        .map(|now| reports.judge(now, local, 2, vote, report.clone()))
 }
 
 #[test]
@@ -358,7 +358,7 @@ fn a_difference_is_remembered_until_a_state_is_replaced() {
         (applied("|axc"), false),
         (repaired, true),
     ] {
-        reports.judge(Instant::now(), &member("|ab"), (2, Some(vote)), report);
+        reports.judge(Instant::now(), &member("|ab"), 2, Some(vote), report);
         assert_eq!(reports.has_accepted(vote), is_accepted);
     }
     reports.compare_again(&applied("|abd"));
@@ -461,14 +461,14 @@ fn an_upgraded_member_does_not_depose_a_quorum_that_has_begun_again() {
     );
     let mut reports = PeerReports::new(CONFIRMATION_TIME);
     let [_, without_quorum] = [leading("|a"), applied("|a")]
-        .map(|report| reports.judge(Instant::now(), &local, (2, vote), report));
+        .map(|report| reports.judge(Instant::now(), &local, 2, vote, report));
     assert_eq!(without_quorum, Verdict::Accept);
 }
 
 #[test]
 fn a_candidate_needs_what_any_member_of_this_history_has_applied() {
     let (mut reports, local) = (PeerReports::new(CONFIRMATION_TIME), member("|a"));
-    reports.judge(Instant::now(), &local, (2, None), applied("|abc"));
+    reports.judge(Instant::now(), &local, 2, None, applied("|abc"));
     assert_eq!(reports.find_witness(&local, &applied("|ab")), Some(2));
     let complete = HistoryReport {
         unapplied_terms: vec![LogId { term: 1, index: 3 }],

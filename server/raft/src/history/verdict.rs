@@ -1,9 +1,11 @@
-//! Decides from the reports of other members whether this one works with them, and whether it must
-//! stop.
+//! Decides from the history report of another member whether this member works with it, and whether
+//! this member must stop. Reports arrive with Hello messages, with vote requests, and with the
+//! first requests of a leader. This module does no I/O.
 //!
-//! Guarantees: of two quorums, at most one stops, and only for a leader that knows all its started
-//! members and more. A candidate gets no vote if it lacks an entry that another member is known to
-//! have applied; unless a member has lost data, such a candidate cannot win anyway.
+//! Guarantees: if two quorums have different histories, at most one of them stops, and only for a
+//! leader that knows all its started members and more. A candidate gets no vote if it lacks an
+//! entry that another member is known to have applied. Unless a member has lost data, such a
+//! candidate cannot win anyway.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,33 +18,36 @@ use crate::types::Vote;
 /// Above this number, the reports of senders that are not members are dropped.
 const MAX_REPORTS: usize = 64;
 
-/// This member, at the arrival of a report.
+/// The state of this member at the arrival of a report.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Local {
     pub(crate) id: u64,
     pub(crate) report: HistoryReport,
     pub(crate) vote: Option<Vote>,
+    /// The last entry that the member knows to be committed.
     pub(crate) committed: Option<LogId>,
-    /// Whether the member has nothing from any leader.
+    /// Whether the member has received nothing from any leader.
     pub(crate) is_blank: bool,
     pub(crate) has_leader: bool,
     pub(crate) voters: Vec<u64>,
+    /// The members that were removed from the cluster.
     pub(crate) removed: Vec<u64>,
     /// Whether the member has applied the whole log that it had at its start.
     pub(crate) has_replayed: bool,
 }
 
+/// What this member does about the sender of a report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Accept,
     /// This member neither follows the sender nor votes for it.
     Reject(Difference),
-    /// This member stops: it has no data, but has run before.
+    /// This member stops: it has no data, but the sender knows that it has run before.
     Emptied,
-    /// This member stops: it is the only voter in its own data, which is not the newest of its
-    /// cluster.
+    /// This member stops: according to its own data it is the only voter, but that data is not the
+    /// newest of its cluster.
     Outdated(Difference),
-    /// This member stops: the sender leads a quorum with another history.
+    /// This member stops: it has no leader, and the sender leads a quorum with another history.
     Diverged(Difference),
     /// This member stops although it has a leader: the sender leads what its cluster has become.
     Superseded(Difference),
@@ -52,15 +57,16 @@ pub(crate) enum Verdict {
 #[derive(Debug)]
 pub(crate) struct PeerReports {
     peers: BTreeMap<u64, Peer>,
-    /// How long a leader with another history must keep its quorum. One that has lost it does not
-    /// know at once.
+    /// How long a leader with another history must keep its quorum before this member stops for it.
+    /// A leader that has lost its quorum does not notice that at once.
     confirmation_time: Duration,
 }
 
 #[derive(Debug, Default)]
 struct Peer {
     report: HistoryReport,
-    /// The `state_id` of this member when the report arrived.
+    /// The `state_id` of this member when the report arrived. That id changes when a member
+    /// restarts or receives a snapshot.
     local_state_id: u64,
     /// The last vote with which the sender was checked as a leader.
     vote: Option<Vote>,
@@ -77,28 +83,33 @@ impl PeerReports {
         }
     }
 
-    /// Judges the report of member `id`. `vote` is set if it has come with a request of a leader.
+    /// Judges and stores the report of member `id`. `vote` is the sender's vote, if the report has
+    /// come with a request that it has sent as a leader.
     pub(crate) fn judge(
         &mut self,
         now: Instant,
         local: &Local,
-        (id, vote): (u64, Option<Vote>),
+        id: u64,
+        vote: Option<Vote>,
         report: HistoryReport,
     ) -> Verdict {
         if local.is_blank && report.started_members.contains(&local.id) {
             return Verdict::Emptied;
         }
+
         if self.peers.len() >= MAX_REPORTS {
             self.peers.retain(|id, _| local.report.members.contains(id));
         }
         let peer = self.peers.entry(id).or_default();
-        if (peer.local_state_id, peer.report.state_id) != (local.report.state_id, report.state_id) {
+        if peer.local_state_id != local.report.state_id || peer.report.state_id != report.state_id {
             *peer = Peer::default();
         }
-        // The checkpoint that has proved a difference expires, but the difference stays as long as
-        // both states do.
+
+        // The checkpoint that has proved a difference expires. So a known difference is remembered
+        // as long as neither member's state is replaced.
         let known = peer.difference.filter(|known| match known {
-            // A former leader of this history soon notices that it has no quorum.
+            // The sender may be a former leader of this history, which soon notices that it has no
+            // quorum. So this difference lasts only while the sender claims to lead.
             Difference::Term(_) => report.is_leader && vote.is_none(),
             _ => report.applied.is_some(),
         });
@@ -106,19 +117,26 @@ impl PeerReports {
             .or(known)
             .or_else(|| check_leader(local, vote?, &report))
             .or_else(|| check_sole_voter(local, id, &report));
+
         let must_yield = if local.has_leader {
             is_superseded(local, id, &report)
         } else {
             !can_regain_quorum(local, &report)
         };
-        let leads = found.is_some() && leads_this_cluster(local, &report) && must_yield;
+        let is_rival_leader = found.is_some() && leads_this_cluster(local, &report) && must_yield;
+        let leads_since = if is_rival_leader {
+            Some(peer.leads_since.unwrap_or(now))
+        } else {
+            None
+        };
         *peer = Peer {
             report,
             local_state_id: local.report.state_id,
             vote: vote.or(peer.vote),
             difference: found,
-            leads_since: leads.then(|| peer.leads_since.unwrap_or(now)),
+            leads_since,
         };
+
         let is_confirmed = |since| now - since >= self.confirmation_time;
         let has_lasted = peer.leads_since.is_some_and(is_confirmed);
         match found {
@@ -133,7 +151,9 @@ impl PeerReports {
     /// Compares the last reports with the entries that this member has applied since.
     pub(crate) fn compare_again(&mut self, own: &HistoryReport) {
         for peer in self.peers.values_mut() {
-            peer.difference = (peer.difference).or_else(|| difference::find(own, &peer.report));
+            if peer.difference.is_none() {
+                peer.difference = difference::find(own, &peer.report);
+            }
         }
     }
 
@@ -148,49 +168,73 @@ impl PeerReports {
         peer.is_some_and(|peer| peer.difference.is_some())
     }
 
-    /// Returns a member of this history that has applied an entry which the candidate lacks.
+    /// Returns a witness against a candidate: a member with this history, possibly this member
+    /// itself, that has committed an entry which the candidate lacks.
     pub(crate) fn find_witness(&self, local: &Local, candidate: &HistoryReport) -> Option<u64> {
-        let others = self.peers.iter().filter(|(id, peer)| {
-            // A founder that was rolled back commits entries by itself.
+        for (id, peer) in &self.peers {
+            // A founder that was rolled back commits entries by itself, which prove nothing.
             let is_fork =
                 peer.report.voters == 1 && difference::find(candidate, &peer.report).is_some();
-            local.report.members.contains(id)
+            let has_same_history = local.report.members.contains(id)
                 && !is_fork
                 && peer.difference.is_none()
-                && difference::find(&local.report, &peer.report).is_none()
-        });
-        let others = others.map(|(id, peer)| (*id, last_applied(&peer.report)));
-        let mut all = others.chain([(local.id, local.committed)]);
-        all.find_map(|(id, entry)| lacks(candidate, entry?).then_some(id))
+                && difference::find(&local.report, &peer.report).is_none();
+            let is_missing = |entry| lacks(candidate, entry);
+            if has_same_history && last_applied(&peer.report).is_some_and(is_missing) {
+                return Some(*id);
+            }
+        }
+
+        if lacks(candidate, local.committed?) {
+            return Some(local.id);
+        }
+        None
     }
 }
 
-/// Checks raft's own guarantees, which openraft takes for granted: a term has one leader, and that
-/// has all entries that were committed before. A new leader has not applied anything yet that could
-/// show a difference.
+/// Checks a leader against raft's own guarantees, which openraft takes for granted: a term has one
+/// leader, and that leader has all entries that were committed before. This check is needed because
+/// a new leader has not applied anything yet that could show a difference.
 fn check_leader(local: &Local, vote: Vote, report: &HistoryReport) -> Option<Difference> {
     let term = vote.leader_id.term;
     if report.is_leader && local.committed.is_some_and(|entry| entry.term > term) {
         return Some(Difference::Term(term));
     }
-    let own = local.vote.filter(|own| own.leader_id.term <= term)?;
+
+    // A member that has voted in a later term does not follow this leader anyway.
+    let own = local.vote?;
+    if own.leader_id.term > term {
+        return None;
+    }
     if own.committed && own.leader_id.term == term && own != vote {
         return Some(Difference::Leaders(term));
     }
-    let committed = local.committed.filter(|entry| entry.term < term)?;
-    lacks(report, committed).then_some(Difference::Entries(committed.index + 1))
+
+    let committed = local.committed?;
+    if committed.term < term && lacks(report, committed) {
+        return Some(Difference::Entries(committed.index + 1));
+    }
+    None
 }
 
-/// Checks that the sender has nothing that the only voter lacks.
+/// If this member is the only voter, checks that the sender has nothing that this member lacks.
 fn check_sole_voter(local: &Local, id: u64, report: &HistoryReport) -> Option<Difference> {
     if is_stranger(local, id, report) {
         return Some(Difference::Members);
     }
-    let last = last_applied(report).filter(|_| local.voters == [local.id])?;
-    lacks(&local.report, last).then_some(Difference::Entries(last.index + 1))
+    if local.voters != [local.id] {
+        return None;
+    }
+
+    let last = last_applied(report)?;
+    if lacks(&local.report, last) {
+        return Some(Difference::Entries(last.index + 1));
+    }
+    None
 }
 
-/// Returns whether the sender has data of this cluster, although its only voter has never added it.
+/// Returns whether the sender has data of this cluster, although this member is the only voter and
+/// has never added the sender.
 fn is_stranger(local: &Local, id: u64, report: &HistoryReport) -> bool {
     let is_known = local.report.members.contains(&id) || local.removed.contains(&id);
     local.voters == [local.id] && local.has_replayed && !is_known && report.origin.is_some()
@@ -220,8 +264,8 @@ fn is_separated(local: &Local, id: u64, report: &HistoryReport) -> bool {
 }
 
 /// Returns whether this member's quorum has only gone back to an earlier stage of the sender's
-/// cluster: all its started members have run there, and further ones. The sender can never find the
-/// same about this member.
+/// cluster: all members that have started here have also run there, and further members have run
+/// there, too. The sender can never find the same about this member.
 fn is_superseded(local: &Local, id: u64, report: &HistoryReport) -> bool {
     let own = &local.report.started_members;
     let others = &report.started_members;
@@ -231,13 +275,14 @@ fn is_superseded(local: &Local, id: u64, report: &HistoryReport) -> bool {
         return false;
     }
 
-    // A second restore of one file has the same origin. Unlike a copy, it shares no proposal.
+    // A second restore of the same file has the same origin as the first. Unlike an older copy, it
+    // shares no proposal with the sender.
     let is_restored = local.report.origin.is_some_and(|origin| origin != 0);
     !is_restored || has_common_proposal(&local.report, report)
 }
 
-/// Returns whether this member and the voters that the sender does not list are a
-/// quorum. Those may only be starting late, and then need this member to stop the sender.
+/// Returns whether this member and the voters that the sender does not list are a quorum. Those
+/// voters may only be starting late, and then they need this member to make the sender stop.
 fn can_regain_quorum(local: &Local, report: &HistoryReport) -> bool {
     if local.voters.len() < 2 || difference::is_restored_without(report, &local.report) {
         return false;
@@ -256,7 +301,9 @@ fn first_proposals(report: &HistoryReport) -> Vec<Checkpoint> {
     runs.filter_map(|run| run.first_proposal).collect()
 }
 
-/// A founder that has lost its data leads, too, but only itself.
+/// Returns whether the sender leads a quorum of a cluster that lists this member. A founder that
+/// has lost its data leads, too, but it is its only voter, so it does not count against another
+/// voter.
 fn leads_this_cluster(local: &Local, report: &HistoryReport) -> bool {
     let is_quorum = report.voters > 1 || !local.voters.contains(&local.id);
     report.is_leader && is_quorum && report.members.contains(&local.id)

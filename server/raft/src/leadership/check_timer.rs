@@ -1,7 +1,9 @@
-//! Decides when the leadership and the connections are checked.
+//! Decides when the state machine of leadership next checks the leader and the connections to the
+//! other members.
 //!
-//! A timer wakes the thread for each check, which would be most of the work of an idle member. So
-//! while only heartbeats are exchanged, the checks follow these.
+//! If a timer woke the thread for each check, that would be most of the work of an idle member. So
+//! while only heartbeats are exchanged, each check runs right after a heartbeat, when the thread is
+//! awake anyway.
 //!
 //! Guarantees: after a request, a missing response or two missing heartbeats, a check is due in
 //! each [`CHECK_INTERVAL`].
@@ -11,9 +13,11 @@ use std::time::{Duration, Instant};
 use metastore_peer::CHECK_INTERVAL;
 
 pub(super) struct CheckTimer {
-    /// How long an idle member waits for a heartbeat.
+    /// How long an idle member waits for a heartbeat before it checks without one.
     idle_timeout: Duration,
+    /// When the last check has begun.
     checked: Instant,
+    /// When the next check is due.
     next: Instant,
     /// Whether the last check has found nothing to wait for, and there was no request since.
     is_idle: bool,
@@ -36,6 +40,7 @@ impl CheckTimer {
         self.next
     }
 
+    /// Records that this member has sent a request, whose response the next check must look for.
     pub(super) fn record_request(&mut self, now: Instant) {
         if self.is_idle {
             self.is_idle = false;
@@ -43,11 +48,12 @@ impl CheckTimer {
         }
     }
 
+    /// Records that this member has sent or acknowledged a heartbeat.
     pub(super) fn record_heartbeat(&mut self, now: Instant) {
         if !self.is_idle {
             return;
         }
-        // Linearizable reads cause many more heartbeats.
+        // Linearizable reads cause many additional heartbeats, which must not cause as many checks.
         self.follows_heartbeat = now >= self.checked + CHECK_INTERVAL;
         self.next = if self.follows_heartbeat {
             now
@@ -56,11 +62,13 @@ impl CheckTimer {
         };
     }
 
-    /// Returns whether a check begins now. Until its result, the member counts as idle.
+    /// Returns whether a check begins now. The member counts as idle until the result of that check
+    /// says otherwise.
     pub(super) fn begin_if_due(&mut self, now: Instant) -> bool {
         if now < self.next {
             return false;
         }
+
         let follows_heartbeat = std::mem::take(&mut self.follows_heartbeat);
         let interval = if follows_heartbeat {
             self.idle_timeout

@@ -1,9 +1,10 @@
-//! Decides when this member campaigns. openraft's own timer is off, because its timeouts do not
-//! grow with the delays.
+//! Decides when this member campaigns. This is a part of the state machine of leadership, and does
+//! no I/O. openraft's own timer is off, because its timeouts do not grow with the delays of the
+//! network and the disk.
 //!
 //! A voter without a leader polls the other voters. It campaigns when a quorum has no leader either
-//! and would accept its log; this is the pre-vote. Members with longer logs, and then those with
-//! smaller ids, go first.
+//! and would accept its log; this is the pre-vote. The candidates take turns: members with longer
+//! logs go first, and among equal logs those with smaller ids.
 //!
 //! Guarantees: a leader that is in contact with a quorum is not disturbed, because every member of
 //! a quorum must have lost it first. Each wait includes the measured durations of round trips and
@@ -35,7 +36,7 @@ const MAX_DOUBLINGS: u64 = 2;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Answer {
     pub(crate) knows_leader: bool,
-    /// Its last entry, compared with this member's.
+    /// How the voter's last entry compares with that of this member.
     pub(crate) log: Ordering,
 }
 
@@ -46,34 +47,37 @@ pub(super) struct Elections {
     first: Option<(Instant, Vote)>,
     /// Whether this member has neither voted nor heard from a leader since its start.
     is_restart: bool,
-    /// The term in which this member last knew a leader. Each later one has had a failed election,
-    /// or has an open one.
+    /// The term in which this member last knew a leader. Each later term has had a failed election,
+    /// or has one in progress.
     led_term: u64,
-    /// The vote and the membership to which `phase` belongs.
+    /// The vote and the log id of the membership to which `phase` belongs. A campaign begins again
+    /// when either changes.
     situation: Option<(Vote, Option<LogId>)>,
     phase: Phase,
 }
 
+/// The steps of a campaign.
 enum Phase {
     Idle,
-    /// An election that is in progress, or a leader that this member does not know yet, has time
-    /// until then.
+    /// This member waits until the given time, to leave room for an election that is in progress,
+    /// or for a leader that it does not know yet.
     Waiting(Instant),
     Polling(PreVote),
-    /// openraft was asked for an election. If the vote has not changed by then, the campaign begins
-    /// again.
+    /// openraft was asked for an election. If the vote has not changed by the given time, the
+    /// campaign begins again.
     Electing(Instant),
 }
 
 struct PreVote {
     since: Instant,
-    /// With `--pre-vote=false`, the member campaigns then without a quorum.
+    /// With `--pre-vote=false`, the member campaigns at this time even if no quorum has agreed.
     deadline: Option<Instant>,
     /// Since when a quorum would vote for this member.
     agreed_at: Option<Instant>,
     voters: BTreeMap<u64, Voter>,
 }
 
+/// The state of the polls of another voter.
 struct Voter {
     poll: Poll,
     /// The duration of the last poll; none until the first has ended.
@@ -100,6 +104,7 @@ impl Elections {
         }
     }
 
+    /// Records that this member has heard from a leader since its start.
     pub(super) fn end_restart(&mut self) {
         self.is_restart = false;
     }
@@ -119,12 +124,14 @@ impl Elections {
         let Some(voter) = voter.filter(|voter| voter.poll == Poll::Sent(asked)) else {
             return false;
         };
+
         let timeouts = &self.options.timeouts;
         let mut pause = timeouts.heartbeat / POLLS_PER_HEARTBEAT;
-        // Without a quorum the polls become rare.
+        // The longer no quorum agrees, the rarer the polls become.
         if pre_vote.agreed_at.is_none() {
             pause = pause.max(((now - pre_vote.since) / 8).min(timeouts.election_timeout / 2));
         }
+
         *voter = Voter {
             poll: Poll::Due(now + pause),
             round_trip: Some(now - asked),
@@ -133,7 +140,8 @@ impl Elections {
         true
     }
 
-    /// Adds the polls or the election that are due. Returns when the next ones are.
+    /// Adds the polls or the election that are due to `actions`. Returns when the next of them is
+    /// due, or none if no time is planned.
     pub(super) fn tick(
         &mut self,
         now: Instant,
@@ -146,17 +154,27 @@ impl Elections {
             self.led_term = raft.vote.leader_id.term;
         }
         let (started, first_vote) = *self.first.get_or_insert((now, raft.vote));
-        self.is_restart &= raft.vote == first_vote;
+        if raft.vote != first_vote {
+            self.is_restart = false;
+        }
+
         // openraft lets no leader campaign, not even one without a quorum.
         let can_campaign =
             !raft.is_leading() && (needs_leader || raft.is_sole_voter()) && raft.is_eligible();
-        let situation = can_campaign.then_some((raft.vote, *raft.membership.log_id()));
-        if std::mem::replace(&mut self.situation, situation) != situation {
+        let situation = if can_campaign {
+            Some((raft.vote, *raft.membership.log_id()))
+        } else {
+            None
+        };
+        if self.situation != situation {
+            self.situation = situation;
             self.phase = Phase::Idle;
         }
         if !can_campaign {
             return None;
         }
+
+        // The campaign goes through its phases until one of them has to wait.
         let start_end = started + self.options.timeouts.election_timeout;
         loop {
             self.phase = match &mut self.phase {
@@ -166,8 +184,10 @@ impl Elections {
                 Phase::Polling(pre_vote) => {
                     let is_starting = self.is_restart && now < start_end;
                     pre_vote.count(now, observed, is_starting);
-                    // A lost leader does not campaign, so no member waits for it.
-                    let lost = raft.leader.filter(|_| !self.is_restart);
+
+                    // A lost leader does not campaign, so no member waits for it. After a restart,
+                    // the leader that openraft remembers may be a candidate like any other.
+                    let lost = if self.is_restart { None } else { raft.leader };
                     let wait = pre_vote.time_until_turn(&self.options, observed, lost, is_starting);
                     let turn = pre_vote.agreed_at.map(|agreed_at| agreed_at + wait);
                     let turn = turn.into_iter().chain(pre_vote.deadline).min();
@@ -195,6 +215,7 @@ impl Elections {
             self.elect(now, observed, actions)
         } else if self.is_restart && !self.options.early_election {
             Phase::Waiting(start_end)
+        // The vote belongs to an election that no candidate has won yet, so that one gets its time.
         } else if !self.is_restart && !raft.vote.committed {
             Phase::Waiting(now + self.election_time(observed))
         } else {
@@ -220,8 +241,9 @@ impl Elections {
         }
     }
 
+    /// Starts an election, and returns the phase that waits for it.
     fn elect(&self, now: Instant, observed: &Observation, actions: &mut Vec<Action>) -> Phase {
-        // A later vote may still wait for its sync.
+        // If the log has a later vote that still waits for its sync, no election is started.
         let is_current = |saved: Vote| saved.leader_id == observed.raft.vote.leader_id;
         if observed.saved_vote.is_none_or(is_current) {
             actions.push(Action::Elect);
@@ -233,19 +255,17 @@ impl Elections {
     fn election_time(&mut self, observed: &Observation) -> Duration {
         let timeout = self.options.timeouts.election_timeout;
         let time = self.random.random_range(timeout / 2..timeout);
-        let failed = observed
-            .raft
-            .vote
-            .leader_id
-            .term
-            .saturating_sub(self.led_term + 1);
-        (time + vote_time(observed, observed.round_trip)) * (1 << failed.min(MAX_DOUBLINGS))
+        let term = observed.raft.vote.leader_id.term;
+        let failed_elections = term.saturating_sub(self.led_term + 1);
+        let factor: u32 = 1 << failed_elections.min(MAX_DOUBLINGS);
+        (time + vote_time(observed, observed.round_trip)) * factor
     }
 }
 
 impl PreVote {
-    /// Finds out whether a quorum would vote for this member. If most members have just started,
-    /// they do not know their leader yet; so during a start no member at all may know one.
+    /// Records in `agreed_at` whether a quorum would vote for this member. If most members have
+    /// just started, they do not know their leader yet. So while this member is starting, a single
+    /// voter that knows a leader prevents the agreement.
     fn count(&mut self, now: Instant, observed: &Observation, is_starting: bool) {
         let would_vote = |answer: Answer| !answer.knows_leader && answer.log.is_le();
         let agrees = |id| {
@@ -255,7 +275,11 @@ impl PreVote {
         let mut answers = self.voters.values().filter_map(|voter| voter.answer);
         let has_leader = is_starting && answers.any(|answer| answer.knows_leader);
         let has_agreed = observed.raft.is_quorum(agrees) && !has_leader;
-        self.agreed_at = has_agreed.then(|| self.agreed_at.unwrap_or(now));
+        if !has_agreed {
+            self.agreed_at = None;
+        } else if self.agreed_at.is_none() {
+            self.agreed_at = Some(now);
+        }
     }
 
     /// Returns how long this member waits for the other candidates after a quorum has agreed.
@@ -275,6 +299,8 @@ impl PreVote {
         let round_trips = rivals().filter_map(|(_, voter)| voter.answer.and(voter.round_trip));
         let round_trip = round_trips.max().unwrap_or_default();
         let turn = heartbeat * TURN_HEARTBEAT_INTERVALS + vote_time(observed, round_trip);
+
+        // This member waits one turn for each voter that goes before it.
         let earlier = rivals().filter(|(id, voter)| {
             let goes_first = |answer: Answer| answer.log.then(options.member_id.cmp(id)).is_gt();
             voter
@@ -282,11 +308,14 @@ impl PreVote {
                 .is_some_and(|answer| !answer.knows_leader && goes_first(answer))
         });
         let mut turns: Duration = earlier.map(|_| turn).sum();
-        // A bad leader goes after all others, although they may wait a turn for it.
+
+        // A member that would be a bad leader goes after all others, although they may wait a turn
+        // for it.
         if observed.damage > Severity::Intact || observed.cannot_replicate {
             let round: Duration = rivals().map(|_| turn).sum();
             turns += round + turn;
         }
+
         if is_starting {
             turns + heartbeat * RESTART_HEARTBEAT_INTERVALS + round_trip
         } else if rivals().any(|(_, voter)| voter.round_trip.is_none()) {
@@ -297,7 +326,7 @@ impl PreVote {
         }
     }
 
-    /// Adds the polls that are due. Returns when the next one is.
+    /// Adds the polls that are due to `actions`. Returns when the next poll is due.
     fn poll(&mut self, now: Instant, actions: &mut Vec<Action>) -> Option<Instant> {
         let mut next = None;
         for (id, voter) in &mut self.voters {

@@ -1,5 +1,6 @@
-//! Decides whether a follower acknowledges a heartbeat without openraft, which does not respond
-//! while it truncates its log, installs a snapshot or waits for the first sync of a term.
+//! Decides whether a follower can acknowledge a heartbeat without asking openraft. That matters
+//! because openraft does not respond while it truncates its log, installs a snapshot or waits for
+//! the first sync of a term, and the leader would lose its quorum meanwhile.
 //!
 //! Guarantees: a follower acknowledges a heartbeat only if it has voted in no later term, which is
 //! all that a linearizable read needs (docs/decisions/0057-slow-is-not-dead.md).
@@ -8,7 +9,7 @@ use openraft::raft::AppendEntriesRequest;
 
 use crate::types::{LogId, TypeConfig, Vote};
 
-/// The state of a follower's log after a heartbeat has arrived.
+/// The state of a follower's log at the arrival of a heartbeat.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FollowerLog {
     /// The last vote, durable or not. The log has each vote before another member can learn of it.
@@ -20,10 +21,11 @@ pub(crate) struct FollowerLog {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Acceptance {
-    /// openraft must respond.
+    /// The log alone does not allow an acknowledgement, so openraft must respond.
     Undecided,
     Accepted,
-    /// The heartbeat is accepted, and openraft still needs its commit index.
+    /// The heartbeat is accepted, but must also be passed to openraft, because it has a higher
+    /// commit index.
     AcceptedWithCommit,
 }
 

@@ -1,4 +1,5 @@
-//! The facts from which a tick decides.
+//! The facts from which a tick of the state machine of leadership decides. The task that ticks the
+//! machine collects them from openraft, the log and the connections.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +14,8 @@ pub(crate) struct Observation {
     pub(crate) raft: RaftView,
     /// The last vote in the log, which may not be durable yet.
     pub(crate) saved_vote: Option<Vote>,
-    /// The time since this member sent the last request that a quorum has acknowledged; the maximum
-    /// if there is none.
+    /// The time since this member sent the last request that a quorum has acknowledged, or the
+    /// maximum duration if there is none.
     pub(crate) quorum_ack_age: Duration,
     /// For how long the checks of the connections have found requests to the leader without a
     /// response.
@@ -23,7 +24,7 @@ pub(crate) struct Observation {
     pub(crate) round_trip: Duration,
     /// The duration of the last sync of the log.
     pub(crate) sync_time: Duration,
-    /// Whether the other members continue without this one, because its disk hangs or is full,
+    /// Whether the other members continue without this member, because its disk hangs or is full,
     /// or because entries do not reach it.
     pub(crate) is_log_stalled: bool,
     /// Whether this member has given up its leadership because its entries did not get through.
@@ -77,8 +78,8 @@ impl RaftView {
         self.is_leading() && self.membership.nodes().all(|(id, _)| *id == self.member_id)
     }
 
-    /// Returns whether this member may campaign. One whose removal is not committed may be the only
-    /// one that can lead.
+    /// Returns whether this member may campaign. That includes a member whose removal is not
+    /// committed yet, because it may be the only one that can lead.
     pub(super) fn is_eligible(&self) -> bool {
         let memberships = [&self.membership, &self.committed_membership].into_iter();
         let mut configs = memberships.flat_map(|stored| stored.get_joint_config());

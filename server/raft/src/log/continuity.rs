@@ -1,7 +1,9 @@
-//! Decides whether the log of a member continues its state, or one of them has lost data.
+//! Decides whether the log of a member continues its state, or whether one of the two has lost
+//! data. A start runs these checks before raft, and so do the tools that read a stopped member.
 
 use std::path::Path;
 
+use metastore_proto::peerpb::Checkpoint;
 use metastore_state_machine::{LogPosition, StateMachine};
 use metastore_wal::LogSummary;
 
@@ -9,7 +11,8 @@ use crate::error::StartError;
 use crate::history::chain;
 use crate::types::{Entry, encode_entry, stored_membership_of};
 
-/// Verifies that a state and the log in `directory` have no gap between them.
+/// Verifies that there is no gap between a state, whose last entry is `applied`, and the log in
+/// `directory`.
 pub(crate) fn check_start(
     log: &LogSummary,
     directory: &Path,
@@ -35,46 +38,62 @@ pub(crate) fn has_lost_end(
     applied: Option<LogPosition>,
     is_sole_voter: bool,
 ) -> bool {
-    let term = log
-        .vote
-        .map(|vote| vote.term)
-        .max(log.last.map(|last| last.term));
-    applied.is_some_and(|applied| {
-        Some(applied.index) > log.last.map(|last| last.index)
-            && (is_sole_voter || Some(applied.term) > term)
-    })
+    let Some(applied) = applied else {
+        return false;
+    };
+    let is_state_ahead = log.last.is_none_or(|last| applied.index > last.index);
+
+    let voted_term = log.vote.map(|vote| vote.term);
+    let newest_term = voted_term.max(log.last.map(|last| last.term));
+    let lacks_term = newest_term.is_none_or(|term| applied.term > term);
+
+    is_state_ahead && (is_sole_voter || lacks_term)
 }
 
-/// Returns whether the log has another entry in the place of the last proposal of a state. `read`
-/// returns the entry at an index, or a later one, if it can.
+/// Returns whether the log has another entry in the place of the last proposal that a state has
+/// applied. Returns false if the two cannot be compared. `read` returns the log's entry at an
+/// index, or a later one, if it can.
 pub(crate) fn has_other_history(
     log: &LogSummary,
     machine: &StateMachine,
     read: impl FnOnce(u64) -> Option<Entry>,
 ) -> bool {
-    let compare = || {
-        let history = chain::decode(machine.raft_history().ok()?, machine.applied());
-        let (term, proposal) = history
-            .runs
-            .iter()
-            .rev()
-            .find_map(|run| Some((run.term, run.last_proposal?)))?;
-        let index = proposal.end.checked_sub(1)?;
-        let entry = read(index).filter(|entry| entry.log_id.index == index)?;
-        if entry.log_id.committed_leader_id().term != term {
-            // A received snapshot supersedes entries that were never committed.
-            return Some(index <= log.committed?.index);
-        }
-        Some(crc32c::crc32c(&encode_entry(&entry)) != proposal.checksum)
+    let Some((term, proposal)) = last_proposal(machine) else {
+        return false;
     };
-    compare().unwrap_or(false)
+    let Some(index) = proposal.end.checked_sub(1) else {
+        return false;
+    };
+    let Some(entry) = read(index).filter(|entry| entry.log_id.index == index) else {
+        return false;
+    };
+
+    if entry.log_id.committed_leader_id().term != term {
+        // A received snapshot supersedes entries that were never committed, so only a committed
+        // entry is proof.
+        return log
+            .committed
+            .is_some_and(|committed| index <= committed.index);
+    }
+    crc32c::crc32c(&encode_entry(&entry)) != proposal.checksum
 }
 
-/// Returns the only voter in raft's membership of a state, if there is exactly one.
+/// Returns the term and the checkpoint of the last proposal in the history of a state.
+fn last_proposal(machine: &StateMachine) -> Option<(u64, Checkpoint)> {
+    let history = chain::decode(machine.raft_history().ok()?, machine.applied());
+    let mut newest_first = history.runs.iter().rev();
+    newest_first.find_map(|run| Some((run.term, run.last_proposal?)))
+}
+
+/// Returns the only voter in the encoded membership of a state, if there is exactly one.
 pub(crate) fn sole_voter(membership: Option<&[u8]>) -> Option<u64> {
     let membership = stored_membership_of(membership).ok()?;
     let mut voters = membership.voter_ids();
-    voters.next().filter(|_| voters.next().is_none())
+    let first = voters.next()?;
+    if voters.next().is_some() {
+        return None;
+    }
+    Some(first)
 }
 
 #[cfg(test)]

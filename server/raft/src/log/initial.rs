@@ -1,9 +1,9 @@
 //! Creates the log of a member that starts with an existing state.
 //!
 //! After a restore, or with the data of another store, every member gets the same state, and a log
-//! that is purged up to [`INITIAL_LOG_POSITION`], which the state includes. So the leader sends the
-//! state to members that join later or have lost their disk. A member that continues the log of an
-//! etcd also gets the entries after its state.
+//! that is purged up to [`INITIAL_LOG_POSITION`], which the state includes. So the leader sends a
+//! snapshot to members that join later or have lost their disk. A member that is imported from etcd
+//! continues etcd's log, and also gets the entries after its state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -34,12 +34,13 @@ pub fn encode_initial_membership(members: &BTreeMap<u64, PeerNode>) -> Result<Ve
     encode_membership_at(INITIAL_LOG_POSITION, voters, members)
 }
 
-/// Encodes raft's membership for a member that continues another program's log after `position`.
-/// Members that are not voters are learners.
+/// Encodes raft's membership for a member that continues etcd's log after `position`. Members that
+/// are not voters are learners.
 ///
 /// The members of a cluster can start with different memberships, of which one is a step behind. So
-/// the first leader has to write its own to the log before it changes the voters. It does this
-/// because the URLs are listed twice here: it replaces them by those in the table of members.
+/// the first leader has to write its own membership to the log before it changes the voters. To
+/// make it do so, each URL is listed twice here. The leader sees that the URLs differ from those in
+/// the table of members, and replaces them.
 ///
 /// # Errors
 /// There are no members, or a voter is not a member.
@@ -56,7 +57,7 @@ pub fn encode_continued_membership(
     encode_membership_at(position, voters, &members)
 }
 
-/// Encodes the history of a member that continues another program's log after `position`.
+/// Encodes the history of a member that continues etcd's log after `position`.
 pub fn encode_imported_history(position: LogPosition) -> Vec<u8> {
     chain::imported(position).encode_to_vec()
 }
@@ -73,8 +74,8 @@ fn encode_membership_at(
     Ok(types::encode_stored_membership(&stored))
 }
 
-/// Creates the log of such a member in an empty directory, durable on return. `vote_for` is one of
-/// the members, and must be the same on all.
+/// Creates the log of a restored member in an empty directory. The log is durable on return.
+/// `vote_for` is one of the members, and must be the same on all of them.
 ///
 /// # Errors
 /// As for [`Wal::open`].
@@ -89,15 +90,15 @@ pub fn create_initial_log(directory: PathBuf, vote_for: u64) -> Result<(), wal::
     create_log(directory, log)
 }
 
-/// The log of a member that was a member of another program's raft group.
+/// The log of a member that continues after an existing state, such as one imported from etcd.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ContinuedLog {
     /// The last entry that the state includes.
     pub applied: LogPosition,
     /// The newest term that the member knows.
     pub term: u64,
-    /// The member that got this one's vote in this term. An id that no member has prevents a vote
-    /// in the term.
+    /// The member that has got this member's vote in `term`. An id that no member has prevents a
+    /// vote in that term.
     pub vote_for: u64,
     /// The last entry that is known to be committed, if it is after `applied`.
     pub committed: Option<LogPosition>,
@@ -105,14 +106,18 @@ pub struct ContinuedLog {
     pub entries: Vec<(LogPosition, Option<Command>)>,
 }
 
-/// Creates such a log in an empty directory, durable on return.
+/// Creates a continued log in an empty directory. The log is durable on return.
 ///
 /// # Errors
 /// As for [`Wal::open`] and [`Wal::append`].
 pub fn create_log(directory: PathBuf, log: ContinuedLog) -> Result<(), wal::Error> {
     let wal: Wal<LogEntry> = Wal::open(wal::Options::new(directory))?;
     wal.purge(position(log.applied))?;
-    let mut entries = log.entries.into_iter().map(log_entry).peekable();
+
+    let entries = log.entries.into_iter();
+    let mut entries = entries
+        .map(|(at, command)| log_entry(at, command))
+        .peekable();
     while entries.peek().is_some() {
         let next = entries.by_ref().take(ENTRIES_PER_APPEND).collect();
         wait_until_durable(|callback| wal.append(next, callback))?;
@@ -120,6 +125,7 @@ pub fn create_log(directory: PathBuf, log: ContinuedLog) -> Result<(), wal::Erro
     if let Some(committed) = log.committed {
         wal.save_committed(position(committed))?;
     }
+
     let vote = Vote {
         term: log.term,
         member: log.vote_for,
@@ -137,7 +143,7 @@ fn wait_until_durable(
     receiver.recv().map_err(|_| wal::Error::Closed)?
 }
 
-fn log_entry((position, command): (LogPosition, Option<Command>)) -> LogEntry {
+fn log_entry(position: LogPosition, command: Option<Command>) -> LogEntry {
     let payload = match command {
         None => EntryPayload::Blank,
         Some(command) => EntryPayload::Normal(Proposal::without_client([command])),

@@ -1,7 +1,8 @@
-//! openraft's log storage, based on [`metastore_wal`].
+//! openraft's log storage, based on [`metastore_wal`]. The other parts of this crate also read the
+//! vote and the ends of the log here, because openraft's own values lag while it waits for a sync.
 //!
-//! Guarantees that openraft's core waits for the disk only to save a vote, to truncate, or if too
-//! many entries are pending.
+//! Guarantees that openraft's core waits for the disk only to save a vote, to truncate the log, or
+//! if too many entries wait to be written.
 
 mod stream;
 
@@ -26,7 +27,8 @@ pub use stream::EntryStream;
 
 /// Maximum size of the entries in one message to a follower, and in one read from files.
 const MAX_READ_BYTES: usize = 1 << 20;
-/// Maximum size of the entries that wait for the disk. With more, openraft waits, too.
+/// Maximum size of the entries that wait for the disk. Beyond it, openraft's next append waits
+/// until they are durable.
 const MAX_PENDING_BYTES: usize = 64 << 20;
 /// Pause after a corrupt read.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -48,8 +50,8 @@ impl From<LogEntry> for Entry {
     }
 }
 
-/// The index after the last entry that the engine has flushed. A log without an engine has no
-/// limit.
+/// The index after the last entry that the engine has flushed. No later entry may be purged. A log
+/// without an engine has no limit.
 #[derive(Debug)]
 pub(crate) struct PurgeLimit(AtomicU64);
 
@@ -86,7 +88,7 @@ impl LogStore {
         Self::open_checked(options, |_| Ok(()))
     }
 
-    /// As [`Wal::open_checked`].
+    /// Opens the log, unless `check` rejects its summary. See [`Wal::open_checked`].
     pub(crate) fn open_checked<F: From<wal::Error>>(
         options: wal::Options,
         check: impl FnOnce(&wal::LogSummary) -> Result<(), F>,
@@ -111,7 +113,7 @@ impl LogStore {
     }
 
     /// Returns the index up to which the log can be purged so that about `bytes` of it are
-    /// retained; none if it is not longer.
+    /// retained; none if the log is not longer than that.
     #[must_use]
     pub fn purge_index_for(&self, bytes: u64) -> Option<u64> {
         self.wal.purge_index_for(bytes)
@@ -123,7 +125,7 @@ impl LogStore {
     }
 
     /// Returns the index after the last entry with a membership that raft has appended since the
-    /// start; 0 if there is none. It changes before a new member can receive anything.
+    /// start; 0 if there is none. The result changes before a new member can receive anything.
     pub(crate) fn membership_end(&self) -> u64 {
         self.membership_end.load(Ordering::Acquire)
     }
@@ -155,7 +157,7 @@ impl LogStore {
         })
     }
 
-    /// Returns whether another entry is known to be committed at the index of this one.
+    /// Returns whether an entry other than `id` is known to be committed at the index of `id`.
     pub(crate) fn has_committed_other(&self, id: LogId) -> bool {
         self.committed().is_some_and(|committed| {
             id.index <= committed.index && (id > committed || !self.covers(id))
@@ -166,7 +168,7 @@ impl LogStore {
         self.wal.with_summary(|log| log.term_at(id.index)) == Some(position(id).term)
     }
 
-    /// Returns whether the log has this entry of its leader, or has purged it.
+    /// Returns whether the log has the entry `id`, or has purged its index.
     pub(crate) fn covers(&self, id: LogId) -> bool {
         self.contains(id) || self.purged() >= Some(id.index)
     }
@@ -238,9 +240,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             member: vote.leader_id.voted_for,
             granted: vote.committed,
         };
-        // After a crash it does not matter whether a vote was granted, and the next entry is
-        // written after it anyway.
-        let is_same = |saved: wal::Vote| (saved.term, saved.member) == (vote.term, vote.member);
+
+        // A vote that only changes to granted needs no sync. After a crash it does not matter
+        // whether a vote was granted, and the next entry is written after the vote anyway.
+        let is_same = |saved: wal::Vote| saved.term == vote.term && saved.member == vote.member;
         if vote.granted && self.wal.vote().is_some_and(is_same) {
             return Ok(self.wal.save_granted_vote(vote)?);
         }
@@ -274,9 +277,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let end = membership.0.log_id.index + 1;
             self.membership_end.store(end, Ordering::Release);
         }
+
         if self.wal.pending_bytes() > MAX_PENDING_BYTES {
             self.wait_until_durable().await?;
         }
+
         let on_durable = Box::new(|result: Result<(), wal::Error>| {
             callback.io_completed(result.map_err(Into::into))
         });
@@ -285,8 +290,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         self.wal.truncate_after(last_log_id.map(position))?;
-        // A snapshot that is installed next becomes durable immediately. The truncated entries must
-        // not reappear after it.
+        // A snapshot that is installed next becomes durable immediately. The truncation must be
+        // durable before it, or the truncated entries could reappear after a crash.
         self.wait_until_durable().await
     }
 
@@ -296,13 +301,15 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 }
 
+/// Reads entries for openraft's tasks, such as the replication to a follower.
 #[derive(Debug, Clone)]
 pub struct LogReader {
     wal: Wal<LogEntry>,
 }
 
 impl LogReader {
-    /// Calls `read` on this thread if it needs no I/O, otherwise on a thread that may block.
+    /// Calls `read` on this thread if the entries from index `from` on are cached, and otherwise on
+    /// a thread that may block.
     async fn read(
         &self,
         from: u64,
@@ -320,9 +327,9 @@ impl LogReader {
 }
 
 impl RaftLogReader<TypeConfig> for LogReader {
-    /// Returns a placeholder for each proposal. openraft collects this stream before it applies the
-    /// first entry, which would keep a backlog of any size in memory. The state machine's adapter
-    /// reads the proposals when it needs them.
+    /// Returns the entries with a placeholder in the place of each proposal. openraft collects this
+    /// stream before it applies the first entry, which would keep a backlog of any size in memory.
+    /// The state machine's adapter reads the proposals when it needs them.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -359,8 +366,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
             wal.read_limited(start..end, MAX_READ_BYTES)
         });
         match read.await {
-            // Only replication reads here. An error would stop raft; without entries it tries
-            // again, until another member leads or the damaged segment is purged.
+            // Only replication reads here. An error would stop raft. After an empty result openraft
+            // tries again, until another member leads or the damaged segment is purged.
             Err(error) if is_corruption(&error) => {
                 tracing::warn!(%error, "failed to read entries for a follower; retrying");
                 Box::pin(tokio::time::sleep(RETRY_INTERVAL)).await;
@@ -370,6 +377,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
         }
     }
 
+    /// Returns the last id of each term within `range`, from the log's summary.
     async fn get_key_log_ids(
         &mut self,
         range: RangeInclusive<LogId>,
@@ -377,21 +385,19 @@ impl RaftLogReader<TypeConfig> for LogReader {
         let first = range.start().index;
         let last = range.end().index;
         let log_summary = self.wal.log_summary();
-        let last_positions =
-            log_summary
-                .last_position_per_term()
-                .scan(false, |is_finished, position| {
-                    let within = !*is_finished;
-                    *is_finished = position.index >= last;
-                    within.then(|| Position {
-                        index: position.index.min(last),
-                        ..position
-                    })
-                });
-        Ok(last_positions
-            .filter(|position| position.index >= first)
-            .map(log_id)
-            .collect())
+
+        let mut ids = Vec::new();
+        for mut position in log_summary.last_position_per_term() {
+            let ends_range = position.index >= last;
+            position.index = position.index.min(last);
+            if position.index >= first {
+                ids.push(log_id(position));
+            }
+            if ends_range {
+                break;
+            }
+        }
+        Ok(ids)
     }
 }
 
@@ -410,8 +416,9 @@ impl wal::Entry for LogEntry {
     fn encode(&self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(&types::encode_entry(&self.0));
         if let EntryPayload::Normal(proposal) = &self.0.payload {
-            // The bytes are in this processor's cache, and the proposal keeps the result for raft's
-            // thread.
+            // The checksum is computed here, on the log's thread, while the bytes are in this
+            // processor's cache. The proposal keeps the result for raft's thread, which needs it
+            // for the history.
             proposal.checksum();
         }
     }

@@ -1,4 +1,5 @@
-//! Fetches the cluster that an empty member joins from one of its members.
+//! Fetches the id and the members of an existing cluster from one of its members. An empty member
+//! does this before it joins that cluster.
 
 use std::time::Duration;
 
@@ -12,11 +13,11 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, PartialEq)]
 pub struct ExistingCluster {
     pub id: u64,
-    /// Its members, by ascending id.
+    /// The members of the cluster, by ascending id.
     pub members: Vec<Member>,
     /// The cluster version, `major.minor.patch`; empty if none has been set yet.
     pub version: String,
-    /// Whether a leader has confirmed that this is the latest state.
+    /// Whether a leader has confirmed that this list of members is the latest one.
     pub is_newest: bool,
 }
 
@@ -45,6 +46,7 @@ pub async fn fetch_existing_cluster(
             Ok(Err(status)) => status.to_string(),
             Err(_) => "no response in time".to_owned(),
         };
+
         tracing::warn!(
             address = url,
             error = reason,

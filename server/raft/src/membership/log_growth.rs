@@ -1,28 +1,30 @@
-//! Stores the recent lengths of the log, to look up the length at an earlier time.
+//! Stores the recent lengths of the leader's log, so that the leader can look up the length at an
+//! earlier time. It needs that to decide whether a new member has caught up.
 //!
 //! On a slow connection some entries are always in flight, so a new member never has the whole log.
-//! It has caught up when it has all entries that the log had at that earlier time.
+//! It counts as caught up when it has all entries that the log had at that earlier time.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 #[derive(Debug, Default)]
 pub(crate) struct LogGrowth {
-    /// Lengths that are newer than the requested age, each with the time at which the log reached
-    /// it.
+    /// The lengths that are more recent than the requested age, each with the time at which the log
+    /// reached it.
     recent: VecDeque<(Instant, u64)>,
-    /// The newest length of at least that age.
+    /// The newest length that is older than the requested age.
     earlier: Option<u64>,
 }
 
 impl LogGrowth {
-    /// Records the length at `now`. Returns the length that the log had `age` ago; none if it is
-    /// unknown.
+    /// Records the length at `now`. Returns the length that the log had `age` ago, or none if that
+    /// is unknown.
     pub(crate) fn record(&mut self, now: Instant, length: u64, age: Duration) -> Option<u64> {
         let last = self.recent.back().map(|(_, last)| *last).or(self.earlier);
         if last != Some(length) {
             self.recent.push_back((now, length));
         }
+
         let is_old = |(since, _): &&(Instant, u64)| now.saturating_duration_since(*since) > age;
         while let Some((_, length)) = self.recent.front().filter(is_old) {
             self.earlier = Some(*length);
@@ -31,7 +33,8 @@ impl LogGrowth {
         self.earlier
     }
 
-    /// Returns whether [`Self::record`] will return another length although the log does not grow.
+    /// Returns whether [`Self::record`] will later return another length, even if the log does not
+    /// grow.
     pub(crate) fn is_pending(&self) -> bool {
         !self.recent.is_empty()
     }

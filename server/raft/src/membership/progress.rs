@@ -1,4 +1,5 @@
-//! Asks the leader how much of the log a member has.
+//! Asks the leader how much of the log a member has, for example before a learner is promoted. Only
+//! the leader knows that.
 
 use std::time::Duration;
 
@@ -12,14 +13,17 @@ use crate::replica::progress::LogProgress;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// As [`Replica::local_progress`], but a quorum has confirmed that this member still leads. A
-/// replaced leader may have entries that no other member has.
+/// Returns a member's progress like [`Replica::local_progress`], but only after a quorum has
+/// confirmed that this member still leads. A replaced leader may have entries that no other member
+/// has.
 pub(crate) async fn confirmed_progress(replica: &Replica, member: u64) -> Option<LogProgress> {
     let progress = replica.local_progress(member)?;
     read_index(replica).await?;
     Some(progress)
 }
 
+/// Returns a member's progress from the leader, which may be this member. Retries until the request
+/// timeout.
 pub(crate) async fn progress_from_leader(
     replica: &Replica,
     member: u64,

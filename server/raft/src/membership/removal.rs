@@ -1,9 +1,10 @@
-//! Waits until raft no longer counts the vote of a removed member, which must not exit before.
+//! Waits until raft no longer counts the vote of a removed member, which must not exit before that.
 //!
 //! The table of members removes the member first, and raft's own membership follows. If the member
-//! exited between the two, the others could lose their quorum forever. The entry that removes its
-//! vote is not sent to it, so it asks the others. Raft runs on meanwhile, and the member can still
-//! vote. If no other member responds any more, it exits anyway; after a restart it would ask again.
+//! exited between these two steps, the others could lose their quorum forever. The entry that
+//! removes its vote is not sent to the removed member, so it asks the others. Raft runs on
+//! meanwhile, and the member can still vote. If no other member responds any more, it exits anyway;
+//! after a restart it would ask again.
 
 use std::time::Duration;
 
@@ -13,16 +14,18 @@ use tokio::time::Instant;
 
 use crate::replica::Replica;
 
+/// How often a removed member asks the others.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a remaining member looks at its own membership.
 const MEMBERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The others count as permanently unreachable when none has responded for this time. (etcd exits
 /// one second after its removal in any case.)
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// With two voters, the other one can do nothing without this member's vote. So its host gets time
-/// to restart.
+/// With two voters, the other voter can do nothing without this member's vote. So its host gets
+/// time to restart.
 const UNREACHABLE_TIMEOUT_TWO_VOTERS: Duration = Duration::from_secs(300);
 
-/// Waits until raft no longer counts the vote of the removed member `id`. Returns false if that is
+/// Waits until raft no longer counts the vote of the removed member `id`. Returns false if `id` is
 /// this member, and all others are unreachable.
 pub(crate) async fn wait_vote_removed(replica: &Replica, id: u64) -> bool {
     if id != replica.shared.member_id {
@@ -31,12 +34,13 @@ pub(crate) async fn wait_vote_removed(replica: &Replica, id: u64) -> bool {
         }
         return true;
     }
+
     let query_members = move || async move {
         let peers = replica.other_members();
         let calls = peers.iter().map(|id| replica.call_hello(*id));
         join_all(calls).await
     };
-    // Another voter can be removed meanwhile.
+    // The timeout is computed again for each round, because another voter can be removed meanwhile.
     let timeout = || {
         let voters: Vec<u64> = replica.membership().voter_ids().collect();
         unreachable_timeout(&voters, id)
@@ -73,8 +77,9 @@ where
     false
 }
 
-/// One confirmation is enough, because it reflects committed entries. Other members may lag behind,
-/// or have been removed too.
+/// Returns whether a response shows that this member was removed and has lost its vote. One such
+/// response is enough, because it reflects committed entries. Other members may lag behind, or may
+/// have been removed too.
 pub(crate) fn confirms_removal(response: &HelloResponse) -> bool {
     response.asker_removed && !response.asker_votes
 }

@@ -1,11 +1,12 @@
-//! Keeps raft's own membership in sync with the table of members in the log.
+//! A background task that keeps raft's own membership in sync with the table of members in the
+//! state.
 //!
-//! An administrator changes the members with a command, which takes effect when it is applied,
+//! An administrator changes the table with a command, which takes effect when it is applied,
 //! regardless of the leader. The leader then changes raft's membership, one entry at a time. A new
 //! member starts as a learner and becomes a voter when it has caught up, because an unreachable
 //! voter would count in every quorum. If its vote would not make the quorum larger, it becomes a
-//! voter as soon as it responds: it may be needed before it has caught up. A removed member loses
-//! its vote.
+//! voter as soon as it responds, because it may be needed before it has caught up. A removed member
+//! loses its vote.
 //!
 //! Guarantees: every new quorum overlaps every previous one; a new leader continues where the last
 //! one stopped; a removed leader transfers its leadership before it loses its vote.
@@ -33,8 +34,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Pause after raft has rejected a change.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The best case: all members respond and have the whole log. If it has no next step, no other case
-/// has one.
+/// The best case, in which all members respond and have the whole log. If there is no next step in
+/// this case, there is none in any other, so the leader need not poll.
 struct AllCaughtUp;
 
 impl PeerView for AllCaughtUp {
@@ -72,6 +73,7 @@ pub(crate) async fn sync_membership(replica: Arc<Replica>) {
         if replica.is_leader() && current_step(&replica, &*replica).is_some() {
             take_step(&replica).await;
         }
+
         // While the log grows, its length is read at intervals, because each entry would wake this
         // task.
         let is_leader = replica.is_leader();
@@ -82,27 +84,32 @@ pub(crate) async fn sync_membership(replica: Arc<Replica>) {
             changed = leadership.changed() => if changed.is_err() { return },
             () = replica.view_changed.notified() => {}
             () = replica.shared.wait_stopped() => return,
-            // Each response to a heartbeat changes the other metrics.
+            // Only the end of the log is watched, because each response to a heartbeat changes the
+            // other metrics.
             grown = log.wait_until(|now| now.last_log != last), if is_leader && !polls => if grown.is_err() { return },
             () = tokio::time::sleep(POLL_INTERVAL), if polls => {}
         }
     }
 }
 
+/// Makes the next change of raft's membership, if this member still leads.
 async fn take_step(replica: &Replica) {
     let term = replica.shared.leadership().term;
-    // A new leader may not have applied all entries of its predecessors. Its old table of members
-    // could restore removed ones.
+    // A new leader may not have applied all entries of its predecessors. Its outdated table of
+    // members could bring back members that were removed.
     let Some(index) = read_index(replica).await else {
         return;
     };
     replica.shared.wait_applied(index).await;
+
     let now = replica.membership();
     let Some(step) = current_step(replica, replica) else {
         return;
     };
     tracing::info!(?step, "changing raft's membership");
-    // A member that has caught up with this leader may lag far behind the next one.
+
+    // The change is valid only for this term and this membership. A member that has caught up with
+    // this leader may lag far behind the next one.
     let base = [
         Precondition::CommittedLeaderId {
             committed_leader_id: CommittedLeaderId::new(term),
@@ -128,6 +135,7 @@ async fn take_step(replica: &Replica) {
             return;
         }
     };
+
     if let Err(error) = changed {
         report(&error);
         tokio::time::sleep(RETRY_INTERVAL).await;
@@ -141,7 +149,7 @@ fn report(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) {
     }
 }
 
-/// Records the length of the log, and updates the earlier one.
+/// Records the length of the log, and publishes the length that it had an election ago.
 fn record_log_length(replica: &Replica, growth: &mut LogGrowth) {
     let earlier = match replica.log_length() {
         Some(length) => growth.record(Instant::now(), length, replica.timeouts.max_election_time),
@@ -177,18 +185,22 @@ fn next_step(
     if members.is_empty() {
         return None;
     }
+
     let updated = changed_nodes(members, now);
     if !updated.is_empty() {
         return Some(MembershipStep::UpdateNodes(updated));
     }
+
     let mut voters: BTreeSet<u64> = now.voter_ids().collect();
     let removed = |id: &u64| members.get(*id).is_none() && *id != leader;
     let lost = |id: &u64| removed(id) && !peers.is_reachable(*id);
     let promoted = |id: &u64| {
         let votes = members.get(*id).is_some_and(|member| !member.is_learner);
+        // One more voter does not enlarge the quorum of an even number of voters.
         let costs_nothing = voters.len().is_multiple_of(2) && peers.is_reachable(*id);
         votes && !voters.contains(id) && (costs_nothing || peers.has_caught_up(*id))
     };
+
     if let Some(id) = voters.iter().copied().find(lost) {
         voters.remove(&id);
     } else if let Some(id) = now.nodes().map(|(id, _)| *id).find(promoted) {
@@ -196,26 +208,37 @@ fn next_step(
     } else if let Some(id) = voters.iter().copied().find(removed) {
         voters.remove(&id);
     }
+
     let nodes = nodes(members, now, &voters);
     let next = Membership::new(vec![voters.clone()], nodes).ok()?;
     if next != *now {
         return Some(MembershipStep::ChangeVoters(next));
     }
+
+    // Only the leader's own removal can be left, which needs another leader first.
     let can_lead = |id: &u64| *id != leader && members.get(*id).is_some();
     let is_removed = members.get(leader).is_none();
-    (is_removed && voters.iter().any(can_lead)).then_some(MembershipStep::TransferLeadership)
+    if is_removed && voters.iter().any(can_lead) {
+        return Some(MembershipStep::TransferLeadership);
+    }
+    None
 }
 
+/// Returns the nodes of raft whose peer URLs differ from those in the table, with the new URLs.
 fn changed_nodes(members: &Members, now: &Membership) -> BTreeMap<u64, PeerNode> {
-    let update = |(id, node): (&u64, &PeerNode)| {
-        let urls = &members.get(*id)?.peer_urls;
-        let updated = PeerNode {
-            name: node.name.clone(),
-            peer_urls: urls.as_slice().into(),
-        };
-        (**urls != *node.peer_urls).then_some((*id, updated))
-    };
-    now.nodes().filter_map(update).collect()
+    let mut changed = BTreeMap::new();
+    for (id, node) in now.nodes() {
+        if let Some(member) = members.get(*id)
+            && *member.peer_urls != *node.peer_urls
+        {
+            let updated = PeerNode {
+                name: node.name.clone(),
+                peer_urls: member.peer_urls.as_slice().into(),
+            };
+            changed.insert(*id, updated);
+        }
+    }
+    changed
 }
 
 /// Returns all members that take part in raft: those in the table, and those that still have a

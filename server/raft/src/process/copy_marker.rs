@@ -1,5 +1,7 @@
-//! The file that keeps a copy of a running member from starting again. Without it, a copy that its
-//! supervisor restarts would take the place of the original as soon as that is off for a moment.
+//! The marker file that keeps a copy of a running member from starting again. The copy writes it
+//! into its state directory when it finds the original, and each start looks for it. Without the
+//! file, a copy that its supervisor restarts would take the place of the original as soon as the
+//! original is off for a moment.
 
 use std::path::Path;
 use std::{fs, io};
@@ -31,6 +33,7 @@ pub(crate) fn read(directory: &Path) -> io::Result<Option<Failure>> {
     }))
 }
 
+/// Deletes the file, if it exists, because an administrator has forced a new cluster.
 pub(crate) fn remove(directory: &Path) -> io::Result<()> {
     match fs::remove_file(directory.join(FILE)) {
         Ok(()) => fs::File::open(directory)?.sync_all(),

@@ -1,10 +1,14 @@
-//! Decides which of two processes with one member id has the copy that must stop.
+//! Decides which of two processes with the same member id runs on the copy that must stop. This
+//! module does no I/O.
+//!
+//! The original is the process that answers at the member's registered peer URLs. A stand-in is a
+//! process that another member has accepted while none answered there.
 
 use metastore_proto::peerpb::{LogId, Original, Process};
 
 use crate::history::difference::{Presence, presence};
 
-/// What this process has.
+/// How far the log and the state of this process reach.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Progress {
     /// The last entry of the log.
@@ -15,12 +19,14 @@ pub(crate) struct Progress {
     pub(crate) term: u64,
 }
 
-/// Returns whether this process is a needless copy of the one at its registered peer URLs. If it
-/// has later entries, the member has moved here, and the other process is the older copy.
+/// Returns whether this process is a needless copy of the original. If this process has later
+/// entries, the member has moved here, and the original is the older copy.
 pub(crate) fn is_copy(own: Progress, original: &Original) -> bool {
-    // An older copy that has followed a leader since has a later term, too. The entry that it
-    // lacks may be committed, even if this process has not recorded that. But once another entry
-    // is applied in its place, this process could only wait to displace the original.
+    // Terms alone can mislead, because an older copy that has followed a leader since also has a
+    // later term. If the original lacks the last entry of this process, that entry may be
+    // committed, even if this process has not recorded that. So this process continues. But once
+    // the original has applied another entry in its place, this process could only wait to displace
+    // the original, so it counts as a copy.
     if let Some(history) = &original.history
         && own
             .last
@@ -33,12 +39,12 @@ pub(crate) fn is_copy(own: Progress, original: &Original) -> bool {
     original.last.map(position) >= own.last.map(position)
 }
 
-/// Returns the index of an entry that another process has synced under this member's id, and that
-/// this one has never had.
+/// Returns the index of an entry that the stand-in has synced under this member's id, and that this
+/// process has never had.
 pub(crate) fn find_lost_index(own: Progress, stand_in: &Process) -> Option<u64> {
     let synced = stand_in.synced?;
-    // The other process may be an earlier run with this directory. The leader of a later term can
-    // have truncated its entries.
+    // The stand-in may be an earlier run with this very directory. Then the leader of a later term
+    // can have truncated its entries, so a later term proves nothing.
     if own.term > synced.term || synced.index < own.end {
         return None;
     }

@@ -1,7 +1,9 @@
-//! Records which process counts as each other member.
+//! Records, for each other member, which process counts as that member. Several processes can claim
+//! one id if a data directory was copied. This module does no I/O.
 //!
-//! That is the process at the member's registered peer URLs. While none answers there, one that
-//! has called stands in for it: the member may have moved, or may accept no connections.
+//! The process that counts is the one at the member's registered peer URLs. While none answers
+//! there, a process that has called this member is accepted as a stand-in, because the member may
+//! have moved, or may accept no connections.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -20,14 +22,15 @@ pub(crate) struct ProcessTable {
     rejected: BTreeMap<u64, u64>,
 }
 
+/// The process that counts as a member.
 #[derive(Debug)]
 enum Holder {
-    Registered {
-        process: u64,
-    },
+    /// The process has answered at the member's registered peer URLs.
+    Registered { process: u64 },
     StandIn {
         process: Process,
         since: Instant,
+        /// Whether the warning about this stand-in has been logged.
         is_reported: bool,
     },
 }
@@ -41,8 +44,8 @@ impl ProcessTable {
         }
     }
 
-    /// Returns whether another process than the sender has answered at the member's URLs, and no
-    /// call has found them silent since.
+    /// Returns whether a process other than the sender has answered at the member's URLs, and no
+    /// call has found these URLs silent since.
     pub(crate) fn is_replaced(&self, sender: Sender) -> bool {
         match self.members.get(&sender.member) {
             Some(Holder::Registered { process }) => *process != sender.process,
@@ -57,7 +60,8 @@ impl ProcessTable {
         }
     }
 
-    /// Records the process that has answered at the member's URLs. Returns whether that is news.
+    /// Records the process that has answered at the member's URLs. Returns whether that has changed
+    /// the table.
     pub(crate) fn register(&mut self, member: u64, process: u64) -> bool {
         if self.holder(member) == Some(process) && self.stand_in(member).is_none() {
             return false;
@@ -67,7 +71,7 @@ impl ProcessTable {
         true
     }
 
-    /// Accepts a sender, after no process has answered at the member's URLs.
+    /// Accepts a sender as a stand-in, after no process has answered at the member's URLs.
     pub(crate) fn accept_stand_in(&mut self, now: Instant, sender: Sender) {
         let mut process = Process {
             id: sender.process,
@@ -86,7 +90,8 @@ impl ProcessTable {
         self.members.insert(sender.member, holder);
     }
 
-    /// Records that a sender was rejected. Returns false if it was the last one already.
+    /// Records that a sender was rejected. Returns false if the last rejection under its member's
+    /// id was for the same process.
     pub(crate) fn record_rejection(&mut self, sender: Sender) -> bool {
         self.rejected.insert(sender.member, sender.process) != Some(sender.process)
     }
@@ -95,8 +100,8 @@ impl ProcessTable {
         self.rejected.get(&sender.member) == Some(&sender.process)
     }
 
-    /// Records what a sender says about itself, if it is a stand-in. Returns the stand-in once,
-    /// when the administrator should hear of it.
+    /// Records what a sender says about itself, if it is a stand-in. Returns the stand-in exactly
+    /// once, when a warning about it should be logged.
     pub(crate) fn update_stand_in(
         &mut self,
         now: Instant,
@@ -127,7 +132,7 @@ impl ProcessTable {
         Some(process.clone())
     }
 
-    /// Forgets all members but these.
+    /// Forgets all members except `members`.
     pub(crate) fn retain(&mut self, members: &[u64]) {
         self.members.retain(|id, _| members.contains(id));
         self.rejected.retain(|id, _| members.contains(id));

@@ -1,4 +1,5 @@
-//! Appends an entry on this member as the leader of one term.
+//! Appends an entry to the log of this member, as the leader of one given term. The proposals of
+//! this member, those that followers forward, and the replacements of a repair all end here.
 //!
 //! Guarantees that nothing is appended in any other term, even if this member leads again.
 

@@ -1,13 +1,15 @@
-//! Batches commands into log entries and sends the entries to the leader.
+//! The task that takes commands from the queue, batches them into log entries, and sends the
+//! entries to the leader.
 //!
 //! Commands that arrive while entries are in flight form the next entry, so one entry, one sync and
 //! one message carry all commands that were waiting. While there is no known leader, the commands
 //! stay in the queue.
 //!
 //! Each attempt is bound to one term. An entry that its leader has not appended in that term will
-//! never be appended. So when this member has applied an entry of a later term, it knows the result
-//! of all earlier attempts. Then it proposes the commands of clients again that are still waiting.
-//! Commands that this member proposed as the leader are dropped when its term ends.
+//! never be appended. An entry is in doubt while this member does not know whether it was. When
+//! this member has applied an entry of a later term, it knows the result of all earlier attempts.
+//! Then it proposes the commands of the clients that are still waiting again. Commands that this
+//! member proposed as the leader are dropped when its term ends.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -29,14 +31,17 @@ use crate::types::Proposal;
 /// Maximum number of entries in flight. More would make each entry smaller; fewer would leave the
 /// disk idle while a batch crosses the network.
 const MAX_ENTRIES_IN_FLIGHT: usize = 2;
-/// Maximum number of entries in doubt that do not count as in flight. It limits their memory.
+/// Up to this many entries in doubt do not count as in flight. Further ones do, which limits their
+/// memory.
 const MAX_ENTRIES_IN_DOUBT: usize = 8;
-/// Size from which applying an entry takes long enough to write the next one meanwhile.
+/// From this size on, applying an entry takes so long that the next entry should be written
+/// meanwhile.
 const LARGE_ENTRY_BYTES: usize = 128 << 10;
 /// Maximum size of a command, regardless of `--max-request-bytes`: the members must accept each
-/// other's messages even if their flags differ. Six times the largest request that etcd recommends.
+/// other's messages even if their flags differ. It is six times the largest request that etcd
+/// recommends.
 pub const MAX_COMMAND_BYTES: usize = MAX_MESSAGE_BYTES - (2 << 20);
-/// Time after which an entry is proposed again that its leader has not appended.
+/// The pause before an entry is proposed again, if its leader has not appended it.
 const LEADER_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// How much longer than the request timeout a command in flight waits for its outcome. A command
 /// that no leader has appended fails at the timeout, in the queue.
@@ -47,6 +52,7 @@ const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct Proposer {
     queue: Arc<Queue>,
     replica: Arc<Replica>,
+    /// The sequence number of the last attempt, by which this member recognizes its own entries.
     sequence: u64,
     /// The term of the last attempt.
     term: u64,
@@ -95,16 +101,18 @@ impl Proposer {
                 () = self.queue.wait_non_empty(), if can_start => {}
                 _ = tick.tick(), if has_waiting => self.expire(),
             }
+
             while self.can_start_attempt(attempts.len(), in_doubt.len()) {
                 let leadership = self.replica.shared.leadership();
-                // While raft waits for a sync, this member can apply entries of a term that raft
-                // has not published yet.
+                // The published term can be over already: while raft waits for a sync, this member
+                // can apply entries of a term that raft has not published yet.
                 if leadership.leader == 0 || self.replica.shared.is_settled(leadership.term) {
                     break;
                 }
                 let Some(batch) = self.queue.take_batch(MAX_ENTRY_COST) else {
                     break;
                 };
+
                 let now = Instant::now();
                 let limit = self.replica.timeouts.request_timeout;
                 if batch
@@ -112,11 +120,13 @@ impl Proposer {
                     .iter()
                     .any(|waiter| waiter.is_expired(now, limit))
                 {
-                    // This process was suspended for a while.
+                    // This process was suspended for a while, so the commands have not expired in
+                    // time.
                     self.queue.put_back(batch);
                     self.expire();
                     continue;
                 }
+
                 let has_remaining = self.queue.len() > 0;
                 let attempt = self.start_attempt(batch, leadership);
                 self.is_busy = has_remaining || attempt.proposal.byte_len() >= LARGE_ENTRY_BYTES;
@@ -127,9 +137,9 @@ impl Proposer {
 
     /// Returns whether another entry may follow those that are in flight.
     ///
-    /// A leader that is the sole voter commits an entry with its own sync, and its disk syncs one
-    /// after the other. So waiting commands lose little time in the queue, where later ones join
-    /// them.
+    /// A leader that is the sole voter commits an entry with its own sync, and its disk does one
+    /// sync after the other. So it usually has only one entry in flight: waiting commands lose
+    /// little time in the queue, where later commands join them.
     fn can_start_attempt(&self, in_flight: usize, in_doubt: usize) -> bool {
         let is_sole_voter = self.replica.is_leader() && self.replica.shared.voters() == 1;
         let max_in_flight = if is_sole_voter && !self.is_busy {
@@ -143,8 +153,10 @@ impl Proposer {
     /// Creates an entry from a batch, for the current leader.
     fn start_attempt(&mut self, batch: Batch, leadership: Leadership) -> Attempt {
         if self.term != leadership.term {
-            (self.term, self.checks_term) = (leadership.term, Arc::default());
+            self.term = leadership.term;
+            self.checks_term = Arc::default();
         }
+
         self.sequence += 1;
         let entry = Entry {
             format: ENTRY_FORMAT,
@@ -168,6 +180,7 @@ impl Proposer {
         }
     }
 
+    /// Fails the commands that have waited for too long, in the queue or in flight.
     fn expire(&self) {
         let now = Instant::now();
         let limit = self.replica.timeouts.request_timeout;
@@ -184,7 +197,12 @@ async fn follow_leadership(queue: Arc<Queue>, replica: Arc<Replica>) {
     let mut leadership = replica.shared.watch_leadership();
     while !replica.shared.is_stopped() {
         let now = *leadership.borrow_and_update();
-        queue.drop_other_terms((now.leader == replica.shared.member_id).then_some(now.term));
+        let own_term = if now.leader == replica.shared.member_id {
+            Some(now.term)
+        } else {
+            None
+        };
+        queue.drop_other_terms(own_term);
         if now.leader != 0 {
             queue.wake();
         }
@@ -222,12 +240,14 @@ enum AttemptResult {
 }
 
 impl Attempt {
-    /// Returns the attempt if its entry is in doubt: the leader may or may not have appended it.
+    /// Passes the entry to the leader, and acts on the result. Returns the attempt if its entry is
+    /// in doubt, because the leader may or may not have appended it.
     async fn deliver(self) -> Option<Self> {
         let replica = &self.replica;
         let sequence = self.sequence;
         let leadership = self.leadership;
         let waiters = &replica.shared.waiters;
+
         if replica.disk_space.rejects_proposal(&self.proposal) {
             waiters.fail(sequence, ProposeError::NoSpace);
             return None;
@@ -240,11 +260,13 @@ impl Attempt {
             waiters.fail(sequence, ProposeError::TermEnded);
             return None;
         }
+
         let result = if is_leader {
             self.append().await
         } else {
             self.forward().await
         };
+
         match result {
             AttemptResult::Committed | AttemptResult::TimedOut => {}
             AttemptResult::Failed(error) => waiters.fail(sequence, error),
@@ -278,6 +300,7 @@ impl Attempt {
         });
     }
 
+    /// Appends the entry on this member, which leads.
     async fn append(&self) -> AttemptResult {
         let term = self.leadership.term;
         match append(&self.replica.raft, self.proposal.clone(), term).await {
@@ -285,6 +308,8 @@ impl Attempt {
             AppendOutcome::Rejected => AttemptResult::NotAppended,
             AppendOutcome::Stopped => AttemptResult::Failed(ProposeError::Stopped),
             AppendOutcome::Unknown => {
+                // If the entry was committed after all, its clients have their responses when the
+                // term is settled, and nothing is put back.
                 self.replica.shared.wait_settled(term).await;
                 AttemptResult::NotAppended
             }
@@ -308,7 +333,7 @@ impl Attempt {
     }
 
     /// Waits until an entry in doubt has been applied, its commands have timed out, or its term has
-    /// ended.
+    /// ended. In the last case the commands are proposed again if that is safe.
     async fn resolve(self) {
         let shared = &self.replica.shared;
         let term = self.leadership.term;
@@ -318,6 +343,8 @@ impl Attempt {
                 return;
             }
         }
+
+        // A leader that does not check the term might still append the entry in a later term.
         if self.checks_term.load(Relaxed) {
             self.put_back();
         } else {
@@ -368,12 +395,13 @@ impl Attempt {
     }
 }
 
-/// Returns the error for a command that has waited since `since` for too long. As etcd, it
-/// distinguishes whether there was a leader.
+/// Returns the error for a command that has waited for too long, since the time `since`. As in
+/// etcd, the error tells whether there was a leader.
 fn timeout_error(replica: &Replica, since: Instant) -> ProposeError {
     if !replica.shared.had_leader_since(since) {
         return ProposeError::NoLeader;
     }
+
     let waited = since.elapsed();
     let local_id = replica.shared.member_id;
     let is_connected = |id: u64| id == local_id || replica.peers.active_for(id) > Some(waited);
@@ -389,14 +417,18 @@ fn timeout_error(replica: &Replica, since: Instant) -> ProposeError {
         }
         leader => Some(is_connected(leader)),
     };
+
     let elected = replica.elected_at().map(|at| at.elapsed());
     let leaderless = replica.timeouts.max_election_time;
     classify_timeout(waited, elected, leaderless, is_connected)
 }
 
-/// Follows parseProposeCtxErr of `server/etcdserver/server.go`. `elected`: for how long this member
-/// has led; `leaderless`: how long there may have been no leader before; `is_connected`: whether
-/// the leader, or on the leader a quorum, was reachable all the time, if there is a leader.
+/// Selects the error for a timeout like parseProposeCtxErr of etcd's `server/etcdserver/server.go`.
+///
+/// - `elected` is the time since this member last became the leader, if it ever did.
+/// - `leaderless` is how long there may have been no leader before that.
+/// - `is_connected` tells whether the leader, or on the leader a quorum, was reachable all the
+///   time. It is none if there is no leader.
 fn classify_timeout(
     waited: Duration,
     elected: Option<Duration>,
@@ -404,8 +436,10 @@ fn classify_timeout(
     is_connected: Option<bool>,
 ) -> ProposeError {
     let fell_between = |elected: Duration| waited > elected && waited - elected < leaderless;
+    if elected.is_some_and(fell_between) {
+        return ProposeError::LeaderFailure;
+    }
     match is_connected {
-        _ if elected.is_some_and(fell_between) => ProposeError::LeaderFailure,
         Some(false) => ProposeError::ConnectionLost,
         Some(true) | None => ProposeError::Timeout,
     }

@@ -1,10 +1,15 @@
-//! The commands that wait for a log entry, and their order.
+//! The queue of the commands that wait for a log entry. Requests push their commands, and the
+//! proposer task takes them in batches, one batch for each entry.
 //!
-//! The member's own commands go first. Those of clients are in two lanes, cheap and expensive,
-//! which take turns; so a cheap command never shares an entry with an expensive one, and at most
-//! two such entries are ahead of it. In each lane the connections get equal shares of the cost
-//! (start-time fair queueing). A command delays the next one of its connection by about one pass
-//! through the lane at most, and not at all if it is never proposed.
+//! The member's own commands go first. The commands of clients are in two lanes, cheap and
+//! expensive, which take turns. So a cheap command never shares an entry with an expensive one, and
+//! at most two expensive entries are ahead of it.
+//!
+//! In each lane the connections get equal shares of the cost (start-time fair queueing). For that,
+//! a lane has a virtual time, which is measured in cost. Each command gets a start in that time,
+//! and moves the start of its connection's next command on by its charge. This delays the next
+//! command by about one pass through the lane at most, and not at all if the first command is never
+//! proposed.
 //!
 //! The number and size of the commands are limited, and so is the cost of a batch. The proposer is
 //! woken once for many commands.
@@ -24,16 +29,17 @@ use crate::shared_state::waiters::Waiter;
 
 /// Maximum number of waiting commands. More are rejected.
 const MAX_QUEUED_COMMANDS: usize = 50_000;
-/// A full queue still accepts this fraction of its limits, from connections with little in it.
+/// A full queue still accepts one in this many parts of its limits as a reserve, from connections
+/// that have little in the queue.
 const RESERVE_SHARE: usize = 8;
-/// Cost of the waiting commands below which a connection may use the reserve.
+/// A connection may use the reserve while its waiting commands cost less than this.
 const MAX_RESERVE_BACKLOG: u64 = 1 << 20;
 /// Cost from which a command is expensive.
 const EXPENSIVE_COST: u64 = 64 << 10;
-/// What a command costs a connection's share in addition to its bytes.
+/// The fixed part of a command's charge, which is added to its cost.
 const COMMAND_COST: u64 = 256;
-/// Maximum cost of the commands in one entry. A command of a client costs at most this, because it
-/// then has an entry of its own.
+/// Maximum cost of the commands in one entry. A command of a client counts as at most this cost,
+/// because it then has an entry of its own anyway.
 pub(crate) const MAX_ENTRY_COST: u64 = 1 << 20;
 const MAX_BATCH_COMMANDS: usize = 4096;
 
@@ -42,7 +48,7 @@ const CHEAP: usize = 0;
 const EXPENSIVE: usize = 1;
 const OWN: usize = 2;
 
-/// The position of one client connection in the queue. Each connection has one.
+/// The position of one client connection in the queue. Each connection has its own.
 #[derive(Debug, Default)]
 pub struct ProposalFlow {
     /// For each lane of clients, the virtual time at which the connection's last command ends.
@@ -52,6 +58,7 @@ pub struct ProposalFlow {
 /// On whose behalf a command is proposed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Origin<'a> {
+    /// This member itself, under any leader.
     Member,
     /// This member as the leader of a term. The command is valid only in that term.
     Leader(u64),
@@ -63,24 +70,27 @@ struct QueuedCommand {
     command: Command,
     waiter: Waiter,
     bytes: usize,
-    /// Its bytes and the work to apply it, in bytes that take as long to write.
+    /// The bytes of the command plus the work to apply it, in bytes that take as long to write.
     cost: u64,
-    /// The virtual time at which its turn comes.
+    /// The virtual time at which the command's turn comes.
     start: u64,
-    /// The virtual time by which it has delayed the later commands of its connection.
+    /// The virtual time by which the command has delayed the later commands of its connection.
     charge: u64,
-    /// The end of its connection, if it had to wait for its turn. That gets the charge back if the
-    /// command is removed.
+    /// The virtual end time of the command's connection, if the command had to wait for its turn.
+    /// That time is reduced by the charge if the command is removed without being proposed.
     payer: Option<Arc<AtomicU64>>,
+    /// The only term in which this member may append the command as the leader; none for other
+    /// commands.
     term: Option<u64>,
 }
 
 #[derive(Default)]
 struct Lane {
     commands: VecDeque<QueuedCommand>,
-    /// The virtual time: the start of the last command that was taken, or its end if it has left
-    /// the lane empty.
+    /// The virtual time: the start of the last command that was taken, or the end of that command
+    /// if it was the last one in the lane.
     now: u64,
+    /// The sum of the costs of the commands.
     cost: u64,
 }
 
@@ -90,13 +100,13 @@ impl Lane {
     }
 
     /// Returns the charge for a new command. Each other connection is served that much before the
-    /// next command of this one, so the average of the waiting commands limits the delay to what
-    /// waits now.
+    /// next command of the same connection. The charge is therefore limited to the average cost of
+    /// the waiting commands, so that the delay is at most what waits now.
     fn charge(&self, cost: u64) -> u64 {
         COMMAND_COST + cost.min(self.cost / self.commands.len().max(1) as u64)
     }
 
-    /// Takes the commands of a batch. Adds their size to `bytes`.
+    /// Takes the commands for one batch. Adds their encoded size to `bytes`.
     fn take(&mut self, max_cost: u64, bytes: &mut usize) -> Batch {
         // If all commands fit, they keep the order of their arrival.
         if !self.is_one_batch(max_cost) {
@@ -104,6 +114,7 @@ impl Lane {
                 .make_contiguous()
                 .sort_by_key(|queued| queued.start);
         }
+
         let count = self.commands.len().min(MAX_BATCH_COMMANDS);
         let mut batch = Batch {
             commands: Vec::with_capacity(count),
@@ -128,6 +139,7 @@ impl Lane {
                 batch.waiters.push(next.waiter);
             }
         }
+
         if self.commands.is_empty() {
             self.now = end;
         }
@@ -140,7 +152,7 @@ struct Lanes {
     lanes: [Lane; 3],
     /// Encoded size of all commands.
     bytes: usize,
-    /// Whether the last batch of clients was cheap.
+    /// Whether the expensive lane has the next turn, because the last batch of clients was cheap.
     is_expensive_next: bool,
     is_closed: bool,
 }
@@ -150,7 +162,7 @@ impl Lanes {
         self.lanes.iter().map(|lane| lane.commands.len()).sum()
     }
 
-    /// Removes the commands for which `take` returns their caller, and returns these.
+    /// Removes each command for which `take` returns its waiter, and returns these waiters.
     fn remove(
         &mut self,
         mut take: impl FnMut(&mut QueuedCommand) -> Option<Waiter>,
@@ -178,7 +190,8 @@ impl Lanes {
 pub(crate) struct Batch {
     pub(crate) commands: Vec<Command>,
     pub(crate) waiters: Vec<Waiter>,
-    /// The only term in which this member may append them as the leader; none for other commands.
+    /// The only term in which this member may append the commands as the leader; none for other
+    /// commands.
     pub(crate) term: Option<u64>,
     pub(crate) cost: u64,
 }
@@ -224,28 +237,41 @@ impl Queue {
             Some(_) => EXPENSIVE,
         };
         let end = flow.map(|flow| &flow.ends[lane]);
+
         let mut queued = self.queued.lock();
         if queued.is_closed {
             return Err(ProposeError::Stopped);
         }
+
         let count = queued.len();
         let now = queued.lanes[lane].now;
         let start = end.map_or(0, |end| end.load(Relaxed).max(now));
         let may_use_reserve = start.saturating_sub(now) < MAX_RESERVE_BACKLOG;
-        let limit = |max: usize| max + usize::from(may_use_reserve) * (max / RESERVE_SHARE);
+        let limit = |max: usize| {
+            if may_use_reserve {
+                max + max / RESERVE_SHARE
+            } else {
+                max
+            }
+        };
         if count > 0
             && (count >= limit(MAX_QUEUED_COMMANDS)
                 || queued.bytes + bytes > limit(self.max_bytes.load(Relaxed)))
         {
             return Err(ProposeError::TooManyRequests);
         }
+
         queued.bytes += bytes;
         let lane = &mut queued.lanes[lane];
         let charge = lane.charge(cost);
         if let Some(end) = end {
             end.store(start + charge, Relaxed);
         }
-        let payer = end.filter(|_| !lane.is_one_batch(MAX_ENTRY_COST)).cloned();
+        let payer = if lane.is_one_batch(MAX_ENTRY_COST) {
+            None
+        } else {
+            end.cloned()
+        };
         lane.cost += cost;
         lane.commands.push_back(QueuedCommand {
             command,
@@ -257,6 +283,7 @@ impl Queue {
             payer,
             term,
         });
+
         drop(queued);
         if count == 0 {
             self.filled.notify_one();
@@ -264,14 +291,15 @@ impl Queue {
         Ok(())
     }
 
-    /// Returns commands that were certainly not appended to the front. The limits do not apply to
-    /// them again.
+    /// Puts commands that were certainly not appended back at the front of the queue. The limits do
+    /// not apply to them again.
     pub(crate) fn put_back(&self, batch: Batch) {
         let cost = batch.cost / batch.commands.len().max(1) as u64;
         let mut queued = self.queued.lock();
         if queued.is_closed {
             return;
         }
+
         for (command, waiter) in batch.commands.into_iter().zip(batch.waiters).rev() {
             let bytes = command.encoded_len();
             queued.bytes += bytes;
@@ -315,8 +343,13 @@ impl Queue {
     /// batch are bound to the same term, or to none.
     pub(crate) fn take_batch(&self, max_cost: u64) -> Option<Batch> {
         let queued = &mut *self.queued.lock();
-        let first = usize::from(queued.is_expensive_next);
-        for lane in [OWN, first, 1 - first] {
+        let order = if queued.is_expensive_next {
+            [OWN, EXPENSIVE, CHEAP]
+        } else {
+            [OWN, CHEAP, EXPENSIVE]
+        };
+
+        for lane in order {
             if queued.lanes[lane].commands.is_empty() {
                 continue;
             }
@@ -333,7 +366,8 @@ impl Queue {
         None
     }
 
-    /// Drops the commands that are bound to another term than `term`, in which this member leads.
+    /// Fails the commands that are bound to a term other than `term`. That is the term in which
+    /// this member leads, or none if it does not lead.
     pub(crate) fn drop_other_terms(&self, term: Option<u64>) {
         let outdated = self.queued.lock().remove(|queued| {
             let is_outdated = queued.term.is_some() && queued.term != term;

@@ -1,11 +1,13 @@
-//! All waiting reads of a member share one ReadIndex round, and are woken at its end.
+//! Lets all waiting linearizable reads of a member share one ReadIndex round, which asks the leader
+//! for its commit index. The reads are woken at the end of the round. Lease renewals share their
+//! confirmations of the leader in the same way.
 //!
 //! A read that arrives during a round waits for the next one, because the current round may have
 //! fixed its log index before the read started (as etcd's linearizableReadLoop,
 //! server/etcdserver/read/read.go). So raft handles one request per round trip, regardless of the
-//! number of reads. If a round needs messages and there are many readers, it waits briefly for
-//! those that have just been served. Otherwise the readers would split into two groups that
-//! alternate, and need twice as many rounds.
+//! number of reads. If a round needs messages and there are many readers, it waits briefly for the
+//! readers that have just been served. Otherwise the readers would split into two groups that
+//! alternate, and would need twice as many rounds.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,9 +23,30 @@ type Waiter = oneshot::Sender<Result<(), ReadError>>;
 const MIN_READERS_TO_WAIT: usize = 8;
 const MAX_BATCH_WAIT: Duration = Duration::from_millis(1);
 
+/// What a round costs, which decides whether it is worth waiting for more readers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RoundCost {
+    /// The round needs no other member, so it starts at once.
+    Local,
+    /// The round needs messages to other members, so it may wait for more readers first.
+    Messages,
+}
+
+impl RoundCost {
+    pub(crate) fn with_voters(voters: usize) -> Self {
+        if voters > 1 {
+            Self::Messages
+        } else {
+            Self::Local
+        }
+    }
+}
+
 #[derive(Default)]
 struct WaitingReaders {
+    /// The readers of the next round.
     next: Vec<Waiter>,
+    /// Whether a task runs rounds.
     running: bool,
     is_stopped: bool,
     /// The number of readers at which a waiting round starts; 0 if none waits.
@@ -33,18 +56,19 @@ struct WaitingReaders {
 #[derive(Clone, Default)]
 pub(crate) struct ReadIndexBatcher {
     state: Arc<Mutex<WaitingReaders>>,
+    /// Notified when the awaited number of readers is reached.
     gathered: Arc<Notify>,
 }
 
 impl ReadIndexBatcher {
     /// Waits until a round that started after this call has succeeded.
     ///
-    /// The first reader runs `round` on `runtime` for all readers, one round at a time. If
-    /// `is_expensive` is true, a round waits for more readers first.
+    /// The first reader starts a task on `runtime`, which runs `round` for all readers, one round
+    /// at a time.
     pub(crate) async fn wait_for_round<R, F>(
         &self,
         runtime: &tokio::runtime::Handle,
-        is_expensive: bool,
+        cost: RoundCost,
         round: R,
     ) -> Result<(), ReadError>
     where
@@ -52,7 +76,7 @@ impl ReadIndexBatcher {
         F: Future<Output = Result<(), ReadError>> + Send + 'static,
     {
         let (sender, receiver) = oneshot::channel();
-        let start = {
+        let was_running = {
             let mut state = self.state.lock();
             if state.is_stopped {
                 return Err(ReadError::Stopped);
@@ -61,10 +85,11 @@ impl ReadIndexBatcher {
             if state.next.len() == state.awaited {
                 self.gathered.notify_one();
             }
-            !std::mem::replace(&mut state.running, true)
+            std::mem::replace(&mut state.running, true)
         };
-        if start {
-            runtime.spawn(self.clone().run(is_expensive, round));
+
+        if !was_running {
+            runtime.spawn(self.clone().run(cost, round));
         }
         receiver.await.unwrap_or(Err(ReadError::Stopped))
     }
@@ -76,16 +101,18 @@ impl ReadIndexBatcher {
         state.next.clear();
     }
 
-    async fn run<R, F>(self, is_expensive: bool, round: R)
+    /// Runs rounds until no reader waits.
+    async fn run<R, F>(self, cost: RoundCost, round: R)
     where
         R: Fn() -> F,
         F: Future<Output = Result<(), ReadError>>,
     {
         let mut served = 0;
         loop {
-            if is_expensive && served >= MIN_READERS_TO_WAIT {
+            if cost == RoundCost::Messages && served >= MIN_READERS_TO_WAIT {
                 self.wait_for_readers(served, MAX_BATCH_WAIT).await;
             }
+
             let waiters = {
                 let mut state = self.state.lock();
                 state.awaited = 0;
@@ -95,6 +122,7 @@ impl ReadIndexBatcher {
                 }
                 std::mem::take(&mut state.next)
             };
+
             served = waiters.len();
             let result = round().await;
             for waiter in waiters {
@@ -104,8 +132,8 @@ impl ReadIndexBatcher {
         }
     }
 
-    /// Waits until most of the known readers, those just `served` and those waiting, want to read
-    /// again.
+    /// Waits until three quarters of the known readers want to read again, but at most for `limit`.
+    /// The known readers are those that were just `served`, and those that wait.
     async fn wait_for_readers(&self, served: usize, limit: Duration) {
         {
             let mut state = self.state.lock();
@@ -147,7 +175,9 @@ mod tests {
         for _ in 0..10 {
             let (batcher, runtime, round) = (batcher.clone(), runtime.clone(), round.clone());
             reads.push(tokio::spawn(async move {
-                batcher.wait_for_round(&runtime, false, round).await
+                batcher
+                    .wait_for_round(&runtime, RoundCost::Local, round)
+                    .await
             }));
             tokio::task::yield_now().await;
         }
@@ -174,7 +204,7 @@ mod tests {
             let (batcher, runtime) = (batcher.clone(), runtime.clone());
             tokio::spawn(async move {
                 batcher
-                    .wait_for_round(&runtime, true, async || Ok(()))
+                    .wait_for_round(&runtime, RoundCost::Messages, async || Ok(()))
                     .await
             });
         }
@@ -192,7 +222,7 @@ mod tests {
             .await;
         assert!(batcher.state.lock().next.is_empty());
         let runtime = tokio::runtime::Handle::current();
-        let read = batcher.wait_for_round(&runtime, true, async || Ok(()));
+        let read = batcher.wait_for_round(&runtime, RoundCost::Messages, async || Ok(()));
         assert_eq!(read.await, Ok(()));
     }
 }

@@ -1,5 +1,5 @@
-//! One ReadIndex round: gets the leader's commit index, and waits until this member has applied the
-//! log up to it.
+//! Runs one ReadIndex round, on which linearizable reads rely: it gets the commit index from a
+//! leader that a quorum confirms, and waits until this member has applied the log up to that index.
 
 use std::time::{Duration, Instant};
 
@@ -35,8 +35,8 @@ pub(crate) async fn wait_all_applied(replica: &Replica) -> Result<(), ReadError>
     wait_until(deadline, replica.shared.wait_applied(index)).await
 }
 
-/// Returns the index of the last entry that was committed before the call. A quorum has confirmed
-/// the leader since.
+/// Returns the index of the last entry that was committed before the call, from a leader that a
+/// quorum has confirmed since the call. Retries until `deadline`.
 async fn find_read_index(replica: &Replica, deadline: Instant) -> Result<u64, ReadError> {
     let group_metrics = &replica.shared.group_metrics;
     let mut has_failed = false;
@@ -51,12 +51,14 @@ async fn find_read_index(replica: &Replica, deadline: Instant) -> Result<u64, Re
                 replica.ask_leader(id, deadline, request).await
             }
         };
+
         if since.elapsed() > SLOW_READ_INDEX_TIME {
             group_metrics.report_slow_read_index(since.elapsed(), SLOW_READ_INDEX_TIME);
         }
         if let Some(index) = index {
             return Ok(index);
         }
+
         if replica.shared.is_stopped() {
             return Err(ReadError::Stopped);
         }
@@ -67,15 +69,18 @@ async fn find_read_index(replica: &Replica, deadline: Instant) -> Result<u64, Re
                 _ => ReadError::Timeout,
             });
         }
+
         // As in etcd, a round counts as failed only once.
-        if leader != 0 && !std::mem::replace(&mut has_failed, true) {
+        if leader != 0 && !has_failed {
+            has_failed = true;
             group_metrics.failed_read_indexes.inc();
         }
         tokio::time::sleep(READ_INDEX_RETRY_INTERVAL).await;
     }
 }
 
-/// Returns the log index that a read must wait for; none if this member does not lead.
+/// Returns the log index that a read must wait for, after a quorum has confirmed this member as the
+/// leader; none if it does not lead.
 pub(crate) async fn read_index(replica: &Replica) -> Option<u64> {
     let deadline = Instant::now() + replica.timeouts.request_timeout;
     read_index_until(replica, deadline).await
@@ -93,7 +98,10 @@ async fn read_index_from_leader(replica: &Replica, leader: u64) -> Option<u64> {
     let control = replica.links(leader)?.control;
     let request = ReadIndexRequest::default();
     let response: ReadIndexResponse = control.call(Kind::ReadIndex, &request).await.ok()?;
-    response.leader.then_some(response.id?.index)
+    if !response.leader {
+        return None;
+    }
+    Some(response.id?.index)
 }
 
 /// Waits for an event, but not after `deadline`.

@@ -1,10 +1,10 @@
-//! Linearizable reads while a slow command is applied.
+//! Lets linearizable reads and lease renewals continue while a slow entry is applied.
 //!
 //! A linearizable read needs a state with everything that clients have seen before. Usually it
 //! waits until this member has applied all committed entries. But an entry that deletes millions of
 //! keys takes seconds on each member, and no client can see its effects before the first member has
-//! applied it. So the read asks the other members how much their clients can see. If it is not more
-//! than on this member, the read uses the state before the entry.
+//! applied it. So the read asks the other members how much their clients can see. If that is not
+//! more than on this member, the read uses the state before the entry.
 //!
 //! Guarantees: a read never misses what a client of any member has seen before it. If a member does
 //! not respond, the read waits for the entry.
@@ -35,7 +35,9 @@ pub(crate) async fn wait_readable(replica: &Replica, index: u64) {
         if tokio::time::timeout(wait, applied).await.is_ok() {
             return;
         }
-        // This is rare, and each stream of renewals has memory for this future.
+
+        // This case is rare. The future is boxed, because otherwise each stream of renewals would
+        // have memory for it.
         let is_readable = Box::pin(async {
             tokio::select! {
                 () = replica.shared.wait_applied(index) => true,
@@ -49,13 +51,14 @@ pub(crate) async fn wait_readable(replica: &Replica, index: u64) {
     }
 }
 
-/// Returns whether no client of another member can see more than those of this one, as of some time
-/// after `since`.
+/// Returns whether no client of another member can see more than the clients of this member, as of
+/// some time after `since`.
 async fn has_newest_visible_state(replica: &Replica, index: u64, since: Instant) -> bool {
     let mut comparison = replica.visible.comparison.lock().await;
     if let Some(last) = comparison.filter(|last| last.is_valid_for(index, since)) {
         return last.is_newest;
     }
+
     let started = Instant::now();
     let (last_log, membership) = last_log_and_membership(replica);
     // Without the whole log up to `index`, this member may not know of all members.
@@ -76,24 +79,30 @@ fn last_log_and_membership(replica: &Replica) -> (Option<u64>, Arc<StoredMembers
 }
 
 /// Returns whether this member is applying a slow entry, and no client of another member can see
-/// more than its own.
+/// more than the clients of this member.
 async fn compare_visible_states(replica: &Replica, membership: &StoredMembership) -> bool {
-    // Before its last start this member may have shown more to its clients.
-    let (Some(slow_entry), Some(_)) = (replica.visible.slow_entry(), replica.visible.describe())
-    else {
+    let Some(slow_entry) = replica.visible.slow_entry() else {
         return false;
     };
-    // Members that were removed later may have applied the entry.
+    // Before its last start this member may have shown more to its clients.
+    if replica.visible.describe().is_none() {
+        return false;
+    }
+
+    // If the membership has changed since the entry, a member that is no longer in it may have
+    // applied the entry.
     if membership
         .log_id()
         .is_some_and(|changed| changed.index >= slow_entry)
     {
         return false;
     }
+
     let mut peers: BTreeSet<u64> = membership.nodes().map(|(id, _)| *id).collect();
     peers.extend(replica.shared.members().iter().map(|member| member.id));
     peers.remove(&replica.shared.member_id);
     let visible = join_all(peers.into_iter().map(|id| visible_state_of(replica, id))).await;
+
     let revision = replica.visible.store.revision();
     visible.into_iter().all(|state| {
         state.is_some_and(|state| state.index <= slow_entry && state.revision <= revision)

@@ -1,8 +1,11 @@
-//! Admits the process that calls under a member's id, unless another one runs at that member's
-//! registered peer URLs, or still answers over its connections.
+//! Admits the process that calls under a member's id, unless another process runs at that member's
+//! registered peer URLs, or still answers over its open connections. This keeps a clone of a
+//! machine from acting as its original. The peer port asks before it accepts a connection, a vote
+//! request, a snapshot or a history.
 //!
-//! Guarantees: a process is rejected only after a call that began after its request, so never for
-//! an earlier run with the same directory. An admitted process waits for no further call.
+//! Guarantees: a process is rejected only after a call that began after its request, so it is never
+//! rejected because of an earlier run with the same directory. An admitted process waits for no
+//! further call.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -31,7 +34,7 @@ pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct Admissions {
     table: watch::Sender<ProcessTable>,
-    /// Each is locked during a call of its member's URLs.
+    /// One lock for each member, which is held during a call of that member's URLs.
     turns: Mutex<BTreeMap<u64, Arc<tokio::sync::Mutex<()>>>>,
 }
 
@@ -39,10 +42,11 @@ pub(crate) struct Admissions {
 enum Answer {
     /// No process answers there as that member.
     Silent,
-    /// The process has failed or stopped.
+    /// The process with this id has failed or stopped.
     Stopping(u64),
-    /// The process has the member's id, but not the history of this member.
+    /// The process with this id has the member's id, but not the history of this member.
     OtherHistory(u64),
+    /// The process with this id runs as the member. A rejected sender gets its description.
     Running(u64, Original),
 }
 
@@ -52,7 +56,7 @@ impl Admissions {
         self.table.borrow().stand_in(member).cloned()
     }
 
-    /// Resolves when another process than this admitted one answers at its member's URLs.
+    /// Resolves when a process other than the admitted `sender` answers at its member's URLs.
     pub(crate) async fn wait_replaced(&self, sender: Sender) {
         let mut table = self.table.subscribe();
         // The sender of the channel lives in self, so the wait cannot end early.
@@ -68,7 +72,8 @@ impl Admissions {
             .send_if_modified(|table| table.register(member, process));
     }
 
-    /// Makes a change that replaces no process, so that no connection has to wake up.
+    /// Changes the table without waking the tasks that watch it. The change must replace no
+    /// process, so that no connection has to be closed.
     fn change<T: Default>(&self, change: impl FnOnce(&mut ProcessTable) -> T) -> T {
         let mut result = T::default();
         self.table.send_if_modified(|table| {
@@ -96,7 +101,8 @@ impl Replica {
             return Ok(());
         }
 
-        // A member that is new or lags knows no URL of its leader. It calls that one later.
+        // A member that is new or lags knows no URL of its leader yet. So it admits a sender that
+        // it does not know, and calls that sender later.
         let members = self.other_members();
         self.admissions.retain(&members);
         if !members.contains(&sender.member) {
@@ -108,7 +114,8 @@ impl Replica {
             return Ok(());
         }
 
-        // The call continues if the sender gives up, whose timeout may be shorter.
+        // The decision has its own task, so that it continues if the sender gives up, whose timeout
+        // may be shorter.
         let replica = self.clone();
         let admission = tokio::spawn(async move {
             let _turn = turn;
@@ -118,7 +125,7 @@ impl Replica {
         admitted.map_err(|error| Status::unavailable(error.to_string()))?
     }
 
-    /// Records the process that has answered a regular call of a member.
+    /// Records the process that has answered a regular Hello call to `member`.
     pub(crate) fn record_responder(self: &Arc<Self>, member: u64, response: &HelloResponse) {
         let process = response.process.clone().unwrap_or_default();
         if process.is_stopping {
@@ -130,7 +137,8 @@ impl Replica {
             return;
         }
 
-        // The connection may lead to former URLs, and the process has not heard of its stand-in.
+        // Another process has counted as the member so far. The connection of this call may lead to
+        // former URLs, and the responder has not heard of its stand-in. So it is called again.
         let Ok(turn) = self.admissions.turn(member).try_lock_owned() else {
             return;
         };
@@ -143,7 +151,8 @@ impl Replica {
         });
     }
 
-    /// Records how far an admitted process is, and warns if it runs at an unregistered address.
+    /// Records how far the log of an admitted process reaches, and warns if the process runs at an
+    /// unregistered address.
     pub(crate) fn record_progress(&self, sender: Sender, process: Process) {
         let urls = self.registered_urls(sender.member).unwrap_or_default();
         let update = |table: &mut ProcessTable| {
@@ -162,8 +171,10 @@ impl Replica {
         );
     }
 
+    /// Calls the URLs of the sender's member, and admits or rejects the sender by the answer.
     async fn decide(&self, sender: Sender) -> Result<(), Status> {
-        // Both calls run at the same time, so that two silences delay the sender only once.
+        // Both calls run at the same time, so that the sender waits for only one timeout if neither
+        // is answered.
         let mut connected = pin!(maybe_done(self.find_connected_rival(sender)));
         let mut registered = pin!(self.call_registered(sender.member));
         let answer = tokio::select! {
@@ -176,7 +187,8 @@ impl Replica {
             Answer::Stopping(process) if process == sender.process => {
                 return Err(Status::unavailable("the sender stops"));
             }
-            // The comparison of the histories decides what happens to a process with another one.
+            // If the sender has another history, the comparison of the histories decides what
+            // happens to it.
             Answer::Running(process, _) | Answer::OtherHistory(process)
                 if process == sender.process =>
             {
@@ -196,7 +208,9 @@ impl Replica {
             Answer::Stopping(_) | Answer::OtherHistory(_) => {}
         }
 
-        // A clone of the only voter elects itself, so its later entries do not show a move.
+        // The sender becomes a stand-in, unless it was rejected before under the id of the only
+        // voter. A clone of that voter elects itself, so its later entries do not show that the
+        // member has moved.
         let is_only_voter = self.membership().voter_ids().eq([sender.member]);
         if is_only_voter && self.admissions.table.borrow().was_rejected(sender) {
             return Err(Status::unavailable(
@@ -209,8 +223,9 @@ impl Replica {
         Ok(())
     }
 
-    /// Returns the process that has counted as the member so far, if it answers over an open
-    /// connection. It may accept no new ones, for example behind a firewall.
+    /// Returns the process that has counted as the member so far, if it is not the sender and
+    /// answers over an open connection. That process may accept no new connections, for example
+    /// behind a firewall.
     async fn find_connected_rival(&self, sender: Sender) -> Option<Original> {
         let holder = self.admissions.holder(sender.member)?;
         let control = self.links(sender.member)?.control;
@@ -238,6 +253,8 @@ impl Replica {
         })
     }
 
+    /// Logs the rejection of a sender once, and returns the status that tells it about the
+    /// original.
     fn reject(&self, sender: Sender, original: &Original) -> Status {
         if self
             .admissions
@@ -287,6 +304,7 @@ impl Replica {
         Answer::Running(process.id, original)
     }
 
+    /// Calls all URLs at the same time, and returns the first response that comes from `member`.
     async fn first_response(
         &self,
         member: u64,

@@ -1,4 +1,5 @@
-//! Monitors the disk space for the log and for the engine.
+//! Monitors the disk space for the log and for the engine, and records a permanent failure of the
+//! engine. Proposals and append requests ask here whether there is space for their commands.
 //!
 //! Guarantees that commands that need disk space are rejected while there is still some left for
 //! what must continue: votes, entries in flight, and the flush after which the log can be purged.
@@ -40,11 +41,12 @@ pub(crate) struct DiskSpace {
     engine_full: AtomicBool,
     /// Whether the engine's disk is almost full.
     disk_full: AtomicBool,
-    /// Whether any of the three is true.
+    /// Whether any of the three flags above is set.
     full: watch::Sender<bool>,
-    /// The length of the committed log when this member last rejected a part of it.
+    /// The number of entries that the leader had committed when this member last rejected entries
+    /// or a snapshot for lack of space.
     committed_at_rejection: AtomicU64,
-    /// Why the engine has failed permanently.
+    /// Why the engine has failed permanently; none while it works.
     failure: watch::Sender<Option<Failure>>,
 }
 
@@ -61,6 +63,7 @@ impl DiskSpace {
         })
     }
 
+    /// Returns the callback with which the log reports whether it has space.
     pub(crate) fn log_space_callback(self: &Arc<Self>) -> SpaceCallback {
         let this = self.clone();
         Arc::new(move |space| this.set_full(&this.log_full, space == LogSpace::Full))
@@ -76,7 +79,7 @@ impl DiskSpace {
         self.set_full(&self.engine_full, matches!(health, Health::NoSpace(_)));
         match health {
             Health::Failed(reason) => self.set_failed(reason, DataState::MayBeOnlyCopy),
-            // After corruption the member is halted, and keeps its vote.
+            // Corruption is no failure here: the member is halted instead, and keeps its vote.
             Health::Corrupt(_) | Health::Healthy | Health::NoSpace(_) => {}
         }
     }
@@ -87,7 +90,7 @@ impl DiskSpace {
         self.failure.send_replace(Some(Failure { reason, data }));
     }
 
-    /// Changes one of the three reasons, and notifies those that wait for a full disk.
+    /// Sets one of the three flags, and notifies the tasks that wait for a full disk.
     fn set_full(&self, reason: &AtomicBool, is_full: bool) {
         reason.store(is_full, Relaxed);
         self.full.send_if_modified(|full| {
@@ -127,7 +130,8 @@ impl DiskSpace {
     /// Returns whether a proposal must be rejected. An invalid proposal is rejected elsewhere.
     pub(crate) fn rejects_proposal(&self, proposal: &Proposal) -> bool {
         let needs_space = |proposal: &Proposal| {
-            // The decoded form must stay available for the task that applies it.
+            // The bytes are decoded again, because the proposal's decoded form must stay available
+            // for the task that applies it.
             let entry = Entry::decode(proposal.encoded());
             entry.is_ok_and(|entry| entry.commands.iter().any(self.needs_space))
         };
@@ -164,6 +168,7 @@ impl DiskSpace {
                     tracing::info!(directory, "disk space is available again")
                 }
             }
+
             let is_ample = available.is_some_and(|available| available >= AMPLE_BYTES);
             let interval = if is_ample {
                 AMPLE_POLL_INTERVAL

@@ -1,9 +1,9 @@
-//! Checks the messages of other members before openraft sees them, and executes the verdicts of
-//! `history`.
+//! Checks the messages of other members before openraft sees them. It compares the history of the
+//! sender with that of this member, and executes the verdicts of the module `history`.
 //!
 //! Guarantees: a member accepts no entry, snapshot or candidate of a history that is known to
 //! differ, and none at all after it has found that it must stop. It changes neither its log nor its
-//! state because of that.
+//! state because of a difference.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use crate::apply::history_recorder::HistoryRecorder;
 use crate::error::{DataState, Failure};
 use crate::history::difference::{self, Difference, is_same_origin, last_applied};
-use crate::history::marker;
+use crate::history::marker::{self, Marker};
 use crate::history::verdict::{Local, PeerReports, Verdict};
 use crate::log::store::LogStore;
 use crate::replica::Replica;
@@ -42,13 +42,27 @@ pub(crate) enum Evidence {
     Report(Box<HistoryReport>),
     /// The leader has sent its report with an earlier request.
     Omitted,
-    /// The sender has an earlier version, and names at most its origin.
+    /// The sender runs an earlier version, which names at most its origin.
     Origin(Option<u64>),
+}
+
+/// Whether the version of a leader sends reports of its history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SenderVersion {
+    WithReports,
+    WithoutReports,
 }
 
 impl Evidence {
     pub(crate) fn new(report: Option<Box<HistoryReport>>, origin: Option<u64>) -> Self {
         report.map_or(Self::Origin(origin), Self::Report)
+    }
+
+    pub(crate) fn sender_version(&self) -> SenderVersion {
+        match self {
+            Self::Report(_) | Self::Omitted => SenderVersion::WithReports,
+            Self::Origin(_) => SenderVersion::WithoutReports,
+        }
     }
 }
 
@@ -59,6 +73,7 @@ pub(crate) struct HistoryCheck {
     /// The length of the log at the start.
     pub(super) initial_length: u64,
     pub(super) state_directory: PathBuf,
+    /// Why this member must stop; none while it may run.
     failure: watch::Sender<Option<Failure>>,
 }
 
@@ -92,15 +107,18 @@ impl HistoryCheck {
         self.failure.borrow().is_some()
     }
 
+    /// Returns whether member `id` is known to have another history.
     pub(super) fn differs_from(&self, id: u64) -> bool {
         self.reports.lock().differs_from(id)
     }
 
+    /// Records in the marker file that this member's files have no write that a repair could lose.
     pub(crate) fn record_without_writes(&self) -> std::io::Result<()> {
         let reason = "it has founded its cluster again, and has accepted no write";
-        marker::save(&self.state_directory, Some(marker::EVERYTHING), reason)
+        marker::save(&self.state_directory, Marker::LOST_EVERYTHING, reason)
     }
 
+    /// Returns an error if this member has found that it must stop.
     fn check_running(&self) -> Checked {
         if self.has_failed() {
             return Err("the member stops, because its data is not that of the cluster".into());
@@ -108,19 +126,20 @@ impl HistoryCheck {
         Ok(())
     }
 
+    /// Stops this member, unless it has a reason to stop already. Always returns an error.
     pub(super) fn fail(&self, reason: String, data: DataState) -> Checked {
         self.check_running()?;
         self.failure.send_replace(Some(Failure { reason, data }));
         self.check_running()
     }
 
-    /// Also keeps the member from starting again.
-    pub(super) fn fail_permanently(&self, reason: String, lost_index: Option<u64>) -> Checked {
+    /// Stops this member like [`Self::fail`], and also keeps it from starting again.
+    pub(super) fn fail_permanently(&self, reason: String, marker: Marker) -> Checked {
         self.check_running()?;
-        if let Err(error) = marker::save(&self.state_directory, lost_index, &reason) {
+        if let Err(error) = marker::save(&self.state_directory, marker, &reason) {
             tracing::warn!(%error, "failed to record that this member has lost data; do not start it again");
         }
-        self.fail(reason, marker::data_state(lost_index))
+        self.fail(reason, marker.data_state())
     }
 }
 
@@ -137,6 +156,7 @@ impl Replica {
         }
     }
 
+    /// Checks the sender of a vote request.
     pub(crate) fn check_candidate(&self, id: u64, evidence: Evidence) -> Checked {
         self.history.check_running()?;
         match evidence {
@@ -159,8 +179,8 @@ impl Replica {
     }
 
     /// Returns whether this member was restored, and another member's data is not from that
-    /// restore. The ids of a restored cluster can be ones that the former cluster has removed, so
-    /// such a member cannot remove this one.
+    /// restore. Such a member cannot remove this one, because a restored cluster can have ids that
+    /// the former cluster has removed.
     pub(crate) fn is_restored_without(&self, other: &HistoryReport) -> bool {
         difference::is_restored_without(&self.history.recorder.report(), other)
     }
@@ -170,6 +190,7 @@ impl Replica {
         if !response.asker_removed {
             return false;
         }
+
         let other = HistoryReport {
             origin: response.origin,
             origin_content: response
@@ -193,16 +214,11 @@ impl Replica {
             }
             self.history.restore.clear(id, response);
         }
-        let own_id = |is_listed: bool| Vec::from_iter(is_listed.then_some(self.shared.member_id));
-        let report = response.history.as_deref().cloned();
-        let report = report.unwrap_or_else(|| HistoryReport {
-            origin: response.origin,
-            members: own_id(response.asker_known || response.asker_votes),
-            started_members: own_id(response.asker_known),
-            voters: self.shared.voters() as u64,
-            is_leader: response.knows_leader,
-            ..HistoryReport::default()
-        });
+
+        let report = match response.history.as_deref() {
+            Some(report) => report.clone(),
+            None => self.report_of_earlier_version(response),
+        };
         self.check_report(id, None, report)?;
 
         match &response.stand_in {
@@ -211,25 +227,46 @@ impl Replica {
         }
     }
 
+    /// Builds a report from the Hello response of a version that sends none.
+    fn report_of_earlier_version(&self, response: &HelloResponse) -> HistoryReport {
+        let mut report = HistoryReport {
+            origin: response.origin,
+            voters: self.shared.voters() as u64,
+            is_leader: response.knows_leader,
+            ..HistoryReport::default()
+        };
+        if response.asker_known || response.asker_votes {
+            report.members.push(self.shared.member_id);
+        }
+        if response.asker_known {
+            report.started_members.push(self.shared.member_id);
+        }
+        report
+    }
+
     /// Checks that this member still has the entry that a heartbeat names, which it has
-    /// acknowledged to that leader. Otherwise it fails, because the leader counts on that entry
-    /// (etcd: commitTo of raft's log.go).
+    /// acknowledged to that leader. Otherwise the member stops for good, because the leader counts
+    /// on that entry (etcd: commitTo of raft's log.go).
     pub(crate) fn check_acknowledged(
         &self,
         heartbeat: &AppendEntriesRequest<TypeConfig>,
     ) -> Checked {
-        let lost = heartbeat.prev_log_id.filter(|id| {
-            id.index >= self.log.length()
-                && id.index >= self.shared.applied()
-                && Some(heartbeat.vote) >= self.log.vote()
-        });
-        let Some(lost) = lost else { return Ok(()) };
+        let Some(acknowledged) = heartbeat.prev_log_id else {
+            return Ok(());
+        };
+        let is_lost = acknowledged.index >= self.log.length()
+            && acknowledged.index >= self.shared.applied()
+            && Some(heartbeat.vote) >= self.log.vote();
+        if !is_lost {
+            return Ok(());
+        }
+
         let proof = format!(
             "the leader {:x} has its acknowledgement of index {}",
             heartbeat.vote.leader_id.voted_for,
-            lost.index + 1
+            acknowledged.index + 1
         );
-        self.fail_for_lost_entry(lost.index, &proof)
+        self.fail_for_lost_entry(acknowledged.index, &proof)
     }
 
     /// Stops this member for good, because its log lacks an entry that it has had.
@@ -247,31 +284,40 @@ impl Replica {
                  copy has replaced its data: its log ends at index {length}, and {proof}"
             ),
         };
-        self.history.fail_permanently(reason, Some(index))
+        self.history
+            .fail_permanently(reason, Marker::Lost { index })
     }
 
-    /// Checks the entries that a leader names. An earlier version sends no report, and the report
-    /// of an upgraded leader does not cover the entries that such a version has applied.
+    /// Checks that the entries which a leader names do not contradict entries that this member has
+    /// committed. Reports do not suffice for that: an earlier version sends none, and the report of
+    /// an upgraded leader does not cover the entries that such a version has applied.
     pub(crate) fn check_entries(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
-        has_report: bool,
+        version: SenderVersion,
     ) -> Checked {
         let mut ids = request
             .prev_log_id
             .into_iter()
             .chain(request.entries.iter().map(|entry| entry.log_id));
-        let other = if has_report {
-            // This runs for each append, so it only looks for a later term at a committed index,
-            // and not into the log.
-            let committed = self.log.committed();
-            ids.find(|id| committed.is_some_and(|own| id.index <= own.index && *id > own))
-        } else {
-            ids.find(|id| self.log.has_committed_other(*id))
+        let other = match version {
+            SenderVersion::WithReports => {
+                // This runs for each append, so it only looks for a later term at a committed
+                // index, and not into the log.
+                let committed = self.log.committed();
+                ids.find(|id| committed.is_some_and(|own| id.index <= own.index && *id > own))
+            }
+            SenderVersion::WithoutReports => ids.find(|id| self.log.has_committed_other(*id)),
         };
-        let Some(other) = other.filter(|_| Some(request.vote) >= self.log.vote()) else {
+        let Some(other) = other else {
             return Ok(());
         };
+        // openraft itself rejects the request of a leader with an older vote.
+        let is_current_leader = Some(request.vote) >= self.log.vote();
+        if !is_current_leader {
+            return Ok(());
+        }
+
         let leader = request.vote.leader_id.voted_for;
         let fact = format!(
             "member {:x}{} and its leader {leader:x} have different data, because {}",
@@ -279,7 +325,11 @@ impl Replica {
             describe(&self.history.recorder.report()),
             Difference::Entries(other.index + 1)
         );
-        let has_other_leader = ![0, leader].contains(&self.shared.leadership().leader);
+
+        // This member stops only if it follows no other leader, and the sender has committed the
+        // entry.
+        let known_leader = self.shared.leadership().leader;
+        let has_other_leader = known_leader != 0 && known_leader != leader;
         if has_other_leader || request.leader_commit < Some(other) {
             return Err(fact);
         }
@@ -290,7 +340,7 @@ impl Replica {
     }
 
     /// Returns whether the entries that this member has applied are those of its leader, as far as
-    /// it can tell. Without a leader, it must agree with all members.
+    /// it can tell. A member without a leader must agree with all other members.
     pub(crate) fn has_history_of_cluster(&self) -> bool {
         let compared = match self.shared.leadership().leader {
             0 => self.other_members(),
@@ -302,16 +352,19 @@ impl Replica {
         !self.history.has_failed() && !compared.iter().any(|id| reports.differs_from(*id))
     }
 
-    /// Returns whether this member has been alone since its cluster began, so that no other one can
-    /// be its follower.
+    /// Returns whether this member has been alone since its cluster began, so that no other member
+    /// can be its follower.
     pub(crate) fn has_always_been_alone(&self) -> bool {
-        self.has_newest_state() && {
-            let members = self.shared.members();
-            members.len() == 1 && members.removed().next().is_none()
+        if !self.has_newest_state() {
+            return false;
         }
+        let members = self.shared.members();
+        members.len() == 1 && members.removed().next().is_none()
     }
 
-    /// `vote` is set if the report has come with a request of a leader.
+    /// Judges the history report of member `id`, and stops this member if the verdict requires
+    /// that. `vote` is the sender's vote, if the report has come with a request that it has sent as
+    /// a leader.
     pub(crate) fn check_report(
         &self,
         id: u64,
@@ -322,13 +375,15 @@ impl Replica {
         let local = self.local();
         let own = describe(&local.report);
         let other = describe(&report);
-        let verdict = (history.reports.lock()).judge(Instant::now(), &local, (id, vote), report);
+        let verdict = (history.reports.lock()).judge(Instant::now(), &local, id, vote, report);
+
         let fact = |difference: Difference| {
             format!(
                 "member {:x}{own} and member {id:x}{other} have different data, because {difference}",
                 local.id
             )
         };
+
         match verdict {
             Verdict::Accept => history.check_running(),
             Verdict::Reject(difference) => Err(fact(difference)),
@@ -346,7 +401,7 @@ impl Replica {
                      older copy: {}. {DIVERGED_ADVICE}",
                     fact(difference)
                 );
-                history.fail_permanently(reason, None)
+                history.fail_permanently(reason, Marker::Diverged)
             }
             Verdict::Superseded(difference) => {
                 let reason = format!(
@@ -354,7 +409,7 @@ impl Replica {
                      directories were emptied or replaced by older copies: {}. {DIVERGED_ADVICE}",
                     fact(difference)
                 );
-                history.fail_permanently(reason, None)
+                history.fail_permanently(reason, Marker::Diverged)
             }
             Verdict::Diverged(difference) => {
                 let advice = match difference {
@@ -368,8 +423,8 @@ impl Replica {
         }
     }
 
-    /// Checks a leader or a candidate that sends no report. It has this member among its own, or it
-    /// would not call.
+    /// Checks a leader or a candidate whose version sends no report. The sender lists this member
+    /// as one of its own, or it would not call.
     fn check_earlier_version(&self, id: u64, origin: Option<u64>) -> Checked {
         if self.has_always_been_alone() {
             let report = HistoryReport {
@@ -385,6 +440,7 @@ impl Replica {
         }
     }
 
+    /// Rejects a candidate that lacks an entry which a member with this history has committed.
     fn check_completeness(&self, candidate: &HistoryReport) -> Checked {
         let local = self.local();
         match self.history.reports.lock().find_witness(&local, candidate) {
@@ -402,7 +458,7 @@ impl Replica {
             report: self.history.recorder.report(),
             vote: self.log.vote(),
             committed: self.log.committed().map(wire::log_id),
-            // A founder writes the first entry itself.
+            // A founder writes the first entry itself, so that entry is from no leader.
             is_blank: applied == 0 && self.log.length() <= 1,
             has_leader: !self.is_without_leader(),
             voters: self.membership().voter_ids().collect(),
@@ -412,7 +468,7 @@ impl Replica {
     }
 }
 
-/// Describes how much a member has, for a message.
+/// Describes how much a member has applied, for a message.
 fn describe(report: &HistoryReport) -> String {
     last_applied(report).map_or_else(String::new, |last| {
         let revision = report.revision;

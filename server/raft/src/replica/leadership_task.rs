@@ -1,4 +1,6 @@
-//! The task that ticks the state machine of `leadership`, and executes its actions.
+//! The task that drives the state machine of leadership, which does no I/O itself. On each tick the
+//! task collects the facts from openraft, the log and the connections, and executes the actions
+//! that the machine returns, such as a heartbeat or an election.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,7 +15,7 @@ use crate::replica::Replica;
 use crate::types::Vote;
 use crate::wire;
 
-/// Publishes the term, and starts the task, which runs until raft stops.
+/// Runs the first tick, which publishes the term, and starts the task. It runs until raft stops.
 pub(crate) async fn start(replica: Arc<Replica>) {
     let view = tick(&replica, None).await;
     tokio::spawn(run(replica, view));
@@ -25,12 +27,14 @@ async fn run(replica: Arc<Replica>, mut view: RaftView) {
     while !shared.is_stopped() {
         tokio::select! {
             biased;
-            // On a follower each append changes other fields of these metrics.
+            // Only a change of the view causes a tick. On a follower each append changes other
+            // fields of these metrics.
             changed = metrics.wait_until(|now| RaftView::new(now) != view) => if changed.is_err() { break },
             () = shared.wait_leadership_tick() => {}
         }
         view = tick(&replica, Some(&view)).await;
     }
+
     shared.sole_member.clear();
     shared.set_leadership(0, 0);
 }
@@ -43,11 +47,14 @@ async fn tick(replica: &Arc<Replica>, previous: Option<&RaftView>) -> RaftView {
         shared.set_voters(observed.raft.membership.voter_ids().count());
         replica.view_changed.notify_one();
     }
+
     let now = Instant::now();
     let actions = shared.leadership_machine().tick(now, &observed);
     for action in actions {
         execute(replica, action, now).await;
     }
+
+    // A leader without other members can serve linearizable reads without raft.
     if observed.raft.is_sole_leader() {
         // The length is read first, so it does not include a membership that is appended meanwhile.
         let log_length = replica.log.length();
@@ -68,6 +75,7 @@ fn observe(replica: &Replica) -> Observation {
         .data_metrics()
         .borrow_watched()
         .last_quorum_acked;
+
     Observation {
         raft,
         saved_vote: replica.log.vote(),
@@ -84,8 +92,8 @@ fn observe(replica: &Replica) -> Observation {
     }
 }
 
-/// Waits neither for the disk nor for the network. A trigger fails only if raft has stopped, which
-/// ends the task.
+/// Executes an action without waiting for the disk or the network. The results of openraft's
+/// triggers are ignored: they fail only if raft has stopped, which ends the task.
 async fn execute(replica: &Arc<Replica>, action: Action, now: Instant) {
     let trigger = replica.raft.trigger();
     match action {
@@ -107,6 +115,7 @@ async fn execute(replica: &Arc<Replica>, action: Action, now: Instant) {
                 tracing::warn!(reason, "this member does not campaign");
                 return;
             }
+
             let term = replica.shared.leadership().term;
             tracing::info!(
                 "{:x} is starting a new election at term {term}",
@@ -116,8 +125,8 @@ async fn execute(replica: &Arc<Replica>, action: Action, now: Instant) {
         }
         Action::BeginTransfer(target) => drop(trigger.transfer_leader(target).await),
         Action::AbortTransfer { vote, target } => {
-            // A leader cannot step down, so it grants the vote that the target would have
-            // requested.
+            // A leader cannot step down in openraft, so it ends its term by granting the vote that
+            // the target would have requested.
             let request = VoteRequest {
                 vote: Vote::new(vote.leader_id.term + 1, target),
                 last_log_id: replica.log.last(),
@@ -138,6 +147,7 @@ fn publish(replica: &Replica, leader: u64, term: u64, now: Instant) {
     replica.shared.set_leadership(leader, term);
 }
 
+/// Asks a voter whether it has a leader and where its log ends, and records the answer.
 async fn poll(replica: Arc<Replica>, id: u64, asked: Instant) {
     // The logs may still grow by entries that the leader has sent. This member's last log id is
     // read first, so it is never too high: two members rather wait for each other than campaign at

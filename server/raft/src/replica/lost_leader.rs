@@ -1,7 +1,8 @@
-//! Detects that the leader's process has exited, long before an election timeout has passed.
+//! Detects that the leader's process has exited, long before an election timeout has passed, so
+//! that the followers can elect another leader at once.
 //!
-//! No response relies on followers refusing to vote until then: linearizable reads ask a quorum
-//! (docs/decisions/0042-elections-after-a-lost-leader.md).
+//! That is safe, because no response relies on followers refusing to vote until the timeout:
+//! linearizable reads ask a quorum (docs/decisions/0042-elections-after-a-lost-leader.md).
 
 use std::time::Instant;
 
@@ -11,20 +12,21 @@ use crate::replica::Replica;
 impl Replica {
     /// Returns whether this member has lost its leader, so that it may vote for another one.
     pub(crate) fn is_without_leader(&self) -> bool {
-        // When raft has ended, the state machine keeps its last leader. A halted member hides its
-        // leader only from clients.
+        // The published leader is checked too, because the state machine of leadership keeps its
+        // last leader when raft has ended. But a halted member hides its leader only from clients.
         (self.shared.leadership().leader == 0 && !self.shared.damage.is_halted())
             || self.shared.leadership_machine().is_without_leader()
     }
 
-    /// Called when a connection with `from` has ended. If `from` leads and is unreachable, it is
-    /// lost.
+    /// Handles the end of a connection with member `from`. If that member leads and its process has
+    /// exited, the leader counts as lost.
     pub(crate) async fn connection_ended(&self, from: u64) {
         let vote = self.vote();
         let ended_at = Instant::now();
         if self.shared.leadership().leader != from || from == self.shared.member_id {
             return;
         }
+
         if self.has_process_exited(from).await {
             self.shared
                 .record(Event::LeaderExited { vote, at: ended_at });
@@ -39,12 +41,14 @@ impl Replica {
         let Some(node) = membership.get_node(&leader) else {
             return false;
         };
+
         let limit = self.timeouts.election_timeout / 2;
         let control = self.peers.links(leader, &node.peer_urls).control;
         let has_exited = async {
             match self.peers.hello_over_new_connection(&node.peer_urls).await {
                 Ok(response) => !response.knows_leader,
-                // The cause may be an expired certificate, or a lack of file descriptors here.
+                // A new connection can also fail because of an expired certificate, or a lack of
+                // file descriptors on this member.
                 Err(_) => !control.is_responding().await,
             }
         };

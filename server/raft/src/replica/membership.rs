@@ -33,11 +33,11 @@ impl Replica {
     /// Returns whether no other member has a vote, so that none can be elected. Unlike
     /// `SharedState::voters`, this does not lag behind raft.
     pub(crate) fn is_sole_voter(&self) -> bool {
-        // The first check takes no lock.
+        // `has_newest_state` is asked first, because it takes no lock of openraft.
         self.has_newest_state() || self.view().is_sole_voter()
     }
 
-    /// Returns whether there is no other member, and no former one can have a newer state.
+    /// Returns whether there is no other member, and no former member can have a newer state.
     pub(crate) fn has_newest_state(&self) -> bool {
         let last_membership = self.log.membership_end();
         self.shared
@@ -63,9 +63,9 @@ impl Replica {
         voters.filter(|id| *id != self.shared.member_id).collect()
     }
 
-    /// Returns the voter with the longest log, of those for which `is_candidate` returns true and
-    /// without this member. Only a leader knows it. A voter that cannot replicate is the last
-    /// choice.
+    /// Returns the other voter with the longest log, of those for which `is_candidate` returns
+    /// true. Only a leader knows the logs, so a follower returns none. A voter that cannot
+    /// replicate is the last choice.
     pub(crate) fn most_up_to_date_voter(&self, is_candidate: impl Fn(u64) -> bool) -> Option<u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();

@@ -1,5 +1,5 @@
-//! Describes this process to other members, and stops it if another one has the better claim to its
-//! member id.
+//! Describes this process to other members, and stops it if another process has the better claim to
+//! its member id. That happens when a data directory was copied, and both copies run.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -39,11 +39,13 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct OwnProcess {
     /// The peer URLs in the flags.
     pub(super) peer_urls: Vec<String>,
-    /// What the member had before raft ran. A sole voter adds entries at once.
+    /// What the member had before raft ran. The current progress can mislead, because a sole voter
+    /// adds entries as soon as it runs.
     progress_at_start: Progress,
-    /// Whether the first search for a twin has ended, and has not stopped this process.
+    /// Whether this process is cleared: the first search for a twin has ended, and has not stopped
+    /// it.
     is_cleared: watch::Sender<bool>,
-    /// Where another process has stood in for this member, as another member has reported.
+    /// The address at which another process has stood in for this member, according to a witness.
     stand_in_address: Mutex<Option<String>>,
     twin_logged: Mutex<Option<Instant>>,
 }
@@ -69,8 +71,8 @@ impl OwnProcess {
         let _ = self.is_cleared.subscribe().wait_for(|is| *is).await;
     }
 
-    /// Returns a dialer that waits until this process is cleared, because members of earlier
-    /// versions accept any process.
+    /// Returns a dialer that waits until this process is cleared. Members of earlier versions
+    /// accept any process, so a copy must not call them.
     pub(crate) fn connect_when_cleared(&self, connect: Connect) -> Connect {
         let is_cleared = self.is_cleared.subscribe();
         Arc::new(move |url| {
@@ -99,6 +101,7 @@ impl OwnProcess {
 }
 
 impl Replica {
+    /// Describes this process for a Hello message.
     pub(crate) fn describe_process(&self) -> Process {
         let flushed = self.raft.watch_log_progress().get();
         let synced = flushed.and_then(|point| point.last_log_id);
@@ -115,23 +118,27 @@ impl Replica {
         self.history.has_failed() || self.shared.is_stopped()
     }
 
-    /// Checks the process that `witness`, a member with the same history, has accepted as this
-    /// member. If that process has had entries which this one lacks, this one is an older copy.
+    /// Checks the stand-in that `witness`, a member with the same history, has accepted as this
+    /// member. If the stand-in has had entries which this process lacks, this process runs on an
+    /// older copy, and stops for good.
     pub(crate) fn check_stand_in(&self, witness: u64, stand_in: &Process) -> Checked {
         if stand_in.id == self.peers.process_id() {
             return Ok(());
         }
-        // The leader may have later acknowledgements, so the address is kept in any case.
+
+        // The address is kept in any case, because the leader may have later acknowledgements of
+        // the stand-in, and the message about those names it.
         *self.process.stand_in_address.lock() = Some(describe_address(stand_in));
         let Some(lost_index) = find_lost_index(self.own_progress(), stand_in) else {
             return Ok(());
         };
 
-        // A member with a leader is judged by that one. An emptied or restored member is no copy,
-        // and has checks of its own.
+        // A member with a leader is judged by that leader's heartbeats. An emptied or restored
+        // member is no copy, and has checks of its own.
         if !self.is_without_leader() || self.log.length() <= 1 || self.is_newly_restored() {
             return Ok(());
         }
+
         let proof = format!(
             "member {witness:x} has seen that process with index {}",
             lost_index.saturating_add(1)
@@ -146,21 +153,26 @@ impl Replica {
         }
     }
 
-    /// Stops this process for good if it is a copy of the one that runs as its member.
+    /// Stops this process for good if it is a copy of `original`, the process that runs as its
+    /// member.
     pub(super) fn check_original(&self, original: &Original) {
-        // Until it is cleared, this process has accepted nothing from a client.
+        // Until it is cleared, this process has accepted nothing from a client, so the entries that
+        // it has added since its start do not count.
         let progress = if *self.process.is_cleared.borrow() {
             self.own_progress()
         } else {
             self.process.progress_at_start
         };
-        // The directory of a stopped process may belong to its successor already.
+
+        // A stopping process writes no marker, because its directory may belong to its successor
+        // already.
         if self.is_stopping() || !is_copy(progress, original) {
             return;
         }
 
-        // Two histories can end with the same term and index, and the last entry may be committed
-        // although this process has not applied it.
+        // The advice depends on whether this copy may have writes of its own. Two histories can end
+        // with the same term and index, and the last entry may be committed although this process
+        // has not applied it.
         let own = self.history.recorder.report();
         let differs = |other: &HistoryReport| {
             let lacks_last = |entry| difference::lacks(other, entry);
@@ -171,12 +183,14 @@ impl Replica {
         } else {
             COPY_ADVICE
         };
+
         let reason = format!(
             "this data directory is a copy: another process was found running as member {:x}, \
              whose registered peer URLs are {}. {advice}",
             self.shared.member_id,
             original.peer_urls.join(",")
         );
+
         if let Err(error) = copy_marker::save(&self.history.state_directory, &reason) {
             tracing::warn!(%error, "failed to record that this is a copy; do not start it again");
         }
@@ -196,7 +210,7 @@ impl Replica {
         }
     }
 
-    /// Logs another process with the ids of this one, which continues.
+    /// Logs a twin, which is another process with the ids of this one. This process continues.
     pub(super) fn report_twin(&self, address: &str) {
         if !self.process.is_twin_log_due() {
             return;

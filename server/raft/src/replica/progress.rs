@@ -53,7 +53,8 @@ pub(crate) trait PeerView {
 
 impl PeerView for Replica {
     fn has_caught_up(&self, id: u64) -> bool {
-        // On a slow connection some entries are always in flight.
+        // On a slow connection some entries are always in flight. So it is also enough to have the
+        // entries that the log had an election ago.
         let earlier = self.earlier_length.load(Relaxed);
         let is_close = |LogProgress { replicated, total }| {
             replicated > 0 && (replicated + MAX_LEARNER_LAG >= total || replicated >= earlier)

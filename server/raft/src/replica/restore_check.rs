@@ -1,8 +1,9 @@
-//! Keeps a newly restored member out of a cluster that has known it before, because it has
-//! forgotten its votes and its log.
+//! Keeps a newly restored member out of a cluster that has known it before its restore, because the
+//! member has forgotten its votes and its log.
 //!
-//! The origins can be equal, if the cluster was restored from the same snapshot earlier. So the
-//! member asks the others whether they know it. Members of all versions answer that.
+//! The origins cannot show this: they are equal if the cluster was restored from the same snapshot
+//! earlier. So the member asks the others whether they know it, before it follows them or votes for
+//! them. Members of all versions answer that question.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,7 @@ pub(crate) struct RestoreCheck {
     cleared: Mutex<ClearedMembers>,
 }
 
-/// The members that have not known this one before its restore.
+/// The members that have said that they did not know this member before its restore.
 #[derive(Default)]
 struct ClearedMembers {
     ids: BTreeSet<u64>,
@@ -27,7 +28,8 @@ struct ClearedMembers {
 }
 
 impl RestoreCheck {
-    /// `has_published`: whether the member's own state knows its client URLs.
+    /// `has_published` tells whether the member's own state has its client URLs, which a restore
+    /// removes.
     pub(crate) fn new(log: &LogStore, has_published: bool) -> Self {
         Self {
             was_restored: !has_published && log.purged().is_some() && has_initial_vote(log),
@@ -43,7 +45,7 @@ impl RestoreCheck {
     }
 }
 
-/// Returns whether the log has the vote that a restore writes, here and in etcd.
+/// Returns whether the log has the vote that a restore writes, in MetaStore and in etcd.
 fn has_initial_vote(log: &LogStore) -> bool {
     log.vote()
         .is_some_and(|vote| vote.leader_id.term == 1 && !vote.committed)
@@ -55,16 +57,17 @@ impl Replica {
         self.history.restore.was_restored && has_initial_vote(&self.log)
     }
 
-    /// Returns whether this member was newly restored, and does not know yet whether the other one
+    /// Returns whether this member was newly restored, and does not know yet whether member `id`
     /// has known it before. A Hello request finds out.
     pub(crate) fn needs_hello(&self, id: u64) -> bool {
-        self.is_newly_restored() && {
-            let cleared = self.history.restore.cleared.lock();
-            !cleared.has_leader && !cleared.ids.contains(&id)
+        if !self.is_newly_restored() {
+            return false;
         }
+        let cleared = self.history.restore.cleared.lock();
+        !cleared.has_leader && !cleared.ids.contains(&id)
     }
 
-    /// Returns whether this member may follow another one, or vote for it. Asks that member if
+    /// Returns whether this member may follow member `id`, or vote for it. Asks that member if
     /// necessary.
     pub(crate) async fn clear(&self, id: u64) -> bool {
         if self.needs_hello(id) {

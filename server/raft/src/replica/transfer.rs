@@ -1,4 +1,5 @@
-//! Transfers leadership: before a stop, when the leader is removed, or on request.
+//! Transfers leadership and waits for the result: before the leader stops, when it is removed, or
+//! on the request of a client.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,8 @@ use crate::replica::progress::PeerView;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Transfers leadership to the voter with the longest log, of those for which `is_candidate`
-/// returns true. Resolves when this member does not lead, or no other member can.
+/// returns true. Resolves when the attempt has ended, or at once if this member does not lead or no
+/// other member can.
 pub(crate) async fn transfer_leadership(replica: &Replica, is_candidate: impl Fn(u64) -> bool) {
     while replica.is_leader() {
         let can_lead = |id| is_candidate(id) && replica.is_reachable(id);
@@ -43,7 +45,8 @@ pub(crate) async fn transfer_leadership_to(replica: &Replica, target: u64) {
     }
 }
 
-/// Resolves when a later term has a leader. That is this member again if the transfer has failed.
+/// Requests a transfer, and resolves when a later term has a leader. That is this member again if
+/// the transfer has failed.
 async fn wait_for_transfer(replica: &Replica, target: u64) {
     let local_id = replica.shared.member_id;
     let since = Instant::now();
@@ -54,11 +57,13 @@ async fn wait_for_transfer(replica: &Replica, target: u64) {
         transferee_member_id = format_args!("{target:x}"),
         "leadership transfer starting"
     );
+
     let mut leadership = replica.shared.watch_leadership();
     let term = leadership.borrow().term;
     replica.shared.record(Event::TransferRequested(target));
     let elected = leadership.wait_for(|now| now.leader != 0 && now.term > term);
     let leader = elected.await.map_or(local_id, |now| now.leader);
+
     if leader != local_id {
         tracing::info!(
             local_member_id,

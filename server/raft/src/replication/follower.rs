@@ -1,5 +1,6 @@
-//! A follower that committed entries do not reach reports no leader, so that clients move their
-//! watches to another member. One whose proposals get lost tells its leader.
+//! The checks with which a follower notices, once a second, that large messages do not pass. A
+//! follower that committed entries do not reach reports no leader, so that clients move their
+//! watches to another member. A follower whose proposals get lost tells its leader.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -9,9 +10,12 @@ use openraft::LogIdOptionExt;
 use super::report;
 use crate::replica::Replica;
 
+/// What this follower has received. Any change is progress.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Position {
+    /// The number of committed entries in its log.
     committed: u64,
+    /// A count that grows when bytes of an incomplete request or of a snapshot arrive.
     arrivals: u64,
 }
 
@@ -22,14 +26,17 @@ pub(super) struct FollowerCheck {
 }
 
 impl FollowerCheck {
-    /// `elapsed` is the time since the previous check.
+    /// Publishes whether the leader's entries are blocked. `elapsed` is the time since the previous
+    /// check.
     pub(super) fn check(&mut self, replica: &Replica, elapsed: Duration) {
         let state = &replica.shared.replication;
         let position = Position {
             committed: replica.log.committed().next_index(),
             arrivals: report::arrivals(replica),
         };
-        let has_progress = std::mem::replace(&mut self.position, position) != position;
+
+        let has_progress = self.position != position;
+        self.position = position;
         let is_behind = position.committed < state.leader_committed.load(Relaxed);
         if has_progress || !is_behind || report::is_waiting_for_disk(replica) {
             self.stalled_for = Duration::ZERO;
@@ -48,11 +55,14 @@ impl FollowerCheck {
         };
         self.stalled_for += elapsed;
 
-        // The leader gets the time to hand over first.
-        if self.stalled_for >= replica.timeouts.replication_timeout * 2
-            && leader != replica.shared.member_id
-            && state.blocked_leader.lock().replace(leader) != Some(leader)
-        {
+        // The follower waits twice as long as the leader, so that the leader can hand over first.
+        let has_lasted = self.stalled_for >= replica.timeouts.replication_timeout * 2;
+        if !has_lasted || leader == replica.shared.member_id {
+            return;
+        }
+
+        let previous = state.blocked_leader.lock().replace(leader);
+        if previous != Some(leader) {
             tracing::warn!(
                 remote_peer_id = format_args!("{leader:x}"),
                 "heartbeats of the leader arrive, but its entries do not; this member reports no \
@@ -67,13 +77,17 @@ pub(super) fn check_proposals(replica: &Replica) {
     let state = &replica.shared.replication;
     let term = replica.shared.leadership().term;
     let timeout = replica.timeouts.replication_timeout;
-    if !state
-        .lost_proposals
+    let lost_proposals = &state.lost_proposals;
+    let is_lasting = lost_proposals
         .lock()
-        .is_lasting(Instant::now(), term, timeout)
-    {
+        .is_lasting(Instant::now(), term, timeout);
+    if !is_lasting {
         state.lost_proposals_term.store(0, Relaxed);
-    } else if state.lost_proposals_term.swap(term, Relaxed) != term {
+        return;
+    }
+
+    let previous_term = state.lost_proposals_term.swap(term, Relaxed);
+    if previous_term != term {
         let leader = replica.vote().leader_id.voted_for;
         tracing::warn!(
             remote_peer_id = format_args!("{leader:x}"),

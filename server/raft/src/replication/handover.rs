@@ -1,7 +1,8 @@
-//! Hands leadership over, and keeps it from returning while the fault persists.
+//! Hands leadership over when the leader's entries reach no quorum, and keeps leadership from
+//! returning to this member while the fault persists.
 //!
-//! A former leader whose outgoing packets are dropped is a good follower, so nothing else would
-//! keep an operator from making it the leader again.
+//! A former leader whose large outgoing packets are dropped is still a good follower, so nothing
+//! else would keep an operator from making it the leader again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,32 +16,34 @@ use crate::leadership::Event;
 use crate::replica::Replica;
 use crate::shared_state::replication::Path;
 
-/// The time for which a former leader avoids leadership even if its large pings arrive. It doubles
-/// with each handover, because the pings may pass where entries do not.
+/// The hold time is the time for which a former leader avoids leadership even if its large pings
+/// arrive. It doubles with each handover, because the pings may pass where entries do not.
 const MIN_HOLD_TIME: Duration = Duration::from_secs(15);
 const MAX_HOLD_TIME: Duration = Duration::from_secs(960);
 /// After this time without a handover, the next one counts as the first.
 const RESET_TIME: Duration = Duration::from_secs(3_600);
-/// A lost large ping costs its connection, which is closed after the idle timeout.
+/// The pause between two rounds of pings. It is long, because a lost large ping costs its
+/// connection, which is closed after the idle timeout.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct Handovers {
     /// The time of the last handover, and its hold time.
     last: Option<(Instant, Duration)>,
-    /// Contains [`wait_until_fit`] for the last handover.
+    /// Contains the task [`wait_until_fit`] of the last handover. A new set aborts that task.
     tasks: JoinSet<()>,
 }
 
 impl Handovers {
-    /// Gives up the leadership. If `successor` lacks entries, the transfer ends in an
-    /// election among the others, in which this member goes last.
+    /// Gives up the leadership because of the blocked `paths`. If `successor` lacks entries, the
+    /// transfer ends in an election among the others, in which this member goes last.
     pub(super) fn begin(&mut self, replica: &Arc<Replica>, successor: u64, paths: BTreeSet<Path>) {
         tracing::warn!(
             member = format_args!("{successor:x}"),
             "this leader exchanges entries with no quorum; transferring leadership; it is not ready \
              until large messages pass again; check the MTU"
         );
+
         let state = &replica.shared.replication;
         *state.handover_paths.lock() = paths;
         state.set_cannot_replicate(true);
@@ -68,7 +71,7 @@ async fn wait_until_fit(replica: Arc<Replica>, hold_time: Duration) {
     let hold_end = Instant::now() + hold_time;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        // A member that the quorum needs is ready.
+        // While the others are no quorum without this member, it is ready and may lead after all.
         state.set_cannot_replicate(has_quorum_of_others(&replica).await);
 
         if Instant::now() >= hold_end && can_reach_quorum(&replica).await {
@@ -81,6 +84,7 @@ async fn wait_until_fit(replica: Arc<Replica>, hold_time: Duration) {
     tracing::info!("large messages pass again; this member can lead");
 }
 
+/// Returns whether the other voters that lead or respond to a small ping are a quorum.
 async fn has_quorum_of_others(replica: &Replica) -> bool {
     let view = replica.view();
     let responding = report::ping(replica, &other_followers(replica), Ping::Small).await;
@@ -88,11 +92,13 @@ async fn has_quorum_of_others(replica: &Replica) -> bool {
     view.is_quorum(|id| Some(id) == other_leader || responding.contains(&id))
 }
 
+/// Returns whether large pings pass in both directions between this member and a quorum.
 async fn can_reach_quorum(replica: &Replica) -> bool {
     // With two voters, there may never be another follower to ping.
     if replica.other_voters().len() < 2 {
         return true;
     }
+
     let view = replica.view();
     let mut connected = BTreeSet::from([view.member_id]);
     for id in report::ping(replica, &other_followers(replica), Ping::Large).await {
@@ -105,11 +111,13 @@ async fn can_reach_quorum(replica: &Replica) -> bool {
             connected.insert(id);
         }
     }
+
     view.is_quorum(|id| connected.contains(&id))
 }
 
-/// Returns the voters to ping. On the way to the leader, a lost ping would hold up the
-/// acknowledgements of entries, and a lost proposal would hold up the ping.
+/// Returns the voters to ping, which are all others except the leader. On the way to the leader, a
+/// lost ping would hold up the acknowledgements of entries, and a lost proposal would hold up the
+/// ping.
 fn other_followers(replica: &Replica) -> Vec<u64> {
     let leader = replica.view().leader;
     let mut voters = replica.other_voters();

@@ -1,5 +1,6 @@
-//! A leader reports the followers that its entries do not reach. It hands over if no quorum remains
-//! without them, and without the followers whose proposals do not reach it.
+//! The check with which a leader notices, once a second, that its entries do not reach some
+//! followers, or that their proposals do not reach it. The leader reports these followers, and
+//! hands leadership over if no quorum remains without them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ pub(super) struct LeaderCheck {
     /// The term to which `followers` belongs.
     term: u64,
     followers: Followers,
-    /// Whether the log says already that no other member can take over.
+    /// Whether this member has already logged that no other member can take over.
     has_logged_stay: bool,
     handovers: Handovers,
 }
@@ -36,7 +37,8 @@ impl LeaderCheck {
     /// `elapsed` is the time since the previous check.
     pub(super) async fn check(&mut self, replica: &Arc<Replica>, elapsed: Duration) {
         let term = replica.shared.leadership().term;
-        if std::mem::replace(&mut self.term, term) != term {
+        if self.term != term {
+            self.term = term;
             self.followers = Followers::new(replica.timeouts.replication_timeout);
             self.has_logged_stay = false;
             replica.shared.replication.blocked_followers.lock().clear();
@@ -74,7 +76,8 @@ impl LeaderCheck {
 
         if let Some(successor) = successor {
             self.handovers.begin(replica, successor, paths);
-        } else if !std::mem::replace(&mut self.has_logged_stay, true) {
+        } else if !self.has_logged_stay {
+            self.has_logged_stay = true;
             tracing::error!(
                 "this leader exchanges entries with no quorum, and the others are no healthy quorum \
                  without it; writes fail until the network or a member is repaired"
@@ -82,6 +85,7 @@ impl LeaderCheck {
         }
     }
 
+    /// Asks each follower that has acknowledged nothing new whether bytes still arrive.
     async fn ask_stalled_followers(&mut self, replica: &Replica, elapsed: Duration) {
         let acknowledged = |id| Some((id, replica.local_progress(id)?.replicated));
         let members = replica.other_members().into_iter();

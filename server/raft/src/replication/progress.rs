@@ -1,4 +1,5 @@
-//! Decides without I/O which followers the entries of a leader do not reach, and who takes over.
+//! Decides which followers the entries of a leader do not reach, and which voters could take over.
+//! The leader's check calls this once a second. This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,6 +9,7 @@ use metastore_proto::peerpb::ReplicationReport;
 /// The result of asking a follower about its progress.
 #[derive(Clone, Debug)]
 pub(super) enum Answer {
+    /// The follower is unreachable, or has not answered in time.
     Missing,
     /// The follower has an earlier version, so a slow link cannot be told from a broken one.
     Unsupported,
@@ -24,8 +26,9 @@ pub(super) struct Followers {
 
 #[derive(Default)]
 struct Follower {
+    /// The number of entries that the follower has acknowledged.
     acknowledged: u64,
-    /// The count of its last report.
+    /// The count of arrivals in the follower's last report, which grows while it receives bytes.
     arrivals: Option<u64>,
     stalled_for: Duration,
     unanswered_for: Duration,
@@ -70,6 +73,7 @@ impl Followers {
         let Some(follower) = self.followers.get_mut(&id) else {
             return;
         };
+
         let is_stalled = match answer {
             // A large proposal of the follower can hold up its answers for a while.
             Answer::Missing => {
@@ -86,6 +90,7 @@ impl Followers {
                 previous == Some(report.arrivals) && !report.waits_for_disk
             }
         };
+
         if is_stalled {
             follower.stalled_for += elapsed;
         } else {
@@ -100,7 +105,8 @@ impl Followers {
         blocked.map(|(id, _)| *id).collect()
     }
 
-    /// Returns whether a member may still acknowledge the entries. That includes the leader.
+    /// Returns whether a member may still acknowledge the entries. That is always true for the
+    /// leader.
     pub(super) fn can_acknowledge(&self, id: u64) -> bool {
         self.followers.get(&id).is_none_or(|follower| {
             follower.stalled_for < self.timeout && follower.unanswered_for < self.timeout
@@ -108,8 +114,8 @@ impl Followers {
     }
 }
 
-/// Returns the voters that could lead, each with those of them that its large pings have reached,
-/// including itself.
+/// Returns each voter that could lead, with its group: the voter itself, and the others that could
+/// lead and that its large pings have reached.
 pub(super) fn healthy_groups(
     reports: &BTreeMap<u64, ReplicationReport>,
 ) -> BTreeMap<u64, BTreeSet<u64>> {

@@ -1,4 +1,5 @@
-//! The messages with which members find out whether entries get through.
+//! The messages with which members find out whether entries get through: pings, and the report that
+//! a leader requests from a follower that acknowledges nothing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,16 +17,17 @@ use super::progress::Answer;
 use crate::replica::Replica;
 use crate::timeouts::MAX_PEER_SYNC_TIME;
 
-/// Several packets, also with jumbo frames.
+/// A large ping needs several packets, even with jumbo frames.
 const LARGE_PING_BYTES: usize = 32 << 10;
-/// A shorter sync ends before the next check, which then sees its result.
+/// A sync counts as long from this duration on. A shorter sync ends before the next check, which
+/// then sees its result.
 const MIN_LONG_SYNC_TIME: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy)]
 pub(super) enum Ping {
-    /// Empty, over the connection of heartbeats.
+    /// An empty ping, sent over the connection for heartbeats.
     Small,
-    /// Over the connection of entries, which is idle between followers.
+    /// A large ping, sent over the connection for entries, which is idle between followers.
     Large,
 }
 
@@ -49,7 +51,7 @@ pub(crate) async fn respond(replica: &Replica, query: ReplicationQuery) -> Repli
     }
 }
 
-/// Asks a follower for its report. It first sends large pings to the voters in `probed`.
+/// Asks a follower for its report. The follower first sends large pings to the voters in `probed`.
 pub(super) async fn ask(replica: &Replica, id: u64, probed: &[u64]) -> Answer {
     let Some(links) = replica.links(id) else {
         return Answer::Missing;
@@ -67,6 +69,7 @@ pub(super) async fn ask(replica: &Replica, id: u64, probed: &[u64]) -> Answer {
             probed: probed.to_vec(),
         }),
     };
+
     let call = links
         .control
         .call::<ReadIndexResponse>(Kind::ReadIndex, &request);

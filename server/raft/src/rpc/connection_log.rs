@@ -1,8 +1,10 @@
-//! Logs new connections between members with etcd's line.
+//! Logs each new connection between members with the same line as etcd. The prober calls this
+//! around each of its rounds of Hello calls.
 //!
 //! Scripts such as Bitnami's entry point take that line as proof that this process is still a
-//! member. The others also accept the connections of a removed member, whose vote may still count.
-//! So a line waits for a round of Hello calls that has begun after its connection.
+//! member. But the others also accept the connections of a removed member, whose vote may still
+//! count. So the line is logged only after a round of Hello calls that has begun after the
+//! connection.
 
 use std::collections::BTreeSet;
 
@@ -25,12 +27,12 @@ pub(super) struct ConnectionLog {
 }
 
 impl ConnectionLog {
-    /// Adds connections; to be called before a round.
+    /// Adds new connections. The caller must do this before a round.
     pub(super) fn add(&mut self, connections: Vec<NewConnection>) {
         self.pending.extend(connections);
     }
 
-    /// Logs the connections that the result of a round allows.
+    /// Logs the connections for which the result of a round proves that this process is a member.
     pub(super) fn flush(&mut self, local_id: u64, standing: Standing) {
         for connection in self.take_confirmed(standing) {
             log_established(local_id, connection);
@@ -40,7 +42,8 @@ impl ConnectionLog {
     fn take_confirmed(&mut self, standing: Standing) -> Vec<NewConnection> {
         let is_confirmed = |connection: &NewConnection| match standing {
             Standing::Member => true,
-            // A firewall may block all calls of this member. The others connect only to members.
+            // A firewall may block all calls of this member. A connection that another member has
+            // opened is still proof, because the others connect only to members.
             Standing::Unknown => connection.opener == Opener::Remote,
             Standing::Removed => false,
         };
@@ -48,7 +51,8 @@ impl ConnectionLog {
     }
 }
 
-/// In etcd the member that opens a stream reads it (`server/etcdserver/api/rafthttp/stream.go`).
+/// Logs etcd's line. In etcd the member that opens a stream is its reader
+/// (`server/etcdserver/api/rafthttp/stream.go`).
 fn log_established(local_id: u64, connection: NewConnection) {
     let stream_type = match connection.purpose {
         Purpose::Control => "stream Message",

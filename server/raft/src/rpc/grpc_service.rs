@@ -1,4 +1,5 @@
-//! The gRPC service for other members. It handles the rare and the long calls.
+//! The gRPC service for other members. It handles the rare and the long calls, such as Hello, votes
+//! and snapshots. Entries, heartbeats and proposals use a connection of frames instead.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,8 +24,8 @@ use crate::rpc::snapshot_receiver::SnapshotReceiver;
 use crate::timeouts::SYNC_STALL_TIMEOUT;
 use crate::wire;
 
-/// Maximum time for which a joining member waits until this one has the latest list of members;
-/// half of its timeout.
+/// Maximum time for which a joining member waits until this member has the latest list of members.
+/// It is half of the joining member's timeout.
 const MAX_CATCH_UP_TIME: Duration = Duration::from_secs(5);
 
 /// Information about this member for its peers.
@@ -55,13 +56,15 @@ impl PeerService {
         }
     }
 
-    /// Judges what a member says about itself and about this one.
+    /// Checks the history and the process that the sender of a Hello request reports, and the
+    /// stand-in that it has accepted for this member.
     fn check_caller(&self, sender: Option<Sender>, request: peerpb::HelloRequest) {
         let id = request.member_id;
         let Some(report) = request.history else {
             return;
         };
-        // The response lets the caller find the same difference.
+        // A difference does not fail the call, because the response lets the caller find the same
+        // difference.
         if let Err(error) = self.replica.check_report(id, None, *report) {
             self.prober.report_other_cluster(id, &error);
             return;
@@ -72,7 +75,7 @@ impl PeerService {
             self.replica.record_progress(sender, process);
         }
         if let Some(stand_in) = &request.stand_in {
-            // The response tells the caller if this member stops.
+            // The result is not needed: the response tells the caller if this member stops.
             let _ = self.replica.check_stand_in(id, stand_in);
         }
     }
@@ -90,8 +93,9 @@ impl Peer for PeerService {
     ) -> Result<Response<peerpb::HelloResponse>, Status> {
         let sender = sender_of(&request);
         let request = request.into_inner();
-        // A request without a history is a query. The call that admits a process has no sender, so
-        // two members that admit each other do not wait for each other.
+        // A request without a history is only a query, and needs no admission. The call that admits
+        // a process names no sender, so two members that admit each other do not wait for each
+        // other.
         if request.history.is_some() {
             self.admit(sender).await?;
         }
@@ -102,11 +106,12 @@ impl Peer for PeerService {
         self.check_caller(sender, request);
 
         let history = self.replica.history.recorder.report();
-        // openraft is not asked, because it waits while a vote is synced.
+        // The log is asked rather than openraft, which waits while a vote is synced.
         let last = self.replica.log.last();
         let syncs = self.replica.log.metrics();
         let sync_time = syncs.last_sync_time().max(syncs.running_sync_time());
         let initialized = last.is_some() || self.replica.log.vote().is_some();
+
         Ok(Response::new(peerpb::HelloResponse {
             cluster_id: self.replica.peers.cluster_id(),
             member_id: self.replica.shared.member_id,
@@ -134,6 +139,7 @@ impl Peer for PeerService {
         request: Request<peerpb::VoteRequest>,
     ) -> Result<Response<peerpb::VoteResponse>, Status> {
         self.admit(sender_of(&request)).await?;
+
         let mut request = request.into_inner();
         let replica = &self.replica;
         let pre_vote = request.pre_vote;
@@ -141,6 +147,7 @@ impl Peer for PeerService {
         let is_transfer = request.leadership_transfer;
         let mut request = wire::from_vote_request(request)?;
         let candidate = request.vote.leader_id.voted_for;
+
         // A removed member whose vote still counts may be the only one that can lead.
         if replica.is_removed(candidate) {
             return Err(Status::failed_precondition(MEMBER_REMOVED_MESSAGE));
@@ -151,6 +158,8 @@ impl Peer for PeerService {
         replica
             .check_candidate(candidate, evidence)
             .map_err(Status::failed_precondition)?;
+
+        // A member that still has a leader grants no vote, unless that leader transfers leadership.
         let is_free = is_transfer || replica.is_without_leader();
         // Only earlier versions send a pre-vote.
         let response = if pre_vote || !is_free {
@@ -174,8 +183,8 @@ impl Peer for PeerService {
     ) -> Result<Response<peerpb::HashKvResponse>, Status> {
         let revision = request.into_inner().revision;
         let response = query::hash_kv_response(self.store.clone(), revision).await?;
-        // This member is the one to stop. Its hash would raise an alarm on the others, or keep them
-        // from starting.
+        // If the histories differ, this member is the one to stop. Its hash would raise an alarm on
+        // the others, or keep them from starting.
         if self.replica.has_always_been_alone() || !self.replica.has_history_of_cluster() {
             return Err(Status::failed_precondition(
                 "the member has another history",
@@ -207,12 +216,14 @@ impl Peer for PeerService {
     ) -> Result<Response<peerpb::SnapshotResponse>, Status> {
         let sender = sender_of(&request);
         self.admit(sender).await?;
+
         let sender = sender.map(|sender| sender.member);
         if let Some(sender) = sender
             && !self.replica.clear(sender).await
         {
             return Err(Status::failed_precondition(JUST_RESTORED_MESSAGE));
         }
+
         let peer_metrics = sender.and_then(|id| self.replica.peers.metrics(id));
         let transfer = peer_metrics
             .as_ref()
@@ -221,6 +232,7 @@ impl Peer for PeerService {
             .receiver
             .receive(&self.replica, request.into_inner())
             .await?;
+
         if let Some(transfer) = transfer {
             transfer.succeed();
         }
@@ -233,18 +245,21 @@ impl Peer for PeerService {
         &self,
         request: Request<peerpb::SnapshotProgressRequest>,
     ) -> Result<Response<peerpb::SnapshotProgressResponse>, Status> {
-        // After a response, the leader retains its log until this member has synced the snapshot.
+        // After a response, the leader would retain its log until this member has synced the
+        // snapshot. So a member whose sync hangs does not respond.
         if self.replica.log.metrics().running_sync_time() >= SYNC_STALL_TIMEOUT {
             return Err(Status::unavailable(
                 "fdatasync has not returned on the receiver",
             ));
         }
         if self.replica.disk_space.is_full() {
-            // A snapshot replaces committed entries that this member lacks.
+            // The leader sends a snapshot only in place of committed entries that this member
+            // lacks, so it has committed at least one more.
             let committed = self.replica.log.length() + 1;
             self.replica.disk_space.record_rejection(committed);
             return Err(Status::resource_exhausted(NO_SPACE_MESSAGE));
         }
+
         let chunks = self.receiver.progress(request.into_inner().snapshot_id);
         Ok(Response::new(peerpb::SnapshotProgressResponse { chunks }))
     }
@@ -253,17 +268,20 @@ impl Peer for PeerService {
         &self,
         _request: Request<peerpb::MembersRequest>,
     ) -> Result<Response<peerpb::MembersResponse>, Status> {
-        // A joining member would take the id of the one that it replaces.
+        // With the outdated list of a halted member, a joining member would take the id of the
+        // member that it replaces.
         if self.replica.shared.damage.is_halted() {
             return Err(Status::unavailable(
                 "the member applies no entries, so its list of members is outdated",
             ));
         }
-        // The leader knows a newly added member first.
+
+        // The leader knows a newly added member first, so this member tries to catch up with it.
         let replica = &self.replica;
         let limit = replica.timeouts.call_timeout / 2 + replica.peers.longest_round_trip() * 4;
         let caught_up =
             tokio::time::timeout(limit.min(MAX_CATCH_UP_TIME), run_read_index(replica)).await;
+
         let members = self.replica.shared.members();
         Ok(Response::new(peerpb::MembersResponse {
             cluster_id: replica.peers.cluster_id(),

@@ -1,4 +1,4 @@
-//! Sends heartbeats, and responds to them.
+//! Sends the heartbeats of a leader, and responds to them on a follower.
 //!
 //! openraft sends a heartbeat only after the response to the previous one, and waits for that
 //! without a limit. So the sender repeats a heartbeat while it waits, and both sides have a
@@ -53,7 +53,8 @@ impl HeartbeatSender {
         }
     }
 
-    /// Sends a heartbeat and returns its response. Repeats it in each interval until then.
+    /// Sends a heartbeat and returns its response. Until that arrives, a copy of the heartbeat is
+    /// sent in each heartbeat interval.
     pub(crate) async fn send(
         &mut self,
         request: AppendRequest,
@@ -62,6 +63,7 @@ impl HeartbeatSender {
         let term = request.vote.map_or(0, |vote| vote.term);
         let first_sent = Instant::now();
         let mut response = pin!(link.exchange(request.clone()));
+
         let result = loop {
             if let Some(exceeded) = detector.observe_heartbeat(Instant::now()) {
                 link.report_late(exceeded);
@@ -69,7 +71,9 @@ impl HeartbeatSender {
             if let Ok(result) = timeout(link.timeouts.heartbeat, &mut response).await {
                 break result;
             }
-            // The heartbeats of a former leader would keep its followers from voting.
+
+            // This member gives up when it no longer leads, because the heartbeats of a former
+            // leader would keep its followers from voting.
             let is_leading = link.shared.leadership_machine().is_sending_heartbeats(term);
             if !is_leading
                 || link.shared.is_stopped()
@@ -77,13 +81,16 @@ impl HeartbeatSender {
             {
                 break Err(CallError::Lost);
             }
+
             let link = link.clone();
             let request = request.clone();
             tokio::spawn(async move {
                 let _ = timeout(link.timeouts.call_timeout, link.exchange(request)).await;
             });
         };
-        // The disk is not to blame for a gap between the heartbeats to an unreachable member.
+
+        // A gap between the heartbeats to an unreachable member is not caused by the disk, so it
+        // must not be reported as late.
         if result.is_err() {
             *detector = HeartbeatTimeoutDetector::new(link.timeouts.heartbeat);
         }
@@ -92,10 +99,12 @@ impl HeartbeatSender {
 }
 
 impl HeartbeatLink {
+    /// Sends one heartbeat, and records the contact unless the member has a higher vote.
     async fn exchange(&self, mut request: AppendRequest) -> Result<AppendResponse, CallError> {
         request.lacks_quorum = self.shared.leadership_machine().is_without_leader();
         let sent = Instant::now();
         let response: AppendResponse = self.control.call(Kind::Heartbeat, &request).await?;
+
         let is_replaced = matches!(
             response.result,
             Some(append_response::Result::HigherVote(_))
@@ -129,15 +138,22 @@ pub(crate) async fn respond(
     request: AppendEntriesRequest<TypeConfig>,
 ) -> Result<AppendResult<TypeConfig>, String> {
     let previous = request.prev_log_id;
+    // Without a vote the heartbeat goes to openraft, so a stopped member acknowledges none.
+    let vote = replica.log.vote();
     let log = FollowerLog {
-        vote: replica.log.vote().filter(|_| !replica.shared.is_stopped()),
+        vote: if replica.shared.is_stopped() {
+            None
+        } else {
+            vote
+        },
         has_previous: previous.is_none_or(|id| replica.log.covers(id)),
         committed: replica.log.committed(),
     };
+
     match accept_heartbeat(&request, log) {
         Acceptance::Accepted => {}
-        // The first poll passes the commit index to openraft. If it cannot, the next heartbeat
-        // does.
+        // The first poll passes the commit index to openraft, and the response is not awaited. If
+        // that poll cannot pass it on, the next heartbeat does.
         Acceptance::AcceptedWithCommit => drop(replica.raft.append_entries(request).now_or_never()),
         Acceptance::Undecided => {
             // Without a limit, the heartbeats would pile up while a sync hangs.
@@ -147,6 +163,7 @@ pub(crate) async fn respond(
             return response.map_err(|fatal| fatal.to_string());
         }
     }
+
     replica.shared.record(Event::HeartbeatAccepted);
     Ok(Ok(previous))
 }

@@ -1,8 +1,8 @@
 //! Keeps a new leader from sending entries that a follower has already.
 //!
-//! If its first request to a follower fails, openraft searches for the end of that log by
-//! bisection, and each step carries a full request of entries. With little bandwidth, writes would
-//! time out behind them.
+//! If the leader's first request to a follower fails, openraft searches for the end of the
+//! follower's log by bisection, and each step carries a full request of entries. With little
+//! bandwidth, writes would time out behind these requests.
 
 use futures::{Stream, StreamExt, stream};
 use metastore_peer::{FrameClient, Kind};
@@ -12,8 +12,8 @@ use metastore_proto::peerpb::{AppendRequest, AppendResponse, append_response};
 /// trip.
 const MIN_SAVED_BYTES: usize = 16 << 10;
 
-/// Removes the entries of earlier terms from the first request of a session, if the follower has
-/// them.
+/// Removes the entries of earlier terms from the first of `requests`, if the follower has them.
+/// `control` is the connection over which the follower is asked.
 pub(crate) fn omit_known(
     requests: impl Stream<Item = AppendRequest> + Send + Unpin,
     control: FrameClient,
@@ -36,6 +36,8 @@ async fn shorten(request: &mut AppendRequest, control: &FrameClient) {
     if bytes < MIN_SAVED_BYTES {
         return;
     }
+
+    // An empty request asks whether the follower has the last of these entries.
     let probe = AppendRequest {
         prev: entries[count - 1].id,
         entries: Vec::new(),

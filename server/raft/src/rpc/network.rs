@@ -1,5 +1,6 @@
-//! openraft's outgoing messages: one [`PeerNetwork`] per target and purpose, which uses the links
-//! of the peer.
+//! Sends openraft's messages to other members: entries, heartbeats, vote requests and snapshots.
+//! openraft creates one [`PeerNetwork`] for each target and purpose, and all of them share the
+//! connections to that target.
 //!
 //! The log has its own connection, on which many requests are in flight and responses arrive in
 //! order. Heartbeats must not wait behind a long append, so they use the connection for short
@@ -105,7 +106,8 @@ pub(crate) struct PeerNetwork {
     target: u64,
     /// Set only on the network that sends heartbeats.
     heartbeats: Option<HeartbeatSender>,
-    /// Whether the last heartbeat has succeeded.
+    /// Whether the last heartbeat has succeeded. Until one has, each heartbeat carries this
+    /// member's history.
     has_accepted_history: bool,
     /// The index after the last entry that the target has acknowledged. A network lasts for at most
     /// one term.
@@ -151,12 +153,22 @@ impl PeerNetwork {
     where
         S: Stream<Item = AppendEntriesRequest<C>> + Unpin,
     {
-        let (Some(heartbeats), Some(request)) = (&mut self.heartbeats, input.next().await) else {
+        let request = input.next().await;
+        let Some(heartbeats) = &mut self.heartbeats else {
             return Ok(futures::stream::empty().boxed());
         };
-        let history = (!self.has_accepted_history).then(|| self.history.report().into());
+        let Some(request) = request else {
+            return Ok(futures::stream::empty().boxed());
+        };
+
+        let history = if self.has_accepted_history {
+            None
+        } else {
+            Some(self.history.report().into())
+        };
         let request = wire::append_request(&request, self.shared.origin(), history);
         let response = heartbeats.send(request).await;
+
         self.has_accepted_history = response.is_ok();
         if let Ok(response) = &response {
             self.shared.replication.record_faults(self.target, response);
@@ -177,6 +189,7 @@ impl PeerNetwork {
         let since = Instant::now();
         let remote_peer_id = format!("{:x}", self.target);
         let snapshot_index = snapshot.meta.last_log_id.next_index();
+
         let client = self.links.bulk.clone();
         let history = self.history.report();
         let cache = &self.snapshot_cache;
@@ -191,6 +204,7 @@ impl PeerNetwork {
             rejections,
         );
         let vote = sending.await?;
+
         let durations = &self.shared.group_metrics.state_sending;
         durations.observe_duration(since.elapsed());
         if let Some(transfer) = transfer {
@@ -200,6 +214,7 @@ impl PeerNetwork {
         Ok(SnapshotResponse::new(vote))
     }
 
+    /// Converts the response to entries or to a heartbeat for openraft.
     fn append_result(
         &mut self,
         response: Result<peerpb::AppendResponse, CallError>,
@@ -208,8 +223,9 @@ impl PeerNetwork {
         let result = wire::from_append_response(response).map_err(|error| malformed(&error))?;
         match &result {
             Ok(matched) => self.matched_end = self.matched_end.max(matched.next_index()),
-            // openraft must remember the acknowledgement, so that its next heartbeat shows the
-            // member its loss.
+            // The member lacks an entry that it has acknowledged. The conflict is hidden from
+            // openraft, which must remember the acknowledgement, so that its next heartbeat shows
+            // the member its loss.
             Err(AppendError::Conflict { log_id, .. }) if log_id.index < self.matched_end => {
                 return Err(self.failed(&tonic::Status::unavailable("it has lost entries")));
             }
@@ -241,15 +257,18 @@ impl NetStreamAppend<C> for PeerNetwork {
         if self.heartbeats.is_some() {
             return Box::pin(self.send_heartbeat(input));
         }
+
         Box::pin(async move {
             let shared = self.shared.clone();
             let origin = shared.origin();
+            // Only the first request of a session carries this member's history.
             let mut unsent = Some(self.history.clone());
             let requests = input.map(move |request| {
                 shared.record(Event::RequestSent);
                 let history = unsent.take().map(|history| history.report().into());
                 wire::append_request(&request, origin, history)
             });
+
             let requests = omit_known(requests, self.links.control.clone());
             let session = self.links.log.session(requests).await;
             let session = session.map_err(|error| self.call_error(&error))?;

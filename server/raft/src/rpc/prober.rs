@@ -1,5 +1,5 @@
-//! Regularly calls every other member, to find out whether it responds, its round-trip time, and
-//! whether it belongs to this cluster.
+//! A background task that regularly sends a Hello request to every other member. It finds out
+//! whether the member responds, its round-trip time, and whether it belongs to this cluster.
 //!
 //! Followers rarely send messages to each other, so without this a member would not know which
 //! others are reachable (etcd: `server/etcdserver/api/rafthttp/probing_status.go`).
@@ -34,12 +34,13 @@ pub(crate) struct PeerProber {
     /// The last error that was logged for each member that does not belong to this cluster, so that
     /// each is logged once.
     logged_errors: Mutex<HashMap<u64, String>>,
-    /// Notified when a member has called that did not respond before.
+    /// Notified when a member that did not respond before has called this one.
     appeared: Notify,
     /// Whether each member responded to its last call. Only changes are logged.
     active: Mutex<HashMap<u64, bool>>,
     /// The members that responded to their last call, and had no damage that needs a replacement.
     intact: Mutex<HashSet<u64>>,
+    /// Lets [`Self::report_other_cluster`] log only once.
     other_cluster: Once,
     start: Instant,
 }
@@ -63,7 +64,7 @@ impl PeerProber {
         }
     }
 
-    /// Records a call from another member. If that one did not respond before, it is called back
+    /// Records a call from another member. If that member did not respond before, it is called back
     /// immediately, so that both members become active at the same time.
     pub(crate) fn peer_contacted(&self, request: &HelloRequest) {
         let id = request.member_id;
@@ -86,6 +87,7 @@ impl PeerProber {
         self.run_round().await;
     }
 
+    /// Calls all other members, and returns whether they still count this one as a member.
     async fn run_round(&self) -> Standing {
         let others = self.replica.other_members();
         let standings = join_all(others.into_iter().map(|id| self.call(id))).await;
@@ -123,7 +125,8 @@ impl PeerProber {
         }
     }
 
-    /// Calls a member, and returns what it knows about this one.
+    /// Calls a member, records the result, and returns whether that member knows of a removal of
+    /// this one.
     async fn call(&self, id: u64) -> Standing {
         let Some(mut links) = self.replica.links(id) else {
             return Standing::Unknown;
@@ -131,11 +134,13 @@ impl PeerProber {
         let Some(peer_metrics) = self.replica.peers.metrics(id) else {
             return Standing::Unknown;
         };
+
         let request = self.replica.hello_request();
         let since = Instant::now();
         let deadline = tokio::time::Instant::now() + self.replica.timeouts.call_timeout;
         let result = timeout_at(deadline, links.calls.hello(request)).await;
         self.replica.peers.keep_connected(id);
+
         if matches!(&result, Ok(Ok(hello)) if hello.get_ref().damage < Severity::Corrupt as u32) {
             self.intact.lock().insert(id);
         } else {
@@ -147,6 +152,7 @@ impl PeerProber {
             Ok(Ok(_)) => Standing::Member,
             _ => Standing::Unknown,
         };
+
         match result {
             Ok(Ok(response)) => {
                 peer_metrics.record_round_trip(since.elapsed());
@@ -180,8 +186,9 @@ impl PeerProber {
         standing
     }
 
-    /// A member that was forced to be a new cluster ends the old one, as in etcd, or both would
-    /// accept writes.
+    /// Marks this member as removed, as member `id` has reported. That also holds if `id` was
+    /// forced to be a new cluster and lacks entries: as in etcd, it ends the old cluster, because
+    /// otherwise both would accept writes.
     fn accept_removal(&self, id: u64, response: &HelloResponse) {
         if let Err(error) = self.replica.check_hello(id, response)
             && !self.replica.shared.is_removed()
@@ -195,7 +202,7 @@ impl PeerProber {
         self.replica.shared.set_removed();
     }
 
-    /// Logs once that members with other data take this one for a part of their cluster.
+    /// Logs once that members with other data take this member for a part of their cluster.
     pub(crate) fn report_other_cluster(&self, id: u64, error: &str) {
         let replica = &self.replica;
         if replica.has_always_been_alone() && !replica.history.has_failed() {
@@ -238,6 +245,7 @@ impl PeerProber {
         let history = self.replica.check_hello(id, response);
         let local_engine = self.identity.engine();
         let peer_engine = &response.engine;
+
         if peer_engine != local_engine {
             let reason = format!(
                 "it has --storage-engine={peer_engine} and this member --storage-engine={local_engine}: neither can bring the other \
@@ -245,7 +253,8 @@ impl PeerProber {
             );
             self.log_once(id, reason);
         } else if let Err(reason) = history {
-            // The reason has the current revisions, so it differs each time.
+            // The reason contains the current revisions, so it differs each time. Only the first
+            // one is logged.
             if !self.replica.history.has_failed() && !self.logged_errors.lock().contains_key(&id) {
                 self.log_once(id, reason);
             }

@@ -1,5 +1,5 @@
-//! Requests the versions and hashes of other members, for comparison, and offers them repairs. A
-//! member can do this before it takes part in raft.
+//! Requests the versions and hashes of other members, so that the node can compare them with its
+//! own, and sends the offers of a repair. A member can do this before it takes part in raft.
 //!
 //! These requests are rare, so each uses its own connection and delays no other message. Neither an
 //! election nor a write waits for them.
@@ -21,6 +21,7 @@ use tonic::{Code, Status};
 
 type Client = PeerClient<InterceptedService<CallChannel, PeerHeaders>>;
 
+/// Sends such requests on behalf of one member.
 #[derive(Clone)]
 pub struct PeerQuery {
     pub connect: Connect,
@@ -82,8 +83,8 @@ impl PeerQuery {
         .await
     }
 
-    /// Calls the process at the peer URLs of a member, whatever its id. Returns none if it does not
-    /// answer offers.
+    /// Sends an offer to the process at the peer URLs of a member, whatever id that process has.
+    /// Returns none if it does not answer offers.
     pub async fn offer_repair(
         &self,
         member: &Member,
@@ -148,7 +149,7 @@ fn hash(response: &HashKvResponse) -> HashKv {
     }
 }
 
-/// Returns this member's hash at a revision.
+/// Returns this member's hash at a revision, for the request of another member.
 pub(crate) async fn hash_kv_response(
     store: Store,
     revision: i64,

@@ -1,4 +1,5 @@
-//! Handles the requests that arrive over connections with other members.
+//! Handles the frequent requests of other members, which arrive as frames over their connections:
+//! entries, heartbeats, forwarded proposals, read indexes and lease requests.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -40,12 +41,13 @@ impl PeerRequestHandler {
     async fn dispatch(&self, kind: Kind, body: Bytes) -> Result<Vec<u8>, Refusal> {
         Ok(match kind {
             Kind::Heartbeat => {
-                let mut response = self.append_entries(body, true).await?.response;
+                let mut response = self.append_entries(body, Kind::Heartbeat).await?.response;
                 self.replica.shared.replication.add_faults(&mut response);
                 response.encode_to_vec()
             }
             Kind::Ping => Vec::new(),
-            // The sender has followed this founder before it lost its data.
+            // A member that has always been alone has no followers. The sender must have followed
+            // this founder before the founder lost its data.
             Kind::Propose | Kind::ReadIndex | Kind::LeaseRenew | Kind::LeaseRemaining
                 if self.replica.has_always_been_alone() =>
             {
@@ -60,7 +62,8 @@ impl PeerRequestHandler {
                 if request.asks_process {
                     self.identify()?.encode_to_vec()
                 } else if let Some(query) = request.replication {
-                    // The rare case does not enlarge the future of every request.
+                    // This rare case is boxed, so that it does not enlarge the future of every
+                    // request.
                     Box::pin(self.report_replication(query))
                         .await
                         .encode_to_vec()
@@ -82,15 +85,19 @@ impl PeerRequestHandler {
         })
     }
 
-    /// Appends the entries of a leader. The first poll passes the request to openraft, unless tokio
-    /// makes a task wait that has used up its budget. The connection's `OrderedStart` prevents
-    /// that, and so keeps the order of the requests.
+    /// Handles a leader's request of the kind `Append` or `Heartbeat`.
+    ///
+    /// The first poll passes the request to openraft, unless tokio makes a task wait that has used
+    /// up its budget. The connection's `OrderedStart` prevents that, and so keeps the order of the
+    /// requests.
     fn append_entries(
         &self,
         body: Bytes,
-        is_heartbeat: bool,
+        kind: Kind,
     ) -> impl Future<Output = Result<AppendReply, Refusal>> + Send + use<> {
         let replica = self.replica.clone();
+        let is_heartbeat = matches!(kind, Kind::Heartbeat);
+
         async move {
             let mut request: peerpb::AppendRequest = decode_request(body)?;
             let is_question = request.is_question;
@@ -104,6 +111,7 @@ impl PeerRequestHandler {
                 tracing::warn!(error = %error, "rejected a malformed append request");
                 rejection(Reason::Malformed, error)
             })?;
+
             // A removed member may have a higher term, and its log would replace entries that were
             // committed without it.
             let leader = request.vote.leader_id.voted_for;
@@ -111,19 +119,23 @@ impl PeerRequestHandler {
                 return Err(rejection(Reason::Unavailable, MEMBER_REMOVED_MESSAGE));
             }
             if replica.needs_hello(leader) {
-                // The request has lost its place in the order meanwhile, so the leader must send it
-                // again.
+                // The request loses its place in the order during this call, so the leader must
+                // send it again.
                 Box::pin(replica.call_hello(leader)).await;
                 return Err(rejection(Reason::Unavailable, JUST_RESTORED_MESSAGE));
             }
-            let has_report = !matches!(evidence, Evidence::Origin(_));
+
+            let version = evidence.sender_version();
             let unavailable = |reason| rejection(Reason::Unavailable, reason);
             replica
                 .check_leader(request.vote, evidence)
                 .map_err(unavailable)?;
             replica
-                .check_entries(&request, has_report)
+                .check_entries(&request, version)
                 .map_err(unavailable)?;
+
+            // A question only asks whether this member has an entry. Any other heartbeat names an
+            // entry that this member has acknowledged.
             if is_heartbeat && !is_question {
                 replica.check_acknowledged(&request).map_err(unavailable)?;
                 replica.shared.record(Event::QuorumReported {
@@ -134,11 +146,13 @@ impl PeerRequestHandler {
                 leader_committed.store(request.leader_commit.next_index(), Relaxed);
             }
             replica.shared.record(Event::LeaderContact(request.vote));
+
             if must_reject_for_space(&replica, &request) {
                 let committed = request.leader_commit.next_index();
                 replica.disk_space.record_rejection(committed);
                 return Err(rejection(Reason::NoRoom, NO_SPACE_MESSAGE));
             }
+
             let result = if is_heartbeat {
                 heartbeat::respond(&replica, request).await
             } else {
@@ -146,6 +160,7 @@ impl PeerRequestHandler {
                 result.map_err(|fatal| fatal.to_string())
             };
             let result = result.map_err(unavailable)?;
+
             if !is_heartbeat && matches!(result, Err(AppendError::Conflict { .. })) {
                 replica.shared.replication.arrivals.lock().record_conflict();
             }
@@ -156,6 +171,7 @@ impl PeerRequestHandler {
         }
     }
 
+    /// Appends a proposal that a follower has forwarded, and waits until it is committed.
     async fn propose(
         &self,
         request: peerpb::ProposeRequest,
@@ -164,10 +180,12 @@ impl PeerRequestHandler {
         // An invalid proposal in the log would stop every member that applies it.
         let proposal = Proposal::decode_checked(request.entry);
         let proposal = proposal.map_err(|error| rejection(Reason::Malformed, error))?;
+
         let (result, id) = if self.replica.disk_space.rejects_proposal(&proposal) {
             (Answer::Full, None)
         } else if !self.replica.is_leader() {
-            // openraft would append entries long after it has lost its quorum.
+            // This is checked here, because openraft would append entries long after it has lost
+            // its quorum.
             (Answer::NotLeader, None)
         } else {
             // Members of earlier versions send no term.
@@ -181,6 +199,7 @@ impl PeerRequestHandler {
                 AppendOutcome::Unknown | AppendOutcome::Stopped => (Answer::OutcomeUnknown, None),
             }
         };
+
         Ok(peerpb::ProposeResponse {
             result: result as i32,
             id,
@@ -188,6 +207,7 @@ impl PeerRequestHandler {
         })
     }
 
+    /// Tells which process is at this end of the connection.
     fn identify(&self) -> Result<peerpb::ReadIndexResponse, Refusal> {
         let process = self.replica.describe_process();
         if process.is_stopping {
@@ -210,6 +230,8 @@ impl PeerRequestHandler {
         }
     }
 
+    /// Returns the commit index that a follower's read must wait for, or what the clients of this
+    /// member can see, whichever the request asks for.
     async fn read_index(&self, request: peerpb::ReadIndexRequest) -> peerpb::ReadIndexResponse {
         if request.visible {
             return peerpb::ReadIndexResponse {
@@ -227,7 +249,7 @@ impl PeerRequestHandler {
     }
 
     async fn renew_lease(&self, request: peerpb::LeaseRenewRequest) -> peerpb::LeaseRenewResponse {
-        let Some(renewal) = self.leases.renew_locally(&self.replica, request.id).await else {
+        let Ok(renewal) = self.leases.renew_locally(&self.replica, request.id).await else {
             return peerpb::LeaseRenewResponse::default();
         };
         peerpb::LeaseRenewResponse {
@@ -244,10 +266,11 @@ impl PeerRequestHandler {
     ) -> peerpb::LeaseRemainingResponse {
         let replica = &self.replica;
         let id = request.id;
-        let answer = self.leases.remaining_locally(replica, id).await;
-        let remaining = answer.flatten();
+        let Ok(remaining) = self.leases.remaining_locally(replica, id).await else {
+            return peerpb::LeaseRemainingResponse::default();
+        };
         peerpb::LeaseRemainingResponse {
-            leader: answer.is_some(),
+            leader: true,
             found: remaining.is_some(),
             remaining: remaining.unwrap_or(0),
         }
@@ -260,7 +283,7 @@ impl RequestHandler for PeerRequestHandler {
     }
 
     fn handle_append(&self, request: Bytes) -> AppendFuture {
-        Box::pin(self.append_entries(request, false))
+        Box::pin(self.append_entries(request, Kind::Append))
     }
 
     fn append_arriving(&self, part: PartialFrame) {

@@ -1,7 +1,8 @@
-//! Receives snapshots from other members.
+//! Receives the snapshot that a leader sends when this member lacks entries that are purged. The
+//! chunks are written into a staged engine, which openraft then installs in place of the state.
 //!
-//! Only one transfer is accepted at a time. A new one cancels the previous one, whose connection
-//! may be dead.
+//! Only one transfer is accepted at a time. A new transfer cancels the previous one, whose
+//! connection may be dead.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,7 +20,7 @@ use crate::leadership::Event;
 use crate::replica::Replica;
 use crate::replica::history_check::Evidence;
 use crate::rpc::request_handler::MEMBER_REMOVED_MESSAGE;
-use crate::snapshot::{FORMAT, SnapshotData, first_row};
+use crate::snapshot::{FORMAT, SnapshotData, split_first_row};
 use crate::state_directory::{StagedEngine, StateDirectory};
 use crate::types::{self, SnapshotMeta, Vote};
 use crate::wire;
@@ -31,6 +32,7 @@ const PARTIAL_SNAPSHOT_TTL: Duration = Duration::from_secs(600);
 struct PartialSnapshot {
     snapshot_id: u64,
     staged: StagedEngine,
+    /// The number of chunks that are stored.
     chunks: u64,
     last_chunk_at: Instant,
 }
@@ -39,6 +41,7 @@ pub(crate) struct SnapshotReceiver {
     directory: Arc<StateDirectory>,
     store: Store,
     partial: Mutex<Option<PartialSnapshot>>,
+    /// Locked during a transfer and its installation.
     busy: tokio::sync::Mutex<()>,
     /// The number of the latest transfer. Older ones are cancelled.
     newest: watch::Sender<u64>,
@@ -84,14 +87,15 @@ impl SnapshotReceiver {
                 partial.last_chunk_at.elapsed() > PARTIAL_SNAPSHOT_TTL
             };
             let expired = self.partial.lock().take_if(is_old);
-            // The raft thread must not wait for `partial` meanwhile.
+            // The engine is closed after the lock of `partial` is released, because raft's thread
+            // must not wait for that lock.
             drop(expired);
         }
     }
 
-    /// Receives a snapshot and installs it. If the caller is cancelled, an installation that has
-    /// begun continues. The next transfer waits for it, because it would delete the files that are
-    /// being installed.
+    /// Receives a snapshot and installs it. Returns this member's vote. If the caller is cancelled,
+    /// an installation that has begun continues. The next transfer waits for that installation,
+    /// because it would delete the files that are being installed.
     pub(crate) async fn receive(
         self: &Arc<Self>,
         replica: &Arc<Replica>,
@@ -109,6 +113,7 @@ impl SnapshotReceiver {
         replica: &Replica,
         mut chunks: impl Stream<Item = Result<SnapshotChunk, Status>> + Unpin,
     ) -> Result<Vote, Status> {
+        // A new number cancels the previous transfer, which then releases `busy`.
         let mut newest = self.newest.subscribe();
         self.newest.send_modify(|number| *number += 1);
         let number = *newest.borrow_and_update();
@@ -116,6 +121,7 @@ impl SnapshotReceiver {
         if *newest.borrow() != number {
             return Err(superseded_status());
         }
+
         let since = Instant::now();
         let first = next_chunk(&mut chunks, &mut newest).await?;
         let first = first.ok_or_else(|| Status::invalid_argument("empty snapshot"))?;
@@ -124,6 +130,7 @@ impl SnapshotReceiver {
             .clone()
             .ok_or_else(|| Status::invalid_argument("snapshot without header"))?;
         let vote = wire::from_vote(header.vote)?;
+
         if replica.is_removed(vote.leader_id.voted_for) {
             return Err(Status::failed_precondition(MEMBER_REMOVED_MESSAGE));
         }
@@ -131,6 +138,7 @@ impl SnapshotReceiver {
         replica
             .check_leader(vote, evidence)
             .map_err(Status::failed_precondition)?;
+
         let remote_snapshot_sender_id = format!("{:x}", vote.leader_id.voted_for);
         let incoming_snapshot_index = header.last.map_or(0, |id| id.index.saturating_add(1));
         tracing::info!(
@@ -138,12 +146,14 @@ impl SnapshotReceiver {
             incoming_snapshot_index,
             "receiving database snapshot"
         );
+
         let this = self.clone();
         let header_copy = header.clone();
         let writes = &replica.shared.replication.snapshot_writes;
         let writing = writes.track();
         blocking(move || this.begin(&header_copy)).await?;
         drop(writing);
+
         let mut next = Some(first);
         while let Some(chunk) = next {
             let last = chunk.last;
@@ -159,6 +169,7 @@ impl SnapshotReceiver {
                 );
                 return self.install(replica, header, since).await;
             }
+
             drop(writing);
             replica.shared.record(Event::LeaderContact(vote));
             next = next_chunk(&mut chunks, &mut newest).await?;
@@ -166,6 +177,8 @@ impl SnapshotReceiver {
         Err(Status::aborted("the snapshot ended before its last chunk"))
     }
 
+    /// Checks the header, and stages an empty engine unless the transfer resumes a partial
+    /// snapshot. Blocks on the disk.
     fn begin(&self, header: &SnapshotHeader) -> Result<(), Status> {
         if header.format != FORMAT {
             return Err(Status::failed_precondition(format!(
@@ -180,13 +193,15 @@ impl SnapshotReceiver {
                 header.engine
             )));
         }
-        // The raft thread takes the lock, too, so it is not held while an engine is closed or
-        // opened.
+
+        // Raft's thread takes the lock of `partial`, too, so it is not held while an engine is
+        // closed or opened.
         let previous = self.partial.lock().take();
         if let Some(same) = previous.filter(|partial| partial.snapshot_id == header.snapshot_id) {
             *self.partial.lock() = Some(same);
             return Ok(());
         }
+
         // This usually fails for lack of space, inodes, descriptors or threads. After this status,
         // the leader backs off.
         let staged = self.directory.stage();
@@ -203,12 +218,14 @@ impl SnapshotReceiver {
         Ok(())
     }
 
+    /// Writes a chunk into the staged engine, unless it is stored already. Blocks on the disk.
     fn store(&self, chunk: &SnapshotChunk) -> Result<(), Status> {
         let mut partial = self.partial.lock();
         let partial = partial
             .as_mut()
             .ok_or_else(|| Status::aborted("no snapshot transfer is in progress"))?;
         partial.last_chunk_at = Instant::now();
+
         if chunk.number < partial.chunks {
             return Ok(());
         }
@@ -224,12 +241,14 @@ impl SnapshotReceiver {
                 chunk.number
             )));
         }
+
         let batch = rows_to_batch(&chunk.rows)?;
         partial.staged.engine.write(&batch).map_err(write_error)?;
         partial.chunks += 1;
         Ok(())
     }
 
+    /// Makes the staged engine durable, and passes it to openraft.
     async fn install(
         &self,
         replica: &Replica,
@@ -239,6 +258,7 @@ impl SnapshotReceiver {
         let partial = self.partial.lock().take();
         let PartialSnapshot { staged, .. } =
             partial.ok_or_else(|| Status::aborted("no snapshot has arrived"))?;
+
         let engine = staged.engine.clone();
         let flush_start = Instant::now();
         blocking(move || engine.flush().map_err(write_error)).await?;
@@ -247,6 +267,7 @@ impl SnapshotReceiver {
             .state_sync
             .observe_duration(flush_start.elapsed());
         group_metrics.state_saving.observe_duration(since.elapsed());
+
         let _installing = group_metrics.installing.track();
         let membership = types::decode_stored_membership(&header.membership)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -258,6 +279,7 @@ impl SnapshotReceiver {
             meta,
             snapshot: SnapshotData::Received(staged),
         };
+
         let vote = wire::from_vote(header.vote)?;
         let response = replica.raft.install_full_snapshot(vote, snapshot).await;
         Ok(response.map_err(unavailable)?.vote)
@@ -284,7 +306,8 @@ async fn next_chunk(
     }
 }
 
-/// In both cases the leader sends the snapshot again later.
+/// Converts an error of the staged engine. After either status the leader sends the snapshot again
+/// later.
 fn write_error(error: metastore_engine::Error) -> Status {
     if error.is_out_of_space() {
         Status::resource_exhausted(error.to_string())
@@ -309,9 +332,9 @@ async fn blocking(
 pub(crate) fn rows_to_batch(mut rows: &[u8]) -> Result<Batch, Status> {
     let mut batch = Batch::with_capacity(rows.len() + rows.len() / 8);
     while !rows.is_empty() {
-        let (space, key, value, rest) =
-            first_row(rows).ok_or_else(|| Status::data_loss("a row is truncated"))?;
-        batch.put(space, key, value);
+        let (row, rest) =
+            split_first_row(rows).ok_or_else(|| Status::data_loss("a row is truncated"))?;
+        batch.put(row.space, row.key, row.value);
         rows = rest;
     }
     Ok(batch)

@@ -1,4 +1,5 @@
-//! Counts the progress of append requests that add nothing to the log yet.
+//! Counts, on a follower, the progress of append requests that have added nothing to the log yet.
+//! The count tells a slow link from one that blocks entries.
 //!
 //! A path that drops large packets may deliver the same beginning of a request over each new
 //! connection. That is no progress.
@@ -16,8 +17,9 @@ const MIN_SLOW_DURATION: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct Arrivals {
     count: u64,
-    /// The end of the log, after which `longest_part` has arrived.
+    /// The end of the log at the time when `longest_part` arrived.
     log_end: Option<LogId>,
+    /// The size of the longest beginning of a request that has arrived since the log last changed.
     longest_part: usize,
 }
 
@@ -27,6 +29,7 @@ impl Arrivals {
         self.count
     }
 
+    /// Records that a part of an append request has arrived while the log ends at `log_end`.
     pub(crate) fn record_part(&mut self, log_end: Option<LogId>, part: PartialFrame) {
         if self.log_end != log_end {
             self.log_end = log_end;

@@ -1,4 +1,5 @@
-//! What a running member knows about damage of its files.
+//! What a running member knows about damage of its files. The scrub and each task that meets
+//! corruption record it here, and the rest of the member reads it or waits for it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,10 +12,14 @@ use tokio::sync::watch;
 pub(crate) struct DamageState(watch::Sender<BTreeMap<Severity, String>>);
 
 impl DamageState {
-    /// Records and logs damage, unless the member has damage of this severity.
+    /// Records and logs damage, unless the member has damage of this severity already.
     pub(crate) fn set(&self, severity: Severity, cause: &dyn fmt::Display) {
         let is_new = self.0.send_if_modified(|causes| {
-            !causes.contains_key(&severity) && causes.insert(severity, cause.to_string()).is_none()
+            if causes.contains_key(&severity) {
+                return false;
+            }
+            causes.insert(severity, cause.to_string());
+            true
         });
         if is_new {
             let (fact, advice) = self.severity().describe();

@@ -1,21 +1,23 @@
-//! Notices that the large proposals of this follower keep getting lost on the way to its leader.
+//! Notices that the large proposals of this follower keep getting lost on the way to its leader, as
+//! with a wrong MTU. The proposer records each loss and each arrival here.
 //!
 //! A proposal is lost if its connection ends or is given up. That does not happen while its bytes
-//! arrive, however slowly.
+//! still arrive, however slowly.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// A smaller proposal fits into one packet of any network.
 pub(crate) const MIN_LARGE_BYTES: usize = 1_000;
-/// The arrival of this size shows that large packets pass, also with jumbo frames.
+/// The arrival of a proposal of this size shows that large packets pass, even with jumbo frames.
 const MIN_PROOF_BYTES: usize = 16 << 10;
-/// The attempts of one write differ by a few bytes, and count as the same size.
+/// Sizes are compared in steps of this many bytes, because the attempts of one write differ by a
+/// few bytes.
 const SIZE_CLASS_BYTES: usize = 64;
-/// Losses that are further apart are unrelated.
+/// Losses that are further apart than this are unrelated.
 const MAX_GAP: Duration = Duration::from_secs(30);
 
-/// The losses of one term. A loss counts until a proposal of its size has arrived.
+/// The losses of one term. A loss counts until a proposal of at least its size has arrived.
 #[derive(Default)]
 pub(crate) struct LostProposals {
     term: u64,
@@ -54,7 +56,8 @@ impl LostProposals {
         period.is_some_and(|period| period.last - period.first >= timeout)
     }
 
-    /// Returns the period of all losses, unless it has ended long ago or in another term.
+    /// Returns the period from the first to the last loss of any size, unless it has ended long ago
+    /// or in another term.
     fn recent_period(&self, now: Instant, term: u64) -> Option<Period> {
         let periods = self.by_size_class.values();
         let first = periods.clone().map(|period| period.first).min()?;

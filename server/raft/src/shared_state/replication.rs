@@ -1,4 +1,6 @@
-//! What this member knows about entries and proposals that do not get through.
+//! What this member knows about entries and proposals that do not get through although heartbeats
+//! do. The task that watches replication and the request handlers write it. Elections, transfers of
+//! leadership and the metrics read it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -11,7 +13,7 @@ use parking_lot::Mutex;
 use crate::shared_state::arrivals::Arrivals;
 use crate::shared_state::lost_proposals::{LostProposals, MIN_LARGE_BYTES};
 
-/// The sender and the receiver of messages.
+/// The ids of the sender and of the receiver of messages.
 pub(crate) type Path = [u64; 2];
 
 pub(crate) struct ReplicationState {
@@ -27,10 +29,11 @@ pub(crate) struct ReplicationState {
     pub(crate) blocked_leader: Mutex<Option<u64>>,
     /// The followers that the entries of this leader do not reach.
     pub(crate) blocked_followers: Mutex<BTreeSet<u64>>,
-    /// The paths for which this member has given up its leadership, until it can lead again.
+    /// The blocked paths because of which this member has given up its leadership. They stay until
+    /// it can lead again.
     pub(crate) handover_paths: Mutex<BTreeSet<Path>>,
     cannot_replicate: AtomicBool,
-    /// The last responses to this member's heartbeats, if they have reported a fault.
+    /// The last response of each follower to this member's heartbeats, if it has reported a fault.
     follower_faults: Mutex<BTreeMap<u64, AppendResponse>>,
 }
 
@@ -112,7 +115,7 @@ impl ReplicationState {
         of_term.map(|(id, _)| *id).collect()
     }
 
-    /// Returns the paths that large messages are known not to pass. `leader` is the current one.
+    /// Returns the paths that large messages are known not to pass. `leader` is the current leader.
     pub(crate) fn blocked_paths(&self, local_id: u64, leader: Option<u64>) -> BTreeSet<Path> {
         let mut paths = self.handover_paths.lock().clone();
         paths.extend(

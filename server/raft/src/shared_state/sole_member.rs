@@ -1,21 +1,23 @@
-//! Linearizable reads of a member without other members.
+//! Tracks whether this member is the only one of its cluster, so that its linearizable reads need
+//! no round of raft.
 //!
 //! A linearizable read needs a state with everything that clients of any member have seen before
 //! it. Without other members this is the current state, so the read does not have to wait for raft.
 //!
 //! Guarantees: the current state counts as the newest only after this member has applied every
-//! entry that a former member can have received, and no longer when a new member can receive the
-//! first one.
+//! entry that a former member can have received. It stops counting as the newest before a new
+//! member can receive its first entry.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The length that the log had when this member no longer had others; 0 while it may have others.
+/// The length that the log had when this member became the only one; 0 while there may be others.
 #[derive(Debug, Default)]
 pub(crate) struct SoleMember(AtomicU64);
 
 impl SoleMember {
-    /// Records that there are no other members according to the entry that ends at `membership`, if
-    /// this is the last one with a membership, which ends at `last_membership`.
+    /// Records that a membership without other members is in effect. `membership` is the index
+    /// after its entry. `last_membership` is the index after the newest entry with a membership; if
+    /// that entry is a later one, it may add a member.
     pub(crate) fn update(&self, membership: u64, log_length: u64, last_membership: u64) {
         let current = self.0.load(Ordering::Relaxed);
         if last_membership > membership {
@@ -31,7 +33,7 @@ impl SoleMember {
     }
 
     /// Returns whether no client can have seen more than the state of this member after the first
-    /// `applied` entries. `last_membership` is the end of the last entry with a membership.
+    /// `applied` entries. `last_membership` is the index after the newest entry with a membership.
     pub(crate) fn has_newest_state(&self, applied: u64, last_membership: u64) -> bool {
         let log_length = self.0.load(Ordering::Acquire);
         log_length != 0 && applied >= log_length && last_membership <= log_length

@@ -1,8 +1,9 @@
-//! The requests of this member that wait until their log entry is applied here.
+//! The requests of this member that wait until their log entry is applied here. The proposer
+//! registers them, and the task that applies entries completes them.
 //!
-//! Regardless of the leader, a client gets its response when this member has applied the entry. So
-//! a serializable read on the same endpoint returns its write. Batches are identified by their
-//! sequence number, which no other run of this member uses.
+//! Whichever member leads, a client gets its response when this member has applied the entry. So a
+//! serializable read on the same endpoint returns the client's write. A batch of commands is
+//! identified by its sequence number, which no other run of this member uses.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,7 +20,7 @@ pub(crate) type OutcomeReceiver = oneshot::Receiver<Result<Outcome, ProposeError
 
 /// The caller of one command.
 pub(crate) struct Waiter {
-    /// `None` after the caller has got an error.
+    /// `None` after the caller has got its result, or was moved out.
     sender: Option<OutcomeSender>,
     /// When the command was queued.
     pub(crate) since: Instant,
@@ -49,7 +50,8 @@ impl Waiter {
         now.saturating_duration_since(self.since) > limit
     }
 
-    /// Moves the caller out, so that it can get its error without a lock.
+    /// Moves the caller out of a list, so that it can get its error after the list's lock is
+    /// released.
     pub(crate) fn take(&mut self) -> Self {
         let sender = self.sender.take();
         let since = self.since;
@@ -66,6 +68,7 @@ struct Batch {
 #[derive(Default)]
 pub(crate) struct ProposalWaiters {
     batches: Mutex<VecDeque<Batch>>,
+    /// The number of commands in all batches.
     waiting: AtomicUsize,
 }
 
@@ -100,7 +103,8 @@ impl ProposalWaiters {
         }
     }
 
-    /// Removes a batch that was certainly not appended, so that it can be proposed again.
+    /// Removes a batch and returns its waiters, for example to propose its commands again after it
+    /// was certainly not appended.
     pub(crate) fn withdraw(&self, sequence: u64) -> Option<Vec<Waiter>> {
         let mut batches = self.batches.lock();
         let index = batches
@@ -132,6 +136,7 @@ impl ProposalWaiters {
             let waiters =
                 waiters.filter(|waiter| waiter.sender.is_some() && waiter.is_expired(now, limit));
             expired.extend(waiters.map(Waiter::take));
+
             let has_callers = batch.waiters.iter().any(|waiter| waiter.sender.is_some());
             if !has_callers {
                 self.waiting
@@ -139,6 +144,7 @@ impl ProposalWaiters {
             }
             has_callers
         });
+
         for mut waiter in expired {
             waiter.send(Err(error(waiter.since)));
         }

@@ -1,8 +1,9 @@
-//! The pinned state that is sent to other members.
+//! Keeps the pinned state, which is the snapshot of the engine that this member sends to followers.
 //!
-//! While a state is pinned, the engine keeps all replaced rows, and the log all later entries. So
-//! it is released when no transfer can need it any more. A transfer begins only with the state in
-//! this cache, because only that one retains the log and can be resumed.
+//! While a state is pinned, the engine keeps all rows that were replaced since, and the log keeps
+//! all later entries. So the state is released when no transfer can need it any more. A transfer
+//! begins only with the state in this cache, because only for that state the log is retained and a
+//! transfer can be resumed.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,12 +17,13 @@ use crate::types::SnapshotMeta;
 /// How long a state is kept for an interrupted transfer to resume.
 const SNAPSHOT_TTL: Duration = Duration::from_secs(300);
 /// How long a state without a transfer can be reused. Transfers to an unreachable member are
-/// retried continuously.
+/// retried continuously, and should not each pin a new state.
 const MAX_REUSE_AGE: Duration = Duration::from_secs(10);
 /// How long the log after a state is retained after its last transfer. By then the leader knows the
 /// follower's progress.
 const LOG_RETENTION_AFTER_TRANSFER: Duration = Duration::from_secs(30);
 
+/// The first row of a chunk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ChunkStart {
     pub(super) space: Keyspace,
@@ -43,8 +45,8 @@ pub(crate) struct PinnedSnapshot {
 #[derive(Default)]
 struct SnapshotUse {
     transfers: usize,
-    /// The end of the last transfer that was the first, advanced further than all earlier ones, or
-    /// succeeded.
+    /// When the last transfer ended that counts as a use of the state. A transfer counts if it was
+    /// the first, advanced further than all earlier ones, or succeeded.
     last: Option<Instant>,
 }
 
@@ -71,7 +73,7 @@ impl PinnedSnapshot {
         self.view.lock()
     }
 
-    /// Returns whether a transfer is reading the state, or was within `within`.
+    /// Returns whether a transfer is reading the state, or has done so within the last `within`.
     fn is_used(&self, within: Duration) -> bool {
         let usage = self.usage.lock();
         usage.transfers > 0 || usage.last.is_some_and(|last| last.elapsed() < within)
@@ -85,7 +87,7 @@ impl PinnedSnapshot {
 
 /// A transfer in progress. After it is dropped, the state is kept for a while so that the transfer
 /// can resume. A retry without progress does not extend that time, because a receiver can reject
-/// the state without end.
+/// the state again and again.
 pub(super) struct TransferGuard {
     pinned: Arc<PinnedSnapshot>,
     /// The number of known chunk starts when the transfer began.
@@ -152,7 +154,7 @@ impl SnapshotCache {
         contents.pinned = contents.reusable().cloned();
     }
 
-    /// Begins a transfer of `pinned`; none if that state is no longer reusable.
+    /// Begins a transfer of `pinned`. Returns none if that state is no longer reusable.
     pub(super) fn begin_transfer(&self, pinned: &Arc<PinnedSnapshot>) -> Option<TransferGuard> {
         let contents = self.0.lock();
         let pinned = contents.reusable().filter(|own| own.id == pinned.id)?;
@@ -164,9 +166,9 @@ impl SnapshotCache {
         })
     }
 
-    /// Returns the index after the last entry to purge, which `select_end` selects while no
-    /// transfer can begin. Its argument is the index of the first entry that the receiver of a
-    /// transfer will need.
+    /// Lets `select_end` select the index after the last entry to purge, while no transfer can
+    /// begin, and returns that index. `select_end` gets the index of the first entry that the
+    /// receiver of a transfer will need, if there is a transfer.
     pub(crate) fn plan_purge(&self, select_end: impl FnOnce(Option<u64>) -> u64) -> u64 {
         let mut contents = self.0.lock();
         let transferred = contents

@@ -1,6 +1,8 @@
-//! Splits a pinned state into chunks.
+//! Splits the state that is sent to a follower into chunks of rows, and decodes the rows of a chunk
+//! for the receiver.
 //!
-//! The same state is always split at the same keys, so a chunk is identified by its number.
+//! The same state is always split at the same keys, so a chunk is identified by its number, and an
+//! interrupted transfer can resume.
 
 use std::ops::ControlFlow;
 
@@ -13,8 +15,8 @@ use super::cache::{ChunkStart, PinnedSnapshot};
 
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Reads the chunks from number `skip` on, and sends them until the receiver is closed. The first
-/// one contains the header.
+/// Reads the chunks from number `skip` on, and sends them until the channel is closed. The first
+/// chunk that is sent contains the header. Blocks on the disk.
 pub(super) fn read_chunks(
     pinned: &PinnedSnapshot,
     header: SnapshotHeader,
@@ -23,6 +25,7 @@ pub(super) fn read_chunks(
 ) {
     let mut header = Some(header);
     let (mut number, mut start) = pinned.nearest_chunk_start(skip);
+
     loop {
         let chunk = match read_chunk(pinned, &start) {
             Ok(chunk) => chunk,
@@ -31,7 +34,9 @@ pub(super) fn read_chunks(
                 return;
             }
         };
+
         let last = chunk.next.is_none();
+        // The last chunk ends the transfer, so it is sent even if the receiver has it.
         if number >= skip || last {
             let rows = Bytes::from(chunk.rows);
             let chunk = SnapshotChunk {
@@ -45,6 +50,7 @@ pub(super) fn read_chunks(
                 return;
             }
         }
+
         let Some(next) = chunk.next else { return };
         number += 1;
         pinned.record_chunk_start(number, &next);
@@ -53,7 +59,8 @@ pub(super) fn read_chunks(
 }
 
 impl PinnedSnapshot {
-    /// Returns the nearest known start at or before chunk `number`.
+    /// Returns the number and the start of the nearest chunk at or before `number` whose start is
+    /// known.
     fn nearest_chunk_start(&self, number: u64) -> (u64, ChunkStart) {
         let starts = self.starts.lock();
         let count = usize::try_from(number)
@@ -67,7 +74,8 @@ impl PinnedSnapshot {
         (count as u64, start.unwrap_or(first))
     }
 
-    /// Records where chunk `number` starts. The first chunk starts at the first key.
+    /// Records where chunk `number` starts. Chunk 0 is not recorded, because it starts at the first
+    /// key.
     fn record_chunk_start(&self, number: u64, start: &ChunkStart) {
         let mut starts = self.starts.lock();
         if starts.len() as u64 + 1 == number {
@@ -86,6 +94,7 @@ fn read_chunk(pinned: &PinnedSnapshot, start: &ChunkStart) -> Result<EncodedChun
     let mut rows = Vec::with_capacity(CHUNK_BYTES + CHUNK_BYTES / 8);
     let mut next = None;
     let view = pinned.view();
+
     for space in Keyspace::ALL
         .into_iter()
         .filter(|space| *space >= start.space)
@@ -108,9 +117,11 @@ fn read_chunk(pinned: &PinnedSnapshot, start: &ChunkStart) -> Result<EncodedChun
             break;
         }
     }
+
     Ok(EncodedChunk { rows, next })
 }
 
+/// Appends a row: its keyspace, the lengths of its key and value, and then these two.
 fn put_row(rows: &mut Vec<u8>, space: Keyspace, key: &[u8], value: &[u8]) {
     rows.push(space as u8);
     rows.extend_from_slice(&(key.len() as u32).to_le_bytes());
@@ -119,17 +130,22 @@ fn put_row(rows: &mut Vec<u8>, space: Keyspace, key: &[u8], value: &[u8]) {
     rows.extend_from_slice(value);
 }
 
-/// Keyspace, key and value of the first row, and the remaining rows.
-type Row<'r> = (Keyspace, &'r [u8], &'r [u8], &'r [u8]);
+pub(crate) struct Row<'r> {
+    pub(crate) space: Keyspace,
+    pub(crate) key: &'r [u8],
+    pub(crate) value: &'r [u8],
+}
 
-/// Returns the first row of a chunk; none if it is truncated.
-pub(crate) fn first_row(rows: &[u8]) -> Option<Row<'_>> {
+/// Returns the first row of a chunk, and the bytes after it; none if the row is truncated or its
+/// keyspace is unknown.
+pub(crate) fn split_first_row(rows: &[u8]) -> Option<(Row<'_>, &[u8])> {
     let (&number, rows) = rows.split_first()?;
     let (key_length, rows) = rows.split_first_chunk::<4>()?;
     let (value_length, rows) = rows.split_first_chunk::<4>()?;
     let (key, rows) = rows.split_at_checked(u32::from_le_bytes(*key_length) as usize)?;
     let (value, rest) = rows.split_at_checked(u32::from_le_bytes(*value_length) as usize)?;
-    Some((*Keyspace::ALL.get(number as usize)?, key, value, rest))
+    let space = *Keyspace::ALL.get(number as usize)?;
+    Some((Row { space, key, value }, rest))
 }
 
 #[cfg(test)]

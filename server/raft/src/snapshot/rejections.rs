@@ -1,5 +1,5 @@
-//! What the leader remembers of a member that rejects snapshots. The cause lasts, so attempts must
-//! fill neither the network nor the log.
+//! What the leader remembers about a member that rejects snapshots. The cause usually lasts, so the
+//! repeated attempts must neither flood the network nor fill the leader's log output.
 
 use std::time::Duration;
 
@@ -12,13 +12,15 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 pub(crate) struct Rejections {
     /// The last pause, which the next rejection doubles.
     last: Duration,
+    /// Whether a transfer was rejected since the last pause.
     is_due: bool,
+    /// Whether the member has reported a full disk since it last had space.
     has_full_disk: bool,
 }
 
 impl Rejections {
-    /// Records a rejection before a transfer, and returns whether it is the first since the member
-    /// had space.
+    /// Records that the member has refused to begin a transfer because its disk is full. Returns
+    /// whether that is the first refusal since the member had space.
     pub(super) fn record_full_disk(&mut self) -> bool {
         !std::mem::replace(&mut self.has_full_disk, true)
     }
@@ -27,7 +29,7 @@ impl Rejections {
         self.has_full_disk = false;
     }
 
-    /// Records a failed transfer. One that was only interrupted resumes without a pause.
+    /// Records a failed transfer. A transfer that was only interrupted resumes without a pause.
     pub(super) fn record_failure(&mut self, code: Code) {
         self.is_due = matches!(code, Code::ResourceExhausted | Code::FailedPrecondition);
     }

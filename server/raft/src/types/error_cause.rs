@@ -1,6 +1,8 @@
-//! Detects whether raft has stopped because a file of this member is corrupt.
+//! Detects whether raft has stopped because a file of this member is corrupt. That decides whether
+//! the member's data may be replaced.
 //!
-//! openraft does not keep the original error, only an [`ErrorCause`] made from it.
+//! openraft does not keep the original error, but only an [`ErrorCause`] made from it. So the error
+//! is classified when that cause is made.
 
 use std::error::Error;
 use std::{fmt, io};

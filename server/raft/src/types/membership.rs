@@ -1,4 +1,5 @@
-//! The members of the raft group, and the encoding of a membership.
+//! A member as openraft knows it, and the encoding of a membership for the log, the state and
+//! snapshots.
 //!
 //! The encoding is protobuf, so that fields can be added. It is written by hand, so that it does
 //! not depend on openraft's types.
@@ -11,8 +12,8 @@ use prost::Message;
 
 use super::{DecodeError, LogId, Membership, StoredMembership, log_id};
 
-/// The facts about a member that every member knows from its flags alone, so that all bootstrapping
-/// members write the same first entry.
+/// The name and the peer URLs of a member. Every member knows these from its flags alone, so all
+/// bootstrapping members write the same first entry.
 ///
 /// On a follower, openraft clones the leader's node ten times for each log entry, so clones share
 /// their content.
@@ -35,7 +36,7 @@ struct MembershipBytes {
     configs: Vec<Voters>,
     #[prost(message, repeated, tag = "2")]
     nodes: Vec<NodeBytes>,
-    /// The log id of the membership; only in stored memberships.
+    /// The log id of the entry that has set the membership. Only stored memberships have it.
     #[prost(message, optional, tag = "3")]
     set_at: Option<LogIdBytes>,
 }

@@ -1,4 +1,4 @@
-//! A proposal: a batch of commands with its encoding.
+//! A proposal, which is the content of a normal log entry: a batch of commands with its encoding.
 
 use std::fmt;
 use std::sync::{Arc, LazyLock, OnceLock};
@@ -13,8 +13,8 @@ use super::{DecodeError, kind};
 
 /// One batch of commands, decoded and encoded. A clone only increments a reference count.
 ///
-/// The task that applies the batch takes the decoded form. The newest entries of the log stay in
-/// memory for followers that are slightly behind, and these need only the bytes.
+/// The task that applies the batch takes the decoded form out. The newest entries of the log stay
+/// in memory for followers that are slightly behind, and these followers need only the bytes.
 ///
 /// The first thread that needs the bytes or their checksum computes them. If that is the thread of
 /// the log, raft's thread has less to do.
@@ -22,10 +22,12 @@ use super::{DecodeError, kind};
 pub struct Proposal(Arc<CommandBatch>);
 
 struct CommandBatch {
-    /// The kind byte and the encoded `commandpb.Entry`, so that log and network need no copy.
+    /// The kind byte followed by the encoded `commandpb.Entry`, which is the form that the log and
+    /// the network need, so they make no copy.
     tagged: OnceLock<Bytes>,
     byte_len: usize,
     checksum: OnceLock<u32>,
+    /// The decoded form, until it is taken.
     entry: Mutex<Option<commandpb::Entry>>,
 }
 
@@ -62,7 +64,8 @@ impl Proposal {
         }))
     }
 
-    /// Creates a proposal for which no client waits: origin 0 is not a member.
+    /// Creates a proposal for which no client waits. Its proposer, the field `origin`, is 0, which
+    /// no member has as its id.
     pub(crate) fn without_client(commands: impl Into<Vec<commandpb::Command>>) -> Self {
         Self::from_entry(commandpb::Entry {
             format: ENTRY_FORMAT,
@@ -72,8 +75,8 @@ impl Proposal {
         })
     }
 
-    /// Returns a proposal without any bytes, which stands for one that is only in the log. It
-    /// cannot be decoded.
+    /// Returns a proposal without any bytes, which stands for a proposal that is only in the log.
+    /// It cannot be decoded.
     pub(crate) fn placeholder() -> Self {
         static PLACEHOLDER: LazyLock<Proposal> =
             LazyLock::new(|| Proposal::from_tagged(Bytes::new()));
@@ -93,6 +96,7 @@ impl Proposal {
         }))
     }
 
+    /// Returns the kind byte and the encoded commands. Encodes them at the first call.
     pub(crate) fn tagged_bytes(&self) -> &Bytes {
         self.0.tagged.get_or_init(|| {
             let mut tagged = Vec::with_capacity(self.0.byte_len);

@@ -1,4 +1,5 @@
-//! The runtime of openraft: tokio, except for the watch channel.
+//! The asynchronous runtime that openraft uses. Everything is passed on to tokio, except for the
+//! watch channel, of which this crate has a cheaper one.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
-//! The watch channel of openraft's tasks. It behaves like tokio's.
+//! The watch channel that openraft's tasks use. It behaves like tokio's, but is cheaper for them.
 //!
 //! tokio spreads the receivers of a channel over eight lists, and locks all of them for each value.
-//! openraft sends dozens of values for one entry, each to a few receivers at most.
+//! openraft sends dozens of values for one entry, each to a few receivers at most. So this channel
+//! has a single list.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
@@ -22,12 +23,12 @@ pub struct Receiver<T> {
 
 struct Shared<T> {
     value: RwLock<T>,
-    /// Grows while `value` is locked for writing.
+    /// Counts the changes. It grows only while `value` is locked for writing.
     version: AtomicU64,
     senders: AtomicUsize,
     receivers: AtomicUsize,
-    /// A receiver holds this lock from its check until its waker is stored. A sender takes it after
-    /// its change.
+    /// A receiver holds this lock from its check of the version until its waker is stored. A sender
+    /// takes the lock after its change. So no change is missed.
     wakers: Mutex<Slab<Waker>>,
 }
 
@@ -70,7 +71,7 @@ impl<T: Send + Sync> WatchSender<WatchChannel, T> for Sender<T> {
         if self.0.receivers.load(SeqCst) == 0 {
             return Err(SendError(value));
         }
-        // The previous value is dropped without the lock.
+        // The values are swapped, so that the previous one is dropped after the lock is released.
         self.send_if_modified(|current| {
             std::mem::swap(current, &mut value);
             true
@@ -121,7 +122,7 @@ impl<T: Send + Sync> WatchReceiver<WatchChannel, T> for Receiver<T> {
 /// A receiver that waits for a change.
 struct Wait<'a, T> {
     receiver: &'a mut Receiver<T>,
-    /// The key of its waker, once that is stored.
+    /// The key of the receiver's waker in `wakers`, once the waker is stored.
     key: Option<usize>,
 }
 
@@ -129,6 +130,7 @@ impl<T> Wait<'_, T> {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<(), RecvError>> {
         let shared = &*self.receiver.shared;
         let mut wakers = shared.wakers.lock();
+
         // This is read first, so that the last value of a closed channel is not missed.
         let is_closed = shared.senders.load(SeqCst) == 0;
         let version = shared.version.load(SeqCst);
@@ -137,11 +139,12 @@ impl<T> Wait<'_, T> {
             return Poll::Ready(Ok(()));
         }
         if is_closed {
-            // A loop of openraft ignores this error until another task cancels it, so it must
-            // yield.
+            // A loop of openraft ignores this error until another task cancels it. So this future
+            // must yield to that task from time to time.
             ready!(tokio::task::coop::poll_proceed(context)).made_progress();
             return Poll::Ready(Err(RecvError(())));
         }
+
         match self.key {
             Some(key) => wakers[key].clone_from(context.waker()),
             None => self.key = Some(wakers.insert(context.waker().clone())),

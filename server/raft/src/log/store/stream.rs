@@ -1,4 +1,5 @@
-//! Streams entries of the log, read in chunks.
+//! Streams the entries of a range of the log, for applying them. The entries are read in chunks, so
+//! a range of any length needs little memory.
 
 use std::ops::Range;
 use std::pin::Pin;
@@ -17,12 +18,15 @@ use super::{LogEntry, MAX_READ_BYTES};
 /// Maximum number of entries that are copied while the log is locked.
 const MAX_ENTRIES_PER_LOCK: u64 = 256;
 
-/// The entries of a range, as far as they exist. Those that are not cached are read on a thread
-/// that may block.
+/// The entries of a range, as far as the log has them. Entries that are not cached are read on a
+/// thread that may block.
 pub struct EntryStream {
     wal: Wal<LogEntry>,
+    /// The indexes that have not been read from the log yet.
     remaining: Range<u64>,
+    /// The entries that were read, but not returned yet.
     chunk: vec::IntoIter<LogEntry>,
+    /// The read that is running on another thread.
     reading: Option<JoinHandle<Result<Vec<LogEntry>, wal::Error>>>,
 }
 
@@ -38,6 +42,8 @@ impl EntryStream {
         }
     }
 
+    /// Makes the result of a read the current chunk, and returns whether it has entries. An error
+    /// ends the stream.
     fn read_chunk(&mut self, read: Result<Vec<LogEntry>, wal::Error>) -> io::Result<bool> {
         let entries = read.inspect_err(|_| self.remaining = 0..0)?;
         self.remaining.start += entries.len() as u64;
@@ -58,6 +64,7 @@ impl Stream for EntryStream {
             if this.remaining.is_empty() {
                 return Poll::Ready(None);
             }
+
             let read = if let Some(reading) = &mut this.reading {
                 let read = ready!(Pin::new(reading).poll(context));
                 this.reading = None;
@@ -80,9 +87,10 @@ impl Stream for EntryStream {
                 }));
                 continue;
             };
+
             match this.read_chunk(read) {
                 Ok(true) => {}
-                // The log ends before the range.
+                // The log ends before the range does.
                 Ok(false) => return Poll::Ready(None),
                 Err(error) => return Poll::Ready(Some(Err(error))),
             }
