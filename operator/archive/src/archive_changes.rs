@@ -1,8 +1,10 @@
-//! Archives the changes of a cluster since a backup continuously.
+//! The commands `follow` and `check`. `follow` continuously archives the changes of a cluster since
+//! a backup, and runs in a Job of its own. `check` is the readiness probe of that Job.
 //!
-//! `metastore follow` writes them into local files, and this command uploads each file. After a
-//! restart it first downloads the newest file. `metastore follow` continues after the last change
-//! in it, so that no change is missing however often the command is interrupted.
+//! A child process, `metastore follow`, writes the changes into local files, and this command
+//! uploads each file. After a restart the command first downloads the newest file.
+//! `metastore follow` continues after the last change in that file, so no change is missing however
+//! often the command is interrupted.
 
 use std::fs;
 use std::path::Path;
@@ -27,15 +29,16 @@ use crate::metastore;
 /// Subdirectory of the scratch directory for `metastore follow`.
 const WORK_DIR: &str = "following";
 /// File in the scratch directory that is written whenever all changes are archived. It contains the
-/// seconds until the next time.
+/// number of seconds within which it is written again.
 const HEARTBEAT_FILE: &str = "stored";
-/// Time by which that may be late, for example because a member restarts.
+/// Time by which the next write of [`HEARTBEAT_FILE`] may be late, for example because a member
+/// restarts.
 const MAX_HEARTBEAT_DELAY: Duration = Duration::from_secs(20);
 /// Timeout for the upload of a file, including retries. A broken connection fails much earlier.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
-/// Time after SIGTERM for the upload of the changes that were already received. It exceeds the
-/// 20 seconds for which `metastore follow` may wait for them, and ends before Kubernetes kills the
-/// pod, which is after 30 seconds by default.
+/// Time after SIGTERM in which the changes that were already received are uploaded. It exceeds the
+/// 20 seconds for which `metastore follow` may wait for changes. It ends before Kubernetes kills
+/// the pod, which is after 30 seconds by default.
 const STOP_TIMEOUT: Duration = Duration::from_secs(28);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Exit code of `metastore follow` if it cannot continue and a new snapshot is needed.
@@ -56,7 +59,9 @@ pub(crate) struct ArchiveChangesArgs {
     location: LocationArgs,
 }
 
-/// Archives changes until the cluster no longer has the required history. Returns the error.
+/// Archives changes until the cluster no longer has the revisions that the archive needs next. The
+/// result is then `Ok` with the reason, because another attempt would not help. A signal ends the
+/// command with an error.
 pub(crate) async fn archive_changes(
     args: &ArchiveChangesArgs,
     scratch: &Path,
@@ -72,12 +77,15 @@ pub(crate) async fn archive_changes(
         scratch,
         stop.notified()
     ));
+
     tokio::select! {
         reason = &mut storing => return reason,
         _ = sigterm.recv() => stop.notify_one(),
     }
-    // The cluster may be deleted together with this pod. But if the backup was deleted, a new file
-    // would remain forever.
+
+    // After a signal the last changes are still uploaded, because the cluster may be deleted
+    // together with this pod. That is skipped if the backup was deleted, because a new file would
+    // then remain forever.
     let finish = async {
         if args.location.open()?.size().await?.is_some() {
             storing.await?;
@@ -87,7 +95,8 @@ pub(crate) async fn archive_changes(
     if let Err(error) = async { timeout(STOP_TIMEOUT, finish).await? }.await {
         eprintln!("the last changes may not be archived: {error:#}");
     }
-    // An error, so that the Job starts another pod.
+
+    // The result is an error, so that the Job starts another pod.
     bail!("terminated by a signal")
 }
 
@@ -97,6 +106,7 @@ pub(crate) fn check(scratch: &Path) -> anyhow::Result<String> {
     let every = fs::read_to_string(&path).context("no changes are archived yet")?;
     // The file is empty while it is written.
     let every = every.parse::<u64>().unwrap_or_default();
+
     let age = fs::metadata(path)?
         .modified()?
         .elapsed()
@@ -109,8 +119,9 @@ pub(crate) fn check(scratch: &Path) -> anyhow::Result<String> {
     Ok("changes are archived".into())
 }
 
-/// Archives the changes after a revision until `stop`, or until the cluster no longer has the
-/// required history. Returns the error.
+/// Archives the changes after the revision `after`, each within `every` seconds. It ends when
+/// `stop` resolves, or when the cluster no longer has the revisions that the archive needs next. In
+/// both cases the result is `Ok` with the reason.
 pub(crate) async fn store(
     cluster: &ClusterArgs,
     after: i64,
@@ -122,6 +133,7 @@ pub(crate) async fn store(
     let directory = scratch.join(WORK_DIR);
     fs::create_dir_all(&directory)?;
     let mut last = changes.download_newest(&directory).await?;
+
     let mut child = metastore::follow(cluster, after, every, &directory)
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -132,6 +144,9 @@ pub(crate) async fn store(
     let last_message = tokio::spawn(metastore::forward_stderr(stderr));
     let stdout = child.stdout.take().context("its stdout")?;
     let mut lines = BufReader::new(stdout).lines();
+
+    // `metastore follow` prints lines that start with the revision it has reached. Each line is the
+    // occasion to upload the files that are complete.
     let mut stop = pin!(stop.fuse());
     let mut is_stopped = false;
     loop {
@@ -145,11 +160,13 @@ pub(crate) async fn store(
             }
         };
         let Some(line) = line else { break };
+
         let previous = last.clone();
         while let Err(error) = upload_completed(&directory, changes, &mut last).await {
             eprintln!("retrying after an error: {error:#}");
             sleep(RETRY_INTERVAL).await;
         }
+
         let revision = line.split(' ').next().unwrap_or_default();
         if last != previous {
             eprintln!("all changes up to revision {revision} are archived");
@@ -159,13 +176,15 @@ pub(crate) async fn store(
             fs::write(scratch.join(HEARTBEAT_FILE), every.to_string())?;
         }
     }
+
     if is_stopped && child.wait().await?.success() {
         return Ok("stopped".into());
     }
     wait_for_exit(child, last_message.await?).await
 }
 
-/// Uploads every complete file after the `last` uploaded one, which remains on this machine.
+/// Uploads every complete file whose name comes after `last`, and advances `last`. Only the last
+/// uploaded file is kept in the local directory.
 async fn upload_completed(
     directory: &Path,
     changes: &ChangeArchive,
@@ -179,6 +198,7 @@ async fn upload_completed(
         }
     }
     names.sort_unstable();
+
     for name in names {
         timeout(UPLOAD_TIMEOUT, changes.upload(directory, &name)).await??;
         if let Some(former) = last.replace(name) {
@@ -188,6 +208,8 @@ async fn upload_completed(
     Ok(())
 }
 
+/// Waits until `metastore follow` has exited. Returns its last `message` as `Ok` if the archive
+/// cannot be continued, and as an error otherwise.
 async fn wait_for_exit(mut child: Child, message: String) -> anyhow::Result<String> {
     let status = child.wait().await?;
     ensure!(

@@ -1,4 +1,5 @@
-//! A backup to restore.
+//! Downloads a backup, checks it, and restores it into a data directory. The commands `restore` and
+//! `prepare` share this code and its arguments.
 
 use std::path::Path;
 
@@ -44,6 +45,7 @@ impl BackupArgs {
                 .is_none_or(|expected| *expected == sha256),
             "the backup has changed since it was written: its SHA-256 is {sha256}"
         );
+
         let mut flags = self.flags.clone();
         if self.changes {
             let changes = scratch.join("copy.changes");

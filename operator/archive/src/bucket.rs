@@ -1,18 +1,20 @@
-//! Buckets of several providers, identified by the URLs of their files. The credentials come from
-//! environment variables:
+//! Opens the bucket in which the file of a backup is stored. `location.rs` calls [`open`] for every
+//! location that is not a local path. The URL of the file selects the provider, and the credentials
+//! come from environment variables:
 //!
-//! ```text
-//! s3://<bucket>/<path>                     AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN
-//! gs://<bucket>/<path>                     GOOGLE_SERVICE_ACCOUNT_KEY: the JSON file of a service account's key
-//! azure://<account>/<container>/<path>     AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_KEY
-//! ```
+//! - `s3://<bucket>/<path>` uses `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and
+//!   `AWS_SESSION_TOKEN`.
+//! - `gs://<bucket>/<path>` uses `GOOGLE_SERVICE_ACCOUNT_KEY`, which has the JSON file of a service
+//!   account's key.
+//! - `azure://<account>/<container>/<path>` uses `AZURE_STORAGE_ACCOUNT_KEY` or
+//!   `AZURE_STORAGE_KEY`.
 //!
-//! For S3, other variables contain what the arguments do not: AWS_REGION, AWS_DEFAULT_REGION,
-//! AWS_ENDPOINT_URL_S3 and AWS_ENDPOINT_URL.
+//! If the arguments name no region or endpoint for S3, these come from `AWS_REGION` or
+//! `AWS_DEFAULT_REGION`, and from `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL`.
 //!
 //! Without credentials the command fails, unless it is told to use the cloud identity of the pod.
 //! For S3 and Azure that is never the identity of the node: see [`credentials`]. Google Cloud has
-//! one metadata server for both, so there it depends on the configuration of the node.
+//! one metadata server for both identities, so there it depends on the configuration of the node.
 
 mod aws;
 mod content_md5;
@@ -68,6 +70,7 @@ pub(crate) fn open(
     let no_file = || format!("{url} names no file");
     let (scheme, location) = url.split_once("://").with_context(no_file)?;
     let (first, rest) = location.split_once('/').with_context(no_file)?;
+
     let (store, path) = match scheme {
         "s3" => {
             let service = service.or_variables(variable);
@@ -85,10 +88,11 @@ pub(crate) fn open(
         "azure" => {
             let (container, path) = rest.split_once('/').with_context(no_file)?;
             let builder = azure_builder(service)?.with_retry(retry_config());
-            (azure_store(builder, (first, container), service)?, path)
+            (azure_store(builder, first, container, service)?, path)
         }
         _ => bail!("{url}: unsupported scheme {scheme}"),
     };
+
     Ok((store, Path::parse(path)?))
 }
 
@@ -103,6 +107,7 @@ fn options(service: &BucketArgs) -> ClientOptions {
     ClientOptions::new().with_allow_http(allow_http)
 }
 
+/// Returns the connector for a bucket's HTTP clients, with the CA certificates of `--authorities`.
 fn connector(service: &BucketArgs) -> anyhow::Result<BucketConnector> {
     let Some(file) = &service.authorities else {
         return Ok(BucketConnector::new(Vec::new()));
@@ -131,7 +136,8 @@ fn gcs_store(
 
 fn azure_store(
     builder: MicrosoftAzureBuilder,
-    (account, container): (&str, &str),
+    account: &str,
+    container: &str,
     service: &BucketArgs,
 ) -> anyhow::Result<Arc<dyn ObjectStore>> {
     let mut store = builder
@@ -171,7 +177,7 @@ mod tests {
         let store = gcs_store(builder, "backups", &service).unwrap();
         assert_eq!(store.to_string(), "GoogleCloudStorage(backups)");
         let builder = MicrosoftAzureBuilder::new().with_access_key("c2VjcmV0");
-        let store = azure_store(builder, ("orders", "backups"), &service).unwrap();
+        let store = azure_store(builder, "orders", "backups", &service).unwrap();
         let expected = "MicrosoftAzure { account: orders, container: backups }";
         assert_eq!(store.to_string(), expected);
     }
@@ -285,7 +291,7 @@ mod tests {
             ..BucketArgs::default()
         };
         let builder = MicrosoftAzureBuilder::new().with_access_key("c2VjcmV0");
-        let store = azure_store(builder, ("orders", "backups"), &service).unwrap();
+        let store = azure_store(builder, "orders", "backups", &service).unwrap();
         let path = Path::from("monday.db");
         // The response is not that of a batch.
         let (_, request) = tokio::join!(store.delete(&path), receive_upload(listener, b"--\r\n"));

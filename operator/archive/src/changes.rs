@@ -1,6 +1,7 @@
-//! The change archive of a backup: files in a directory next to the backup's file, `monday.changes`
-//! for `monday.db.gz`. `metastore follow` writes them, and their names sort in the order of the
-//! changes.
+//! Uploads, downloads, copies and deletes the change archive of a backup. The archive is a
+//! directory next to the backup's file: `monday.changes` for `monday.db.gz`. `metastore follow`
+//! creates the files in it, whose names sort in the order of the changes. They are stored
+//! compressed.
 
 use std::path::Path;
 
@@ -18,9 +19,10 @@ pub(crate) const WITHOUT_CHANGES_ENV: &str = "METASTORE_WITHOUT_CHANGES";
 const DIRECTORY_SUFFIX: &str = ".changes";
 const BACKUP_SUFFIXES: [&str; 2] = [".db.gz", ".db"];
 const COMPRESSED_SUFFIX: &str = ".gz";
-/// Number of concurrent requests: most files are small.
+/// Number of concurrent requests. Several are sent at once, because most files are small.
 const MAX_CONCURRENT_DOWNLOADS: usize = 16;
 
+/// The change archive of one backup, by the location of its directory.
 pub(crate) struct ChangeArchive(BackupLocation);
 
 impl ChangeArchive {
@@ -31,13 +33,14 @@ impl ChangeArchive {
         Ok(Self(directory.open()?))
     }
 
-    /// Returns the names of the files in order, as `metastore follow` created them.
+    /// Returns the names of the files in order. They are the names that `metastore follow` has
+    /// given them, without the suffix of the compression.
     async fn names(&self) -> anyhow::Result<Vec<String>> {
         let files = self.0.names().await?.into_iter();
         let mut names: Vec<_> = files
             .filter_map(|name| name.strip_suffix(COMPRESSED_SUFFIX).map(str::to_owned))
-            // Other programs leave files, too, such as `._<name>` on a volume that macOS has
-            // mounted.
+            // The directory may contain files of other software, such as `._<name>` on a volume
+            // that macOS has mounted.
             .filter(|name| name.ends_with(".changes") && !name.starts_with('.'))
             .collect();
         names.sort_unstable();
@@ -60,7 +63,8 @@ impl ChangeArchive {
         Ok(None)
     }
 
-    /// Uploads a local file. An existing file with its name has the same content.
+    /// Uploads a local file, unless the archive has one with this name already. Such a file has the
+    /// same content.
     pub(crate) async fn upload(&self, directory: &Path, name: &str) -> anyhow::Result<()> {
         let location = self.file_location(name);
         if location.sync_existing().await?.is_none() {
@@ -86,6 +90,7 @@ impl ChangeArchive {
     pub(crate) async fn download_all(&self, to: &Path) -> anyhow::Result<()> {
         let names = self.names().await?;
         ensure!(!names.is_empty(), "the backup has no archived changes");
+
         let mut file = File::create(to).await?;
         let contents = names.iter().map(|name| {
             let location = self.file_location(name);

@@ -1,4 +1,5 @@
-//! The command line, and the report of the result.
+//! Parses the command line of `metastore-archive`, runs the command, and reports its result. The
+//! report goes into the container's termination message, where the operator reads it.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -73,9 +74,12 @@ struct RemoveArgs {
 /// Runs the command in the arguments of the process.
 pub async fn run() -> ExitCode {
     let arguments = Arguments::parse();
-    // Backups contain all Secrets. The group keeps its access: through `fsGroup`, pods of other
-    // users share a volume.
+
+    // Other users get no access to new files, because backups contain all Secrets. The group keeps
+    // its access, because pods of different users share a volume through `fsGroup`. The inner call
+    // only returns the current mask.
     umask(umask(Mode::RWXO) | Mode::RWXO);
+
     let scratch = &arguments.scratch;
     let result = match &arguments.command {
         ArchiveCommand::Save(args) => save::save_backup(args, scratch).await,
@@ -91,6 +95,7 @@ pub async fn run() -> ExitCode {
         ArchiveCommand::Upload(location) => copy::upload(location, scratch).await,
         ArchiveCommand::Remove(args) => remove(args).await,
     };
+
     let (code, message) = match result {
         Ok(message) => (ExitCode::SUCCESS, message),
         Err(error) => (ExitCode::FAILURE, error_message(&error)),
@@ -106,7 +111,7 @@ pub async fn run() -> ExitCode {
 }
 
 async fn remove(args: &RemoveArgs) -> anyhow::Result<String> {
-    // The backup is deleted first: without it the change archive is useless.
+    // The backup is deleted first, because the change archive is useless without it.
     args.location.open()?.remove().await?;
     if !args.without_changes {
         ChangeArchive::for_backup(&args.location)?.remove().await?;

@@ -1,7 +1,9 @@
-//! Compression of backups with `gzip`, so that users can decompress them with standard tools.
+//! Compresses backups and the files of change archives when `location.rs` writes them, and
+//! decompresses them when it reads them. The format is `gzip`, so that users can decompress the
+//! files with standard tools. The gzip header of a backup names its source cluster.
 //!
-//! Files without a gzip header are read unchanged: these are snapshots of users, and backups of
-//! older operators.
+//! Files without a gzip header are read unchanged. They are snapshots that users have taken, or
+//! backups of older operators.
 
 use std::io::{self, Write as _};
 use std::mem::take;
@@ -12,7 +14,8 @@ use flate2::{Compression, GzBuilder};
 use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-/// A higher level would make the processor slower than the bucket, and files hardly smaller.
+/// With a higher level, compressing would be slower than uploading, and the files would hardly be
+/// smaller.
 const COMPRESSION_LEVEL: u32 = 3;
 /// Number of bytes that are compressed at a time.
 const CHUNK_BYTES: usize = 1024 * 1024;
@@ -20,15 +23,16 @@ const CHUNK_BYTES: usize = 1024 * 1024;
 const MAX_COMPRESSED_BYTES: usize = 16 * 1024;
 /// First bytes of gzip files. etcd's snapshots begin with zeros.
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
-/// Start of the comment in the gzip header of a backup. The cluster follows.
+/// Start of the comment in the gzip header of a backup. The namespace and the name of the source
+/// cluster follow.
 const ORIGIN_PREFIX: &str = "MetaStore backup of ";
 
-/// What a backup contains about itself, in its gzip header.
+/// The source cluster and the time of a backup, which its gzip header contains.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct BackupOrigin {
     /// Namespace and name of the cluster, separated by a slash.
     pub(crate) cluster: String,
-    /// Time in seconds since the Unix epoch. All data is older.
+    /// The Unix time at which the snapshot was complete. All data in the backup is older.
     pub(crate) time: u32,
 }
 
@@ -49,12 +53,13 @@ impl BackupOrigin {
 /// Size and hash of a stored file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FileDigest {
-    /// Its SHA-256 in hexadecimal.
+    /// The SHA-256 of the file in hexadecimal.
     pub(crate) sha256: String,
     pub(crate) bytes: u64,
 }
 
-/// Compresses everything from one stream into another.
+/// Compresses everything from one stream into another. Returns the size and the hash of the
+/// compressed data.
 pub(crate) async fn compress(
     from: &mut (impl AsyncRead + Unpin),
     to: &mut (impl AsyncWrite + Unpin),
@@ -66,6 +71,7 @@ pub(crate) async fn compress(
         header = header.comment(comment).mtime(origin.time);
     }
     let mut encoder = header.write(Vec::new(), Compression::new(COMPRESSION_LEVEL));
+
     let mut hash = Sha256::new();
     let mut bytes = 0;
     let mut chunk = vec![0; CHUNK_BYTES];
@@ -76,6 +82,7 @@ pub(crate) async fn compress(
         } else {
             encoder.write_all(&chunk[..length])?;
         }
+
         let compressed = take(encoder.get_mut());
         hash.update(&compressed);
         bytes += compressed.len() as u64;
@@ -87,7 +94,7 @@ pub(crate) async fn compress(
     }
 }
 
-/// Decompresses a stream of chunks.
+/// Decompresses a stream of chunks if it is compressed. The first bytes show whether it is.
 pub(crate) enum Decompressor {
     /// Too few bytes have been received to detect the format.
     Undetected(Vec<u8>),
@@ -100,7 +107,7 @@ impl Decompressor {
         Self::Undetected(Vec::new())
     }
 
-    /// Writes the decompressed content of the next chunk, in parts that fit memory.
+    /// Writes the decompressed content of the next chunk, in parts that fit into memory.
     pub(crate) async fn unpack(
         &mut self,
         chunk: &[u8],

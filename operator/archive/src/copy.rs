@@ -1,8 +1,9 @@
-//! Copies a backup and its change archive to another location, without changing the files.
+//! The commands `download` and `upload`, which together copy a backup and its change archive to
+//! another location without changing the files. They are the two containers of the Job for a copy.
 //!
-//! `download` downloads them and `upload` uploads them to the new location, so that each needs the
-//! credentials of one location only. Both can be interrupted and repeated at any point. They read
-//! everything that they wrote again.
+//! `download` fetches the files into the scratch directory, and `upload` sends them to the new
+//! location, so each needs the credentials of one location only. Both can be interrupted and
+//! repeated at any point. Both read back everything that they have written.
 
 use std::path::Path;
 
@@ -40,6 +41,7 @@ pub(crate) async fn download(args: &DownloadArgs, scratch: &Path) -> anyhow::Res
     } else {
         copy(from, &to).await?
     };
+
     let expected = args.sha256.as_ref();
     ensure!(
         expected.is_none_or(|expected| *expected == digest.sha256),
@@ -53,6 +55,7 @@ pub(crate) async fn download(args: &DownloadArgs, scratch: &Path) -> anyhow::Res
 pub(crate) async fn upload(location: &LocationArgs, scratch: &Path) -> anyhow::Result<String> {
     let downloaded = downloaded_backup(scratch);
     let digest = copy(&downloaded, location).await?;
+
     let snapshot = scratch.join("snapshot.db");
     downloaded.open()?.read(&snapshot).await?;
     let content = snapshot_status(&snapshot).await?;
@@ -72,6 +75,7 @@ fn local_location(file: &Path) -> LocationArgs {
     }
 }
 
+/// Copies a backup and its change archive. Returns the size and the hash of the backup's file.
 async fn copy(from: &LocationArgs, to: &LocationArgs) -> anyhow::Result<FileDigest> {
     let digest = copy_without_changes(from, to).await?;
     ChangeArchive::for_backup(to)?

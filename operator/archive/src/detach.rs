@@ -1,6 +1,7 @@
-//! Gives the data on a copied volume a new identity, next to the current data, as
-//! [`crate::prepare`] does for a backup. No member starts for that, so nothing connects to the
-//! cluster from which the volume was copied.
+//! The command `detach`, which the Job of the task `detachCopy` runs. It gives the data on a copied
+//! volume a new identity, by saving a snapshot of it and restoring that. The result is written next
+//! to the current data, as [`crate::prepare`] does for a backup. No member starts for that, so
+//! nothing connects to the cluster from which the volume was copied.
 
 use std::path::{Path, PathBuf};
 
@@ -22,7 +23,7 @@ pub(crate) struct DetachArgs {
     flags: Vec<String>,
 }
 
-/// Creates the new data. Returns the volume's ID.
+/// Creates the new data, unless an earlier attempt has completed it. Returns the volume's ID.
 pub(crate) async fn detach(args: &DetachArgs, scratch: &Path) -> anyhow::Result<String> {
     if let Some(data) = pending_directory(&args.volume, args.incarnation)? {
         let snapshot = scratch.join("copy.db");

@@ -1,4 +1,5 @@
-//! The text of an error for users.
+//! Turns an error into the text that the commands report. Users read it in the conditions of a
+//! backup or a restore.
 
 /// Returns an error and its causes. The errors of `object_store` quote their causes themselves,
 /// so a cause is left out if the text has it already.

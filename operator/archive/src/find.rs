@@ -1,7 +1,8 @@
-//! Finds the newest backup of a cluster in a directory. This needs no object of Kubernetes: each
-//! backup contains the name of its cluster and its time.
+//! The command `find`, which finds the newest backup of a cluster in a directory. It runs before
+//! the restore in the same pod, if the restore asks for the `newest` backup. It needs no object of
+//! Kubernetes, because each backup contains the name of its source cluster and its time.
 //!
-//! `restore` and `prepare` read the result from the same scratch directory.
+//! `restore` and `prepare` read the result from the scratch directory, which the containers share.
 
 use std::fs;
 use std::path::Path;
@@ -12,10 +13,11 @@ use crate::location::{ListedBackup, LocationArgs};
 
 /// File in the scratch directory with the name of the backup.
 const RESULT_FILE: &str = "found";
-/// Allowed difference between the clocks of the storage and of the node that wrote a backup. S3
-/// rejects requests beyond it.
+/// Allowed difference between the clock of the storage and that of the node which wrote a backup.
+/// S3 rejects requests with a greater difference.
 const MAX_CLOCK_SKEW_SECONDS: i64 = 15 * 60;
-/// Maximum length of the error of a skipped file: the note becomes part of an event.
+/// Maximum length of the error that is quoted for a skipped file. The note with it becomes part of
+/// an event.
 const MAX_ERROR_CHARS: usize = 300;
 
 /// Find the newest backup of a cluster in a directory.
@@ -40,6 +42,7 @@ pub(crate) async fn find(args: &FindArgs, scratch: &Path) -> anyhow::Result<Stri
     let (name, note) = select(&files, &args.origin, args.before)
         .with_context(|| format!("searching {}", args.location.place))?;
     fs::write(scratch.join(RESULT_FILE), &name)?;
+
     Ok(match note {
         Some(note) if args.report_skipped => format!("{name}\n{note}"),
         Some(note) => {
@@ -51,8 +54,10 @@ pub(crate) async fn find(args: &FindArgs, scratch: &Path) -> anyhow::Result<Stri
 }
 
 /// Returns the name of the newest backup of a cluster, and a note if unreadable files were skipped.
-/// A backup is written after it was taken, so only a file that was written before the selected
-/// backup was taken cannot be newer.
+///
+/// An unreadable file may be the newest backup, and then the search fails. A backup is written
+/// after it was taken. So an unreadable file is skipped only if it was written before the selected
+/// backup was taken.
 fn select(
     files: &[ListedBackup],
     cluster: &str,
@@ -65,6 +70,7 @@ fn select(
     let Some((last, error)) = unreadable.clone().max_by_key(|(file, _)| file.modified) else {
         return Ok((found?.1, None));
     };
+
     let count = unreadable.count();
     let last_name = &last.name;
     match found {
@@ -100,7 +106,8 @@ pub(crate) fn found_backup(
     Ok(file)
 }
 
-/// Returns the time and the name of the newest readable file with this origin.
+/// Returns the time and the name of the newest readable backup of `cluster` that was not taken
+/// after `before`.
 fn newest(
     files: &[ListedBackup],
     cluster: &str,
@@ -114,12 +121,14 @@ fn newest(
     });
     let mut backups: Vec<_> = backups.collect();
     backups.sort_unstable();
+
     let Some((oldest, _)) = backups.first().cloned() else {
         bail!(
             "there is no backup of {cluster}: of {count} backups, {unknown} do not contain the name of their cluster; \
              to restore one of those, name its file"
         );
     };
+
     let is_in_time = |time: u32| before.is_none_or(|before| i64::from(time) <= before);
     match backups.into_iter().rfind(|(time, _)| is_in_time(*time)) {
         Some(backup) => Ok(backup),

@@ -1,4 +1,6 @@
-//! Decodes mutated backups and descriptions of backups.
+//! Entry points for fuzzing: the decoders of this crate that read files which may be corrupt. The
+//! fuzzer mutates what `generate` returns, and passes it to `decode`. This module is compiled only
+//! for tests and with the feature `fuzzing`.
 
 use std::fs;
 
@@ -10,7 +12,7 @@ use crate::compression::{BackupOrigin, FileDigest, compress, unpack};
 use crate::metastore::SnapshotStatus;
 use crate::save::{KeysHash, SavedBackup, read_saved};
 
-/// Reads the origin of a backup and decompresses it.
+/// Reads the source cluster from the header of a backup, and decompresses the backup.
 pub const BACKUP: Decoder = Decoder {
     name: "backup",
     generate: || vec![write_backup(None), write_backup(Some(&origin()))],
@@ -18,7 +20,7 @@ pub const BACKUP: Decoder = Decoder {
         BackupOrigin::read(input);
         block_on(unpack(input, &mut sink())).is_ok()
     },
-    // Each byte can contain a thousand others, and a buffer is copied when it grows.
+    // Each compressed byte can stand for a thousand bytes, and a buffer is copied when it grows.
     memory_factor: 4_000,
 };
 

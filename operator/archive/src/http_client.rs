@@ -1,8 +1,9 @@
-//! The HTTP client for buckets. That of `object_store` has a timeout only for the whole transfer.
+//! The HTTP client with which `object_store` accesses all buckets. It replaces the library's own
+//! client, which has a timeout only for the whole transfer.
 //!
 //! Guarantees: a request fails when no data has been transferred for a while, however long the
-//! whole transfer may take. `object_store` then repeats it, and continues an interrupted download
-//! where it stopped.
+//! whole transfer may take. `object_store` then repeats the request, and continues an interrupted
+//! download where it stopped.
 
 use std::error::Error as _;
 use std::io;
@@ -31,11 +32,11 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Size of the pieces in which data is sent. Even a slow connection transfers one within
 /// [`IDLE_TIMEOUT`].
 const PIECE_BYTES: usize = 64 * 1024;
-/// Number of retries of a request. Even if each attempt times out, its signature is still valid in
-/// the last one.
+/// Number of retries of a request. It is so low that the request's signature is still valid in the
+/// last attempt, even if each attempt times out.
 const MAX_RETRIES: usize = 5;
-/// Time after which nothing is retried: the deadline of the Jobs. It is this long because the
-/// retries of a download continue it, and a connection can break after hours.
+/// Time after which nothing is retried, which is the deadline of the Jobs. It is this long because
+/// a retry continues a download, and a connection can break after hours.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
 pub(crate) fn retry_config() -> RetryConfig {
@@ -69,7 +70,7 @@ impl BucketConnector {
 }
 
 impl HttpConnector for BucketConnector {
-    /// The client uses the proxy that `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` name.
+    /// Creates a client. It uses the proxy that `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` name.
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let allows_http = options.get_config_value(&ClientConfigKey::AllowHttp);
         let mut client = Client::builder()
@@ -84,6 +85,7 @@ impl HttpConnector for BucketConnector {
         for ca in &self.cas {
             client = client.add_root_certificate(ca.clone());
         }
+
         let client = client
             .build()
             .map_err(|error| object_store::Error::Generic {
@@ -113,10 +115,12 @@ impl HttpService for BucketClient {
         let mut request = Request::new(parts.method, url);
         *request.headers_mut() = parts.headers;
         *request.body_mut() = Some(request_body(body, &sent));
+
         let response = self.client.execute(request);
         let response = wait_for_response(response, &sent, self.idle_timeout).await?;
         let mut response = response.map_err(http_error)?;
         check_region(&response)?;
+
         let status = response.status();
         let headers = take(response.headers_mut());
         let mut http_response = HttpResponse::new(HttpResponseBody::new(ResponseBody {
@@ -130,11 +134,15 @@ impl HttpService for BucketClient {
     }
 }
 
-/// AWS may not redirect a request to the right region, but names it.
+/// Returns an error with the bucket's region if a request went to another region. AWS may not
+/// redirect such a request to the right region, but names that region in a header.
 fn check_region(response: &Response) -> Result<(), HttpError> {
+    if !response.status().is_redirection() {
+        return Ok(());
+    }
+
     let region = response.headers().get("x-amz-bucket-region");
-    let region = region.and_then(|region| region.to_str().ok());
-    match region.filter(|_| response.status().is_redirection()) {
+    match region.and_then(|region| region.to_str().ok()) {
         Some(region) => {
             let message = format!("the region of the bucket is {region}");
             let error = io::Error::other(message);
@@ -144,7 +152,8 @@ fn check_region(response: &Response) -> Result<(), HttpError> {
     }
 }
 
-/// Waits for a response, unless no data has been sent for `idle_timeout`.
+/// Waits for a response. It fails if the counter of `sent` bytes has not changed for
+/// `idle_timeout`.
 async fn wait_for_response<T>(
     response: impl Future<Output = T>,
     sent: &AtomicU64,
@@ -170,7 +179,8 @@ fn idle_error(idle_timeout: Duration) -> HttpError {
     HttpError::new(HttpErrorKind::Timeout, error)
 }
 
-/// The kind determines whether `object_store` retries the request.
+/// Converts an error of `reqwest`. The kind of the result determines whether `object_store` retries
+/// the request.
 fn http_error(error: reqwest::Error) -> HttpError {
     let kind = if error.is_timeout() {
         HttpErrorKind::Timeout
@@ -214,7 +224,7 @@ fn request_body(body: HttpRequestBody, sent: &Arc<AtomicU64>) -> reqwest::Body {
     }
 }
 
-/// Uploaded data, in small pieces.
+/// The body of an upload. It hands the data out in small pieces, so that `sent` shows the progress.
 struct UploadBody {
     body: HttpRequestBody,
     /// Remainder of the last frame of `body`.
@@ -237,18 +247,19 @@ impl Body for UploadBody {
                 end => return Poll::Ready(end),
             }
         }
+
         let length = this.piece.len().min(PIECE_BYTES);
         this.sent.fetch_add(length as u64, Ordering::Relaxed);
         Poll::Ready(Some(Ok(Frame::data(this.piece.split_to(length)))))
     }
 }
 
-/// Downloaded data. An error if none are received for `idle_timeout`.
+/// The body of a download. It fails if no data is received for `idle_timeout`.
 struct ResponseBody {
     body: reqwest::Body,
     idle_timeout: Duration,
-    /// Runs only while the caller waits for data: it may process the previous data for longer than
-    /// the timeout.
+    /// The timer for that timeout. It runs only while the caller waits for data, because the caller
+    /// may need longer than the timeout to process the previous data.
     idle: Option<Pin<Box<Sleep>>>,
 }
 
@@ -265,6 +276,7 @@ impl Body for ResponseBody {
             this.idle = None;
             return Poll::Ready(frame.map(|frame| frame.map_err(http_error)));
         }
+
         let idle_timeout = this.idle_timeout;
         let idle = this
             .idle

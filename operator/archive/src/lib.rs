@@ -1,19 +1,18 @@
-//! Works with backups in the pods of Jobs, together with the binary `metastore`:
+//! The binary `metastore-archive`, which works with backups in the pods of the operator's Jobs. It
+//! runs the binary `metastore` from the same image to read and write snapshots. Its commands are:
 //!
-//! ```text
-//! metastore-archive save       creates a backup from a member's snapshot
-//! metastore-archive verify     restores it into a temporary member and compares the hashes
-//! metastore-archive follow     archives the changes since the backup continuously
-//! metastore-archive check      checks whether `follow` has archived all changes that existed a moment ago
-//! metastore-archive find       finds the newest backup of a cluster, for `restore` and `prepare`
-//! metastore-archive restore    restores a backup into the volume of a new cluster's first member
-//! metastore-archive migrate    migrates the data of another cluster, which remains in use, into that volume
-//! metastore-archive prepare    restores a backup next to the data of a cluster's first member, or only tests it
-//! metastore-archive detach     gives the data of a stopped member a new identity, next to its current data
-//! metastore-archive download   downloads a backup and its change archive, to copy them
-//! metastore-archive upload     uploads what `download` has downloaded to another location
-//! metastore-archive remove     deletes a backup and its change archive
-//! ```
+//! - `save` creates a backup from a member's snapshot.
+//! - `verify` restores that backup into a temporary member, and compares the hashes.
+//! - `follow` continuously archives the changes since the backup.
+//! - `check` checks whether `follow` has archived all changes that existed a moment ago.
+//! - `find` finds the newest backup of a cluster, for `restore` and `prepare`.
+//! - `restore` restores a backup into the volume of a new cluster's first member.
+//! - `migrate` migrates the data of another cluster, which remains in use, into such a volume.
+//! - `prepare` restores a backup next to the data of a cluster's first member, or only tests it.
+//! - `detach` gives the data of a stopped member a new identity, next to its current data.
+//! - `download` downloads a backup and its change archive, in order to copy them.
+//! - `upload` uploads what `download` has downloaded to another location.
+//! - `remove` deletes a backup and its change archive.
 //!
 //! The operator's Jobs call `restore`, `migrate`, `download` and `upload` by their former names,
 //! because the image can be of an earlier version.

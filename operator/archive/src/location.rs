@@ -1,8 +1,11 @@
-//! The location of a backup's file: in a bucket, or on a mounted volume.
+//! Reads, writes, lists and deletes the files of backups and change archives. A file is in a bucket
+//! or on a mounted volume, and the commands treat both alike through [`BackupLocation`].
 //!
-//! Guarantees: a file is either complete or does not exist; after `write` has returned, it also
-//! survives a power failure; no file is overwritten. The required memory does not depend on the
-//! size of the file.
+//! Guarantees:
+//! - A file is either complete or does not exist.
+//! - After `write` has returned, the file survives a power failure.
+//! - No file is overwritten.
+//! - The required memory does not depend on the size of the file.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,14 +23,14 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _, sink};
 use crate::bucket::{self, BucketArgs};
 use crate::compression::{BackupOrigin, Decompressor, FileDigest, compress, to_hex};
 
-/// Size of an uploaded part. Buckets allow 10,000 parts: 156 GiB.
+/// Size of one part of an upload. Buckets allow 10,000 parts, so a file can have 156 GiB.
 const PART_BYTES: usize = 16 * 1024 * 1024;
 const MAX_CONCURRENT_PARTS: usize = 2;
-/// Suffix of backups that contain their origin.
+/// Suffix of the backups whose header names their source cluster.
 const BACKUP_SUFFIX: &str = ".db.gz";
-/// Number of bytes at the start of a backup that include its origin.
+/// Number of bytes at the start of a backup that are enough to read that header.
 const ORIGIN_BYTES: u64 = 1024;
-/// Number of files whose origin is read concurrently.
+/// Number of files whose headers are read concurrently.
 const MAX_CONCURRENT_READS: usize = 16;
 
 /// The location of a file, and how to access it. The credentials of a bucket come from the
@@ -45,16 +48,17 @@ pub(crate) struct LocationArgs {
 pub(crate) struct BackupLocation {
     store: Arc<dyn ObjectStore>,
     path: object_store::path::Path,
-    /// The path of a local file.
+    /// The path if the location is on a mounted volume; `None` in a bucket.
     local: Option<PathBuf>,
 }
 
 /// The file of a backup in a directory.
 pub(crate) struct ListedBackup {
     pub(crate) name: String,
-    /// Time when it was written according to the storage, in seconds since the Unix epoch.
+    /// The Unix time at which the file was written, according to the storage.
     pub(crate) modified: i64,
-    /// Its origin if it contains one, or why it cannot be read.
+    /// The source cluster and the time from the file's header, if it has them. An error says why
+    /// the file cannot be read.
     pub(crate) origin: Result<Option<BackupOrigin>, String>,
 }
 
@@ -112,8 +116,8 @@ impl BackupLocation {
         sync_file(path).await.with_context(syncing)
     }
 
-    /// Writes a compressed copy of a local file, which contains its origin. Fails if the file
-    /// exists already.
+    /// Writes a compressed copy of a local file, with `origin` in its header. Fails if a file
+    /// exists at this location already.
     pub(crate) async fn write(
         &self,
         from: &Path,
@@ -121,14 +125,16 @@ impl BackupLocation {
     ) -> anyhow::Result<FileDigest> {
         let exists = self.size().await?.is_some();
         ensure!(!exists, "{} exists already", self.path);
+
         let mut file = File::open(from).await?;
         let mut copy = self.writer();
         let digest = compress(&mut file, &mut copy, origin).await;
         self.commit_copy(copy, digest.map_err(Into::into)).await
     }
 
-    /// Copies a file from another location without changing it, and reads the copy again. An
-    /// existing file is not overwritten unless it is empty, but must have the same content.
+    /// Copies a file from another location without changing it, and reads the copy back to compare
+    /// it. An existing file is not overwritten unless it is empty, and must have the same content
+    /// as the original.
     pub(crate) async fn copy(&self, from: &Self) -> anyhow::Result<FileDigest> {
         let original = if self.sync_existing().await?.is_some() {
             from.copy_to(&mut sink()).await?
@@ -137,6 +143,7 @@ impl BackupLocation {
             let result = from.copy_to(&mut copy).await;
             self.commit_copy(copy, result).await?
         };
+
         let written = self.copy_to(&mut sink()).await?;
         ensure!(
             written == original,
@@ -153,6 +160,7 @@ impl BackupLocation {
         let reading = || format!("reading {}", self.path);
         let mut hash = Sha256::new();
         let mut bytes = 0;
+
         let object = self.store.get(&self.path).await.with_context(reading)?;
         let mut chunks = object.into_stream();
         while let Some(chunk) = chunks.try_next().await.with_context(reading)? {
@@ -169,7 +177,7 @@ impl BackupLocation {
             .with_max_concurrency(MAX_CONCURRENT_PARTS)
     }
 
-    /// Publishes a complete copy, and discards an incomplete one.
+    /// Publishes `copy` if `result` says that it was written completely, and discards it otherwise.
     async fn commit_copy(
         &self,
         mut copy: BufWriter,
@@ -189,6 +197,7 @@ impl BackupLocation {
                 return Err(error).with_context(writing);
             }
         };
+
         copy.shutdown().await.with_context(writing)?;
         self.sync_if_local().await?;
         Ok(digest)
@@ -201,6 +210,7 @@ impl BackupLocation {
         let mut file = File::create(to).await?;
         let mut hash = Sha256::new();
         let mut decompressor = Decompressor::new();
+
         let object = self.store.get(&self.path).await.with_context(reading)?;
         let mut chunks = object.into_stream();
         while let Some(chunk) = chunks.try_next().await.with_context(reading)? {
@@ -208,6 +218,7 @@ impl BackupLocation {
             let result = decompressor.unpack(&chunk, &mut file).await;
             result.with_context(reading)?;
         }
+
         let remaining = decompressor.finish().with_context(reading)?;
         file.write_all(&remaining).await?;
         file.flush().await?;
@@ -221,6 +232,7 @@ impl BackupLocation {
         Ok(object.bytes().await.with_context(reading)?.into())
     }
 
+    /// Returns the location of a file in this directory.
     pub(crate) fn child(&self, name: &str) -> Self {
         Self {
             store: self.store.clone(),
@@ -229,6 +241,7 @@ impl BackupLocation {
         }
     }
 
+    /// Returns the names of the files in this directory.
     pub(crate) async fn names(&self) -> anyhow::Result<Vec<String>> {
         let files: Vec<_> = self
             .store
@@ -249,6 +262,7 @@ impl BackupLocation {
             let name = file.location.filename()?.to_owned();
             is_backup(&name, file.size).then_some((name, file))
         });
+
         let origins = files.map(|(name, file)| async move {
             let start = 0..file.size.min(ORIGIN_BYTES);
             let start = self.store.get_range(&file.location, start).await;
@@ -259,12 +273,13 @@ impl BackupLocation {
                 origin: origin.map_err(|error| error.to_string()),
             }
         });
+
         let backups = stream::iter(origins).buffer_unordered(MAX_CONCURRENT_READS);
         Ok(backups.collect().await)
     }
 
-    /// Deletes a local directory, with files that an interrupted run has left. Buckets have no
-    /// directories.
+    /// Deletes a local directory, including files that an interrupted run has left. It does nothing
+    /// in a bucket, which has no directories.
     pub(crate) fn remove_directory(&self) -> anyhow::Result<()> {
         match self.local.as_ref().map(std::fs::remove_dir_all) {
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),

@@ -1,4 +1,6 @@
-//! Client for the members. It uses the client port.
+//! The gRPC client for the members' client port. `save` uses it to select a member, and to request
+//! a snapshot and a hash from it. `verify` uses it for the temporary member that is restored from a
+//! backup.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -21,8 +23,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time without any packet after which a connection counts as broken, however long a response
 /// takes.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Timeout for the next part of a snapshot. The member reads all data before it sends the first
-/// one.
+/// Timeout for the next part of a snapshot. It is long, because the member reads all data before it
+/// sends the first part.
 const SNAPSHOT_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Maximum number of log entries that a preferred member may lag behind.
 const MAX_FOLLOWER_LAG: u64 = 1_000;
@@ -58,8 +60,8 @@ pub(crate) fn tls_config(directory: &Path) -> anyhow::Result<ClientTlsConfig> {
         .ca_certificate(Certificate::from_pem(read("ca.crt")?)))
 }
 
-/// Returns the member to request the snapshot from: preferably a follower that keeps up. It has all
-/// acknowledged writes.
+/// Returns the member to request the snapshot from. A follower that keeps up with the leader is
+/// preferred. The member that is returned has all writes that were acknowledged until now.
 pub(crate) async fn choose_member(cluster: &ClusterArgs) -> anyhow::Result<Member> {
     let tls = cluster.tls.as_deref().map(tls_config).transpose()?;
     let mut candidates = Vec::new();
@@ -70,11 +72,13 @@ pub(crate) async fn choose_member(cluster: &ClusterArgs) -> anyhow::Result<Membe
             Err(error) => errors.push(format!("{url}: {error:#}")),
         }
     }
+
     let newest = candidates
         .iter()
         .map(|(_, status)| status.committed_position())
         .max();
     candidates.sort_by_key(|(_, status)| rank(status, newest.unwrap_or_default()));
+
     for (member, _) in candidates {
         match member.catch_up().await {
             Ok(()) => return Ok(member),
@@ -84,7 +88,8 @@ pub(crate) async fn choose_member(cluster: &ClusterArgs) -> anyhow::Result<Membe
     bail!("no member is known to be up to date: {}", errors.join("; "))
 }
 
-/// Returns the order of preference, the lowest first.
+/// Returns a key that sorts the preferred member first. In order of importance, that member has no
+/// damage, is no learner, is not behind the `newest` committed entry, and is not the leader.
 fn rank(status: &StatusResponse, newest: u64) -> (bool, bool, bool, bool) {
     let id = status.header.as_ref().map(|header| header.member_id);
     let is_behind = status.applied_position() + MAX_FOLLOWER_LAG < newest;
@@ -109,7 +114,9 @@ impl Member {
         if let Some(tls) = tls {
             endpoint = endpoint.tls_config(tls.clone())?;
         }
-        // The kernel accepts connections for a frozen member, which would then never respond.
+
+        // This needs its own timeout: the kernel accepts connections for a frozen member, which
+        // would then never respond.
         let channel = timeout(REQUEST_TIMEOUT, endpoint.connect()).await??;
         let mut maintenance = MaintenanceClient::new(channel.clone());
         let status = timeout(REQUEST_TIMEOUT, maintenance.status(StatusRequest {})).await??;
@@ -138,6 +145,7 @@ impl Member {
             length += u64::try_from(part.blob.len())?;
             file.write_all(&part.blob).await?;
         }
+
         file.flush().await?;
         if length % 512 != CHECKSUM_BYTES {
             bail!("the snapshot is truncated after {length} bytes");
@@ -149,8 +157,9 @@ impl Member {
     pub(crate) async fn hash(&self, revision: i64) -> anyhow::Result<HashKvResponse> {
         let mut maintenance = MaintenanceClient::new(self.channel.clone());
         let status = maintenance.status(StatusRequest {}).await?.into_inner();
-        // For a compacted revision, members return the hash from before the compaction only if the
-        // request is for the newest revision.
+
+        // If the revision is compacted, members return the hash from before the compaction only to
+        // a request for the newest revision. So that form of the request is tried first.
         if status
             .header
             .is_some_and(|header| header.revision == revision)
@@ -161,6 +170,7 @@ impl Member {
                 return Ok(hash);
             }
         }
+
         let hash = maintenance.hash_kv(HashKvRequest { revision }).await?;
         Ok(hash.into_inner())
     }

@@ -1,4 +1,5 @@
-//! Runs the binary `metastore`, which reads and writes snapshots.
+//! Runs the binary `metastore` as a child process. The commands of this crate leave it to that
+//! binary to read and restore snapshots, and to write change archives.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -10,10 +11,10 @@ use tokio::process::Command;
 
 use crate::member::ClusterArgs;
 
-/// It is in the same image.
+/// The name of the binary. It is in the same image as this one.
 pub(crate) const BINARY: &str = "metastore";
-/// Its flags for a client's certificates, each with the name of the file in a directory with
-/// certificates.
+/// The binary's flags for a client's certificates, each with the name that its file has in a
+/// directory of certificates.
 pub(crate) const TLS_FLAGS: [(&str, &str); 3] = [
     ("--cacert", "ca.crt"),
     ("--cert", "tls.crt"),
@@ -78,10 +79,12 @@ pub(crate) async fn save(data: &Path, file: &Path) -> anyhow::Result<()> {
     run("save", &arguments).await.map(drop)
 }
 
+/// Runs `metastore snapshot <verb>`, and returns its output.
 async fn run(verb: &str, arguments: &[&OsStr]) -> anyhow::Result<Vec<u8>> {
     let mut command = Command::new(BINARY);
     command.args(["snapshot", verb]).args(arguments);
     let output = command.output().await.context("starting metastore")?;
+
     let stderr = String::from_utf8_lossy(&output.stderr);
     if !output.status.success() {
         // The error is the last line. Progress messages may precede it.
@@ -91,6 +94,7 @@ async fn run(verb: &str, arguments: &[&OsStr]) -> anyhow::Result<Vec<u8>> {
             message.unwrap_or("no error message")
         );
     }
+
     // A restore reports the revision and the time that it has reached.
     eprint!("{stderr}");
     Ok(output.stdout)

@@ -1,6 +1,7 @@
-//! Migrates the data of another cluster, which remains in use, into the volume from which a new
-//! cluster is bootstrapped. `metastore migrate` copies it until its clients have been stopped
-//! there. Its output is added to this process's log.
+//! The command `migrate`, which the Job of a cluster with `bootstrap.migrate` runs. It copies the
+//! data of another cluster, which remains in use, into the volume from which the new cluster is
+//! bootstrapped. The child process `metastore migrate` does the work, and continues until the
+//! clients of the source are stopped. Its output is added to this process's log.
 //!
 //! This can be interrupted and repeated at any point. It uses the same marker files as
 //! [`crate::restore`].
@@ -33,7 +34,8 @@ pub(crate) struct MigrateArgs {
     flags: Vec<String>,
 }
 
-/// Returns the volume's ID when the data is complete.
+/// Migrates the data, unless the volume has it already. Returns the volume's ID when the data is
+/// complete.
 pub(crate) async fn migrate(args: &MigrateArgs) -> anyhow::Result<String> {
     let volume = &args.volume;
     let id = volume_id(volume)?;
@@ -48,7 +50,7 @@ pub(crate) async fn migrate(args: &MigrateArgs) -> anyhow::Result<String> {
     Ok(id)
 }
 
-/// Returns the flags for the existing files.
+/// Returns the TLS flags for those files that exist in the directory.
 fn certificates(directory: &Path) -> Vec<String> {
     let files = TLS_FLAGS.map(|(flag, file)| (flag, directory.join(file)));
     let existing = files.iter().filter(|(_, file)| file.exists());

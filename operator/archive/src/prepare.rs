@@ -1,7 +1,8 @@
-//! Restores a backup next to a member's data. `metastore-volume` replaces the data when the
-//! member's pod starts the next time.
+//! The command `prepare`, which the Jobs of an in-place restore run. It restores a backup next to
+//! the first member's data, and does not change that data. `metastore-volume` exchanges the two
+//! when the member's pod starts with the new incarnation.
 //!
-//! Without a volume this is only a test, and the result is discarded.
+//! Without a volume the command only tests the backup, and the result is discarded.
 
 use std::fs;
 use std::io;
@@ -12,8 +13,8 @@ use anyhow::Context as _;
 use crate::backup::BackupArgs;
 use crate::restore;
 
-/// Prefix of the restored data's directory, followed by its incarnation: the same as in
-/// `operator/volume/src/incarnation.rs`.
+/// Prefix of the directory with the restored data. The incarnation follows it.
+/// `operator/volume/src/incarnation.rs` looks for the same name.
 const RESTORED_DIR_PREFIX: &str = "data.restored-";
 /// File that exists as soon as a data directory is complete.
 const IDENTITY: &str = "member/IDENTITY";
@@ -43,8 +44,8 @@ pub(crate) async fn prepare_restore(args: &PrepareArgs, scratch: &Path) -> anyho
     }
 }
 
-/// Returns the directory for the data of this incarnation, after making room for it; `None` if it
-/// is complete already.
+/// Returns the directory into which the data of this incarnation has to be written, after deleting
+/// the results of other restores to make room. Returns `None` if the data is complete already.
 pub(crate) fn pending_directory(
     volume: &Path,
     incarnation: i64,

@@ -1,4 +1,5 @@
-//! Restores a backup into the volume from which a new cluster is bootstrapped.
+//! The command `restore`, which the Job of a cluster with `bootstrap.restore` runs. It restores a
+//! backup into the volume from which the new cluster is bootstrapped.
 //!
 //! This can be interrupted and repeated at any point: a volume is filled only once, and data of
 //! another cluster is not changed.
@@ -17,8 +18,8 @@ pub(crate) const DATA_DIR: &str = "data";
 const IDENTITY_FILE: &str = "data/member/IDENTITY";
 /// File with the volume's own ID, which `metastore-volume` has written.
 const VOLUME_ID_FILE: &str = "VOLUME";
-/// File with the cluster for which the volume is being filled, and with the source: the argument
-/// `--cluster`.
+/// The marker: a file that says for which cluster the volume is being filled, and from which
+/// source. It contains the argument `--cluster`.
 const RESTORED_MARKER: &str = "RESTORED";
 
 /// Restore a backup into the volume of a new cluster's first member.
@@ -54,16 +55,19 @@ pub(crate) fn volume_id(volume: &Path) -> anyhow::Result<String> {
     Ok(id.trim().to_owned())
 }
 
-/// Returns whether the volume already contains the initial data of the cluster.
+/// Returns whether the volume already contains the initial data of the cluster. It is an error if
+/// the volume has complete data of another cluster, or from another source.
 pub(crate) fn is_restored(volume: &Path, cluster: &str) -> anyhow::Result<bool> {
     if !volume.join(IDENTITY_FILE).try_exists()? {
         return Ok(false);
     }
+
     let marker = match fs::read_to_string(volume.join(RESTORED_MARKER)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         marker => marker?,
     };
-    // Earlier operators name no source.
+
+    // A marker may have only the UID, because earlier operators name no source.
     let uid = cluster.split('/').next().unwrap_or_default();
     ensure!(
         marker == cluster || !marker.starts_with(&format!("{uid}/")),
@@ -78,7 +82,7 @@ pub(crate) fn is_restored(volume: &Path, cluster: &str) -> anyhow::Result<bool> 
     Ok(true)
 }
 
-/// The marker is durable before any data is written.
+/// Writes the marker, and makes it durable. The caller does that before it writes any data.
 pub(crate) fn write_marker(volume: &Path, cluster: &str) -> io::Result<()> {
     let mut file = File::create(volume.join(RESTORED_MARKER))?;
     file.write_all(cluster.as_bytes())?;

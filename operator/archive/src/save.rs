@@ -1,7 +1,9 @@
-//! Creates a backup.
+//! The command `save`, which the Job of a MetaStoreBackup runs. It requests a snapshot from a
+//! member, and stores it compressed. It also notes the member's hash of the keys, with which
+//! `verify` compares the backup afterwards.
 //!
-//! The snapshot is downloaded to the local disk first: the member retains the state until the
-//! download is complete, and a bucket may be slow.
+//! The snapshot is downloaded to the local disk first, because the member has to retain the state
+//! until the download is complete, and a bucket may be slow.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -21,10 +23,10 @@ use crate::metastore::{SnapshotStatus, snapshot_status};
 
 /// File in the scratch directory with the description of the written backup, for `verify`.
 const RESULT_FILE: &str = "saved.json";
-/// Environment variable with the cluster. Other versions of this binary ignore an unknown variable,
-/// but would reject an unknown argument.
+/// Environment variable with the namespace and the name of the source cluster. Other versions of
+/// this binary ignore an unknown variable, but would reject an unknown argument.
 const ORIGIN_ENV: &str = "METASTORE_ORIGIN";
-/// Requests the hash of the newest revision, which is never compacted.
+/// The revision that requests the hash of the newest revision, which is never compacted.
 const LATEST_REVISION: i64 = 0;
 
 /// Create a backup from a member's snapshot.
@@ -90,6 +92,7 @@ pub(crate) async fn save_backup(args: &SaveArgs, scratch: &Path) -> anyhow::Resu
     let location = args.location.open()?;
     let member = choose_member(&args.cluster).await?;
     let former = location.sync_existing().await?;
+
     let origin = args.origin.as_deref();
     let saving = save(&member, &location, former, origin, scratch);
     let saved = match args.every {
@@ -100,17 +103,19 @@ pub(crate) async fn save_backup(args: &SaveArgs, scratch: &Path) -> anyhow::Resu
         },
         _ => saving.await?,
     };
+
     let saved = serde_json::to_string(&saved)?;
     std::fs::write(scratch.join(RESULT_FILE), &saved)?;
     Ok(saved)
 }
 
-/// Archives changes from before the snapshot on: the cluster may compact them before the backup is
-/// complete. If this fails, the backup itself is still valid.
+/// Archives changes while the backup is being written, starting at a revision from before the
+/// snapshot. Otherwise the cluster might compact them before the backup is complete. If this fails,
+/// the backup itself is still valid, so the function never returns.
 async fn follow(args: &SaveArgs, revision: i64, every: u32, scratch: &Path) -> Infallible {
     let archiving = async {
         let changes = ChangeArchive::for_backup(&args.location)?;
-        // Changes since an abandoned snapshot.
+        // An interrupted run may have left the changes since a snapshot that it has abandoned.
         changes.remove().await?;
         store(&args.cluster, revision, every, &changes, scratch, pending()).await
     };
@@ -121,8 +126,9 @@ async fn follow(args: &SaveArgs, revision: i64, every: u32, scratch: &Path) -> I
     pending().await
 }
 
-/// `former` is the size of an existing file, which an interrupted run has written without reporting
-/// it.
+/// Writes the backup, and returns its description. `former` is the size of a file that an
+/// interrupted run has written without reporting it. If there is one, that file is described
+/// instead, and no new snapshot is taken.
 async fn save(
     member: &Member,
     location: &BackupLocation,
@@ -142,8 +148,10 @@ async fn save(
             (None, previous_hash)
         }
     };
+
     let content = snapshot_status(&copy).await?;
     let hash = hash(member, content.revision).await.or(previous_hash);
+
     let digest = match former {
         Some(digest) => digest,
         None => location.write(&copy, origin_now(origin)?.as_ref()).await?,
@@ -152,7 +160,8 @@ async fn save(
     Ok(SavedBackup::new(content, digest, hash))
 }
 
-/// Returns the origin of a snapshot that is complete now.
+/// Returns the source cluster and the time for the header of a backup whose snapshot is complete
+/// now.
 fn origin_now(cluster: Option<&str>) -> anyhow::Result<Option<BackupOrigin>> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
     let time = u32::try_from(now.as_secs())?;
@@ -162,7 +171,8 @@ fn origin_now(cluster: Option<&str>) -> anyhow::Result<Option<BackupOrigin>> {
     }))
 }
 
-/// Without a hash the backup is valid but cannot be verified.
+/// Returns the member's hash at a revision, or `None` if the request fails. Without a hash the
+/// backup is valid, but cannot be verified.
 async fn hash(member: &Member, revision: i64) -> Option<KeysHash> {
     match member.hash(revision).await {
         Ok(response) => Some(KeysHash {

@@ -1,5 +1,6 @@
-//! A temporary member that is restored from a backup in order to verify it. Only this process can
-//! reach it.
+//! Starts a temporary member from a backup, so that `verify` can request its hash. The member is a
+//! child process that listens on the loopback address, with certificates that are made for it. Only
+//! this process can reach it.
 
 use std::fs;
 use std::path::Path;
@@ -41,6 +42,7 @@ impl TrialMember {
         ];
         restore(backup, &data, &flags).await?;
         make_certificates(scratch).context("creating certificates for the temporary member")?;
+
         let file = |flag: &str, name: &str| format!("--{flag}={}", scratch.join(name).display());
         let process = Command::new(BINARY)
             .args(flags)
@@ -60,6 +62,7 @@ impl TrialMember {
     }
 }
 
+/// Waits until the member serves. It fails if the process exits, or does not serve in time.
 async fn wait_ready(mut process: Child, scratch: &Path) -> anyhow::Result<TrialMember> {
     let tls = tls_config(scratch)?.domain_name("localhost");
     let started = Instant::now();
@@ -73,6 +76,7 @@ async fn wait_ready(mut process: Child, scratch: &Path) -> anyhow::Result<TrialM
             }
             Err(error) => error,
         };
+
         if let Some(status) = process.try_wait()? {
             bail!("the restored member does not start: {status}");
         }
@@ -91,8 +95,8 @@ async fn connect_if_leader(tls: &ClientTlsConfig) -> anyhow::Result<Member> {
     Ok(member)
 }
 
-/// Creates one certificate for both sides. Its common name is root, which the member requires if
-/// the backup has authentication enabled.
+/// Creates a CA, and one certificate that both the member and its client use. Its common name is
+/// root, which the member requires if the backup has authentication enabled.
 pub(crate) fn make_certificates(directory: &Path) -> anyhow::Result<()> {
     let ca_key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let mut ca = CertificateParams::default();

@@ -1,8 +1,9 @@
-//! Verifies a backup: restores the stored file into a temporary member, and compares its hash with
-//! that of the cluster.
+//! The command `verify`, which runs after `save` in the Job of a backup. It restores the stored
+//! file into a temporary member, and compares that member's hash with the one that `save` has noted
+//! from the cluster.
 //!
-//! If the cluster has compacted too much history meanwhile, the hashes cannot be compared. The
-//! backup is still valid: it could be read and restored.
+//! If the cluster has compacted too many revisions meanwhile, the hashes cannot be compared. The
+//! backup is still valid then, because it could be read and restored.
 
 use std::path::Path;
 
@@ -33,6 +34,7 @@ pub(crate) async fn verify_backup(
         "the backup was written with the SHA-256 {}, but now has {sha256}",
         saved.sha256
     );
+
     let trial = TrialMember::start(&copy, scratch).await?;
     let Some(expected) = &saved.hash else {
         return Ok(unverifiable_result());
@@ -43,8 +45,8 @@ pub(crate) async fn verify_backup(
     }
 }
 
-/// Returns the restored member's hash for the expected revision; `None` if the backup no longer has
-/// all of its history.
+/// Returns the restored member's hash at the expected revision; `None` if that revision is
+/// compacted in the backup.
 async fn hash_at_expected(
     member: &Member,
     expected: &KeysHash,
@@ -56,8 +58,9 @@ async fn hash_at_expected(
     if actual.compact_revision >= expected.compact_revision {
         return Ok(Some(actual));
     }
-    // The cluster has compacted history between the snapshot and the hash, so the temporary member
-    // does the same.
+
+    // The cluster was compacted between the snapshot and the request for its hash, so the temporary
+    // member is compacted in the same way.
     member.compact(expected.compact_revision).await?;
     member.hash(expected.revision).await.map(Some)
 }
@@ -67,7 +70,8 @@ fn is_compacted(error: &anyhow::Error) -> bool {
     status.is_some_and(|status| status.message() == COMPACTED_ERROR)
 }
 
-/// Hashes are comparable only if the same history was compacted.
+/// Compares the hashes, and returns the result of the command. Hashes are comparable only if both
+/// sides are compacted to the same revision.
 fn compare(expected: &KeysHash, actual: &HashKvResponse) -> anyhow::Result<String> {
     if actual.compact_revision != expected.compact_revision {
         return Ok(unverifiable_result());

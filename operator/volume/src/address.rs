@@ -1,8 +1,9 @@
 //! Detects volumes that were made for another pod: copies, restored snapshots, and volumes of a
 //! renamed cluster. A member on such a volume would connect to the peers of the original, which
-//! cannot tell the two apart (docs/decisions/0059-copied-volumes.md).
+//! cannot tell the two apart (docs/decisions/0059-copied-volumes.md). Both init containers check
+//! this before a member starts.
 //!
-//! The file `HOST` on the volume has the DNS name of its pod. A pod without a DNS name, such as
+//! The file `HOST` on the volume records the DNS name of its pod. A pod without a DNS name, such as
 //! that of a Job, checks and records nothing.
 
 use std::fs;
@@ -14,7 +15,7 @@ use serde_json::Value;
 use super::{IDENTITY, VOLUME_ID_FILE, with_path, write_volume_id};
 
 const HOST_FILE: &str = "HOST";
-/// Environment variable with another path than `/etc/hosts`, for tests.
+/// Environment variable with which tests replace the path `/etc/hosts`.
 const HOSTS_ENV: &str = "METASTORE_HOSTS_FILE";
 /// Separates the namespace from the domain of the Kubernetes cluster in the DNS name of a pod.
 const SERVICE_DOMAIN: &str = ".svc.";
@@ -25,14 +26,15 @@ pub(crate) fn original_host(volume: &Path) -> Option<String> {
     let own = own_host()?;
     match recorded_host(volume) {
         Some(recorded) => (recorded != own).then_some(recorded),
-        // The peer URL has the domain of the spec, which may be an alias of the kubelet's.
+        // Without a record the member's peer URL counts. Its domain is ignored, because it is the
+        // domain of the spec, which may be an alias of the kubelet's domain.
         None => peer_host(volume).filter(|peer| without_domain(peer) != without_domain(&own)),
     }
 }
 
-/// Records that a volume belongs to this pod. If it was recorded for another pod, it loses its ID:
-/// a copy of that pod may have the annotations with which an empty volume joins the original
-/// cluster.
+/// Records that a volume belongs to this pod. If the volume was recorded for another pod, it loses
+/// its ID. Otherwise a copy of that pod could start a member on it: the copy may have the
+/// annotations with which the empty volume joins the original cluster.
 pub(crate) fn record_host(volume: &Path) -> io::Result<()> {
     let Some(own) = own_host() else {
         return Ok(());
@@ -46,7 +48,7 @@ pub(crate) fn record_host(volume: &Path) -> io::Result<()> {
     write_volume_id(volume, &path, &own).map_err(|error| with_path(&path, &error))
 }
 
-/// Deletes the record of a volume whose data has been replaced.
+/// Deletes the recorded host of a volume whose data has been replaced.
 pub(crate) fn forget_host(volume: &Path) -> io::Result<()> {
     remove_if_exists(&volume.join(HOST_FILE))
 }
@@ -76,9 +78,9 @@ fn recorded_host(volume: &Path) -> Option<String> {
     host.contains(SERVICE_DOMAIN).then(|| host.to_owned())
 }
 
-/// Returns the host of the peer URL with which the member started, for volumes without a record. A
-/// member that started alone is excluded: it may have been moved here by hand, and have run here
-/// ever since.
+/// Returns the host of the peer URL with which the member first started, for volumes without a
+/// recorded host. The result is `None` for a member that started alone, because such a member may
+/// have been moved here by hand, and have run here ever since.
 fn peer_host(volume: &Path) -> Option<String> {
     let identity = fs::read_to_string(volume.join(IDENTITY)).ok()?;
     let identity: Value = serde_json::from_str(&identity).ok()?;

@@ -1,11 +1,12 @@
-//! Replaces a member's data during an in-place restore. The first pod that uses the new data
+//! Replaces a member's data during an in-place restore. The first pod that has the new incarnation
 //! switches its volume before it does anything else, so that no member starts with the former data.
+//! A volume has these files:
 //!
 //! ```text
 //! INCARNATION              incarnation of the data on the volume; 0 without the file
 //! data                     the member's data
 //! data.restored-<number>   restored data, on one volume: the result of `metastore-archive prepare`
-//! data.before-<number>     the data that were replaced by those with that number
+//! data.before-<number>     the data that was replaced by the incarnation with that number
 //! ```
 //!
 //! The switch can be interrupted and repeated at any point. No data is deleted until a user
@@ -22,13 +23,13 @@ const INCARNATION_FILE: &str = "INCARNATION";
 const DATA: &str = "data";
 const FORMER_DATA_PREFIX: &str = "data.before-";
 
-/// Switches a volume to the data with this number, unless it already has these or later ones. A
+/// Switches a volume to the data of this incarnation, unless it already has that or a later one. A
 /// volume without restored data is empty afterwards.
 pub(crate) fn switch_data(volume: &Path, incarnation: i64) -> io::Result<()> {
     let data = volume.join(DATA);
     if current_incarnation(volume)? < incarnation {
-        // The current data is the former one: the restored data is moved here only after the number
-        // has been written.
+        // `data` is certainly the former data here, because the restored data is moved there only
+        // after the incarnation has been written.
         if data.try_exists()? {
             rename(
                 &data,
@@ -42,6 +43,7 @@ pub(crate) fn switch_data(volume: &Path, incarnation: i64) -> io::Result<()> {
             &incarnation.to_string(),
         )?;
     }
+
     let restored = volume.join(format!("data.restored-{incarnation}"));
     if restored.try_exists()? && !data.try_exists()? {
         rename(&restored, &data)?;
@@ -74,7 +76,8 @@ fn current_incarnation(volume: &Path) -> io::Result<i64> {
     }
 }
 
-/// The rename is durable before the next step. Both names are on the same volume.
+/// Renames a directory, and makes that durable before the next step. Both names are on the same
+/// volume.
 fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to).map_err(|error| with_path(from, &error))?;
     File::open(to.parent().unwrap_or(to))?.sync_all()

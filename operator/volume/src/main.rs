@@ -1,23 +1,25 @@
-//! Runs twice as an init container of a member's pod:
+//! The binary `metastore-volume`. It runs in the two init containers of a member's pod, and keeps
+//! the member from starting on a volume that is not meant for it. Its commands are:
 //!
-//! ```text
-//! metastore-volume look VOLUME REPORT   writes `used <member ID>`, `blank <volume ID>` or `copied <host>` into the file REPORT
-//! metastore-volume wait VOLUME ASSIGNED exits when VOLUME contains a member's data, or when the file ASSIGNED has its ID
-//! metastore-volume forget VOLUME        deletes the data that in-place restores have replaced; for users
-//! ```
+//! - `look VOLUME REPORT` writes `used <member ID>`, `blank <volume ID>` or `copied <host>` into
+//!   the file REPORT.
+//! - `wait VOLUME ASSIGNED` exits when VOLUME contains a member's data, or when the file ASSIGNED
+//!   has the volume's ID.
+//! - `forget VOLUME` deletes the data that in-place restores have replaced. This command is for
+//!   users.
 //!
 //! If the environment variables `POD_NAME` and `HALTED` are equal, `wait` does not exit: a user
 //! wants to inspect the volume while no member runs.
 //!
 //! If the environment variable `INCARNATION` has a number, `look` first switches the volume to the
-//! data with that number.
+//! data of that incarnation.
 //!
-//! An empty volume gets a random ID, which is stored on it as `VOLUME`. The operator assigns a
-//! member's identity to this ID, so no other volume can use the identity, nor can this one after
-//! its content was deleted. A volume with a member's data needs no assignment: pods restart even if
-//! no operator runs.
+//! An empty volume gets a random ID, which is stored on it in the file `VOLUME`. The operator
+//! assigns a member's identity to this ID. So no other volume can use the identity, and neither can
+//! this volume after its content was deleted. A volume with a member's data needs no assignment, so
+//! pods restart even if no operator runs.
 //!
-//! If the data on the volume were made for a pod with another DNS name, `look` reports that name,
+//! If the data on the volume was made for a pod with another DNS name, `look` reports that name,
 //! and `wait` does not exit.
 //!
 //! If the file with the member's identity is corrupt, both commands exit with the same code as a
@@ -41,7 +43,8 @@ use std::time::Duration;
 use signal_hook::consts::SIGTERM;
 use signal_hook::flag::register_conditional_shutdown;
 
-/// File that a member creates on its volume at its first start: `server/src/serve/identity.rs`.
+/// File that a member creates on its volume at its first start (see
+/// `server/src/serve/identity.rs`).
 const IDENTITY: &str = "data/member/IDENTITY";
 const VOLUME_ID_FILE: &str = "VOLUME";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -64,6 +67,7 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
+
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -78,12 +82,14 @@ fn main() -> ExitCode {
     }
 }
 
+/// Runs the command `look`.
 fn inspect_volume(volume: &Path, report: &Path) -> io::Result<()> {
     let incarnation = std::env::var("INCARNATION").unwrap_or_default();
     if !incarnation.is_empty() {
         let incarnation = incarnation.parse::<i64>().map_err(io::Error::other)?;
         incarnation::switch_data(volume, incarnation)?;
     }
+
     let state = match member(volume)? {
         Some(member) => inspect_data(volume, &member),
         None => {
@@ -99,22 +105,25 @@ fn inspect_data(volume: &Path, member: &str) -> String {
     if let Some(host) = address::original_host(volume) {
         return format!("copied {host}");
     }
-    // A member starts on a full disk, too.
+    // A failure is only logged, so that a member starts on a full disk, too.
     if let Err(error) = address::record_host(volume) {
         eprintln!("metastore-volume: {error}; the next pod tries again");
     }
     format!("used {member}")
 }
 
+/// Runs the command `wait`.
 fn wait_for_assignment(volume: &Path, assigned: &Path) -> io::Result<()> {
     // The kernel ignores SIGTERM for the first process of a container unless a handler is
     // registered.
     let is_enabled = Arc::new(AtomicBool::new(true));
     register_conditional_shutdown(SIGTERM, EXIT_SIGTERM, is_enabled)?;
+
     if is_halted() {
         eprintln!("this member is halted: its volume is {}", volume.display());
         wait_for_sigterm();
     }
+
     if member(volume)?.is_some() {
         if let Some(host) = address::original_host(volume) {
             eprintln!(
@@ -124,6 +133,7 @@ fn wait_for_assignment(volume: &Path, assigned: &Path) -> io::Result<()> {
         }
         return Ok(());
     }
+
     let id = id(volume)?;
     eprintln!("volume {id} is blank: waiting until the operator assigns it to a member");
     loop {
@@ -150,13 +160,15 @@ fn is_halted() -> bool {
     !halted.is_empty() && halted == name("POD_NAME")
 }
 
-/// Returns the ID of the member whose data is on a volume, 16 hexadecimal digits.
+/// Returns the ID of the member whose data is on a volume, as 16 hexadecimal digits; `None` if the
+/// volume has no member's data.
 fn member(volume: &Path) -> io::Result<Option<String>> {
     let path = volume.join(IDENTITY);
     let text = match fs::read_to_string(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         text => text.map_err(|error| with_path(&path, &error))?,
     };
+
     let identity: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
     let id = identity["member_id"]
         .as_str()
@@ -176,6 +188,7 @@ fn id(volume: &Path) -> io::Result<String> {
         }
         Err(_) => {}
     }
+
     let mut random = [0; 8];
     File::open("/dev/urandom")?.read_exact(&mut random)?;
     let id = format!("{:016x}", u64::from_le_bytes(random));

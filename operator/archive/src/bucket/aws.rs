@@ -1,4 +1,8 @@
-//! Buckets of S3: regions of AWS and their partitions, and other services.
+//! Configures the client for an S3 bucket, at AWS or at another provider with the same API.
+//! `bucket.rs` calls it for `s3://` URLs.
+//!
+//! AWS is divided into partitions, such as China or GovCloud, each with its own domain.
+//! `object_store` knows only the public partition, so the URLs for the others are built here.
 
 use std::sync::Arc;
 
@@ -10,8 +14,8 @@ use super::{BucketArgs, connector, options};
 
 /// Region of an S3 bucket if none is configured.
 const DEFAULT_REGION: &str = "us-east-1";
-/// Domains of the partitions of AWS, by the start of their regions. All other regions belong to the
-/// public partition.
+/// The domains of the partitions of AWS, each with the prefix of its regions. All other regions
+/// belong to the public partition.
 const AWS_DOMAINS: [(&str, &str); 7] = [
     ("cn-", "amazonaws.com.cn"),
     ("us-gov-", "amazonaws.com"),
@@ -23,11 +27,13 @@ const AWS_DOMAINS: [(&str, &str); 7] = [
 ];
 
 impl BucketArgs {
-    /// Returns these arguments with the region and the endpoint from variables if they have none.
+    /// Returns these arguments, with the region and the endpoint from environment variables where
+    /// the arguments have none. `variable` looks up a variable.
     pub(super) fn or_variables(&self, variable: impl Fn(&str) -> Option<String>) -> Self {
         let first = |names: [&str; 2]| names.into_iter().find_map(&variable);
-        // In a pod with a cloud identity this is the region of its node. The bucket can be in
-        // another one, but not in another partition.
+        // In a pod with a cloud identity, the variables have the region of the pod's node. The
+        // bucket can be in another region, but not in another partition. So the region is then used
+        // only if it is outside the public partition.
         let region = first(["AWS_REGION", "AWS_DEFAULT_REGION"])
             .filter(|region| !self.own_identity || aws_domain(region).is_some());
         let endpoint = || first(["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]);
@@ -52,7 +58,7 @@ fn aws_url(service: &str, region: &str) -> Option<String> {
     aws_domain(region).map(|domain| format!("https://{service}.{region}.{domain}"))
 }
 
-/// Returns a bucket; `builder` has the credentials.
+/// Returns the client for a bucket. `builder` already has the credentials.
 pub(super) fn s3_store(
     builder: AmazonS3Builder,
     bucket: &str,
@@ -67,6 +73,7 @@ pub(super) fn s3_store(
         // Some providers do not support `DeleteObjects`.
         .with_disable_bulk_delete(true)
         .with_virtual_hosted_style_request(service.virtual_hosted_style);
+
     for (setting, value) in [
         ("aws_server_side_encryption", &service.encryption),
         ("aws_sse_kms_key_id", &service.kms_key),
@@ -76,14 +83,19 @@ pub(super) fn s3_store(
         }
     }
     if service.endpoint.is_none() {
-        // Buckets with object lock require a checksum. Other providers may not support this one.
+        // Buckets with object lock require a checksum. Providers other than AWS may not support
+        // this algorithm.
         store = store.with_checksum_algorithm(Checksum::SHA256);
     }
-    // It exchanges the token of a service account for credentials.
+
+    // The service STS exchanges the token of a service account for credentials.
     let sts = AmazonS3ConfigKey::StsEndpoint;
-    if let Some(url) = aws_url("sts", region).filter(|_| store.get_config_value(&sts).is_none()) {
+    if store.get_config_value(&sts).is_none()
+        && let Some(url) = aws_url("sts", region)
+    {
         store = store.with_config(sts, url);
     }
+
     let endpoint = service.endpoint.clone();
     store = match endpoint.or_else(|| aws_url("s3", region)) {
         Some(endpoint) if service.virtual_hosted_style => {
@@ -92,14 +104,15 @@ pub(super) fn s3_store(
         Some(endpoint) => store.with_endpoint(endpoint),
         None => store,
     };
+
     if needs_content_md5(&store) {
         store = with_content_md5(store, service, region)?;
     }
     Ok(Arc::new(store.build()?))
 }
 
-/// Returns whether uploads have no other checksum. Directory buckets support neither object lock
-/// nor `Content-MD5`.
+/// Returns whether uploads need `Content-MD5`, because they have no other checksum. Directory
+/// buckets (S3 Express) are left out: they support neither object lock nor `Content-MD5`.
 fn needs_content_md5(store: &AmazonS3Builder) -> bool {
     let checksum = store.get_config_value(&AmazonS3ConfigKey::Checksum);
     let express = store.get_config_value(&AmazonS3ConfigKey::S3Express);
@@ -125,7 +138,8 @@ fn with_content_md5(
         .with_http_connector(connector))
 }
 
-/// Returns the URL of a service that addresses buckets by host name.
+/// Returns the endpoint with the bucket's name in front of its host, for a service that addresses
+/// buckets by host name.
 fn with_bucket(endpoint: &str, bucket: &str) -> String {
     let endpoint = endpoint.trim_end_matches('/');
     endpoint.replacen("://", &format!("://{bucket}."), 1)

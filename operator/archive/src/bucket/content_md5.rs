@@ -1,4 +1,5 @@
-//! Adds the header `Content-MD5` to each upload to S3, and to each part of one.
+//! A wrapper around the HTTP client that adds the header `Content-MD5` to each upload to S3, and to
+//! each part of an upload. `aws.rs` installs it if uploads have no other checksum.
 //!
 //! A bucket with object lock rejects uploads without a checksum. `object_store` can only send the
 //! headers `x-amz-checksum-*`, which some providers reject. `Content-MD5` is as old as S3 itself,
@@ -85,7 +86,8 @@ fn signed_sha256(request: &HttpRequest) -> Option<Vec<u8>> {
     hex.as_bytes().chunks(2).map(byte).collect()
 }
 
-/// The body is in memory, and its clones share the data.
+/// Returns the value of the header for a body. Reading a clone of the body is cheap: the body is in
+/// memory, and its clones share the data.
 async fn content_md5(mut body: HttpRequestBody) -> Result<String, HttpError> {
     let mut hash = Md5::new();
     while let Some(frame) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {

@@ -1,8 +1,10 @@
-//! The credentials for S3 and Azure, from environment variables.
+//! Reads the credentials for S3 and Azure from environment variables, when `bucket.rs` opens a
+//! bucket.
 //!
-//! Guarantees: a builder gets one complete way to authenticate, or none is returned. Left to
-//! choose, `object_store` answers incomplete variables by asking the metadata service for the
-//! identity of the node, whose permissions the user who requests a backup may not have.
+//! Guarantees: a builder gets one complete way to authenticate, or no builder is returned. If
+//! `object_store` were left to choose and the variables were incomplete, it would ask the metadata
+//! service for the identity of the node. The user who requests a backup may not have the
+//! permissions of that identity.
 
 use std::env;
 
@@ -20,12 +22,12 @@ enum AwsCredentials {
         id: String,
         secret: String,
     },
-    /// IAM roles for service accounts.
+    /// The pod uses IAM roles for service accounts.
     WebIdentity {
         token_file: String,
         role: String,
     },
-    /// EKS Pod Identity.
+    /// The pod uses EKS Pod Identity.
     PodIdentity {
         token_file: String,
         url: String,
@@ -86,7 +88,8 @@ pub(super) fn s3_builder(service: &BucketArgs) -> anyhow::Result<AmazonS3Builder
         Some((key, value.into_string().ok()?))
     });
     let builder = settings
-        // `object_store` would prefer `AWS_ENDPOINT_URL_S3` to the configured endpoint.
+        // `AWS_ENDPOINT_URL_S3` is left out, because `object_store` would prefer it to the
+        // configured endpoint.
         .filter(|(key, _)| *key != AwsKey::S3Endpoint && !selects_credentials(key))
         .fold(AmazonS3Builder::new(), |builder, (key, value)| {
             builder.with_config(key, value)
@@ -137,7 +140,8 @@ pub(super) fn azure_builder(service: &BucketArgs) -> anyhow::Result<MicrosoftAzu
     Ok(builder)
 }
 
-/// Returns the key in a variable. `field` is the other name that it can have in a Secret.
+/// Returns the key in the variable `name`. `field` is the other name under which a Secret can
+/// provide it, for the error.
 pub(super) fn key(name: &str, field: &str) -> anyhow::Result<String> {
     variable(name)
         .ok_or_else(|| anyhow!("the key in {name} is missing: the Secret needs {field} or {name}"))
