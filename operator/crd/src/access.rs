@@ -1,4 +1,6 @@
-//! `MetaStoreUser` and `MetaStoreRole`: the permissions of users in a cluster with `auth.enabled`.
+//! The custom resources `MetaStoreUser` and `MetaStoreRole`. With them, users declare who may read
+//! and write which keys in a cluster with `auth.enabled`, and the operator creates these users and
+//! roles in the cluster. The doc comments on the types are the descriptions in the CRDs.
 
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
@@ -77,8 +79,8 @@ impl MetaStoreUser {
             .map_or("", String::as_str)
     }
 
-    /// Returns the namespace of the Secret with the user's certificate if it is another one than
-    /// the user's.
+    /// Returns the namespace of the Secret with the user's certificate, if that is not the
+    /// namespace of this object.
     pub fn application_namespace(&self) -> Option<&str> {
         let namespace = self.spec.certificate_secret_namespace.as_deref();
         namespace.filter(|namespace| self.metadata.namespace.as_deref() != Some(*namespace))

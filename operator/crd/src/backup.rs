@@ -1,4 +1,6 @@
-//! `MetaStoreBackup`: a copy of a cluster's data at one revision.
+//! The custom resource `MetaStoreBackup`, which requests a copy of a cluster's data at one
+//! revision. A user or a schedule creates it. The operator writes the file with a Job, and reports
+//! the result in the status. The doc comments on the types are the descriptions in the CRD.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema};

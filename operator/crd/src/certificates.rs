@@ -1,4 +1,6 @@
-//! TLS: enabled by default, with CAs of the operator unless the spec names other issuers.
+//! The field `tls` in the spec of a `MetaStoreCluster`, and the part of its status that records who
+//! issues the certificates. TLS is enabled by default, with CAs of the operator unless the spec
+//! names other issuers. The doc comments on the types are the descriptions in the CRD.
 
 use kube::KubeSchema;
 use schemars::JsonSchema;

@@ -1,4 +1,8 @@
-//! `MetaStoreCluster`: a cluster of MetaStore.
+//! The custom resource `MetaStoreCluster`, with which a user requests a cluster, and most types of
+//! its spec. The doc comments on the types are the descriptions in the CRD.
+//!
+//! The validation rules are written in CEL, and the API server checks them on each change. In a
+//! rule, `self` is the new value and `oldSelf` the former one.
 
 use std::collections::BTreeMap;
 
@@ -195,37 +199,45 @@ pub struct MetaStoreClusterSpec {
     pub extra_metadata: ExtraMetadata,
 }
 
-/// The operator has observed the cluster, and has not started a member yet.
+/// Part of a rule that is true if the operator has observed the cluster, and has not started a
+/// member yet.
 const IS_NEW: &str = "has(self.status) && has(self.status.ready) && !has(self.status.clusterId) && !has(self.status.volumes)";
-/// No member relies on TLS yet.
+/// Part of a rule that is true if no member relies on TLS yet.
 const IS_TLS_PENDING: &str =
     "has(self.status) && has(self.status.tlsPending) && self.status.tlsPending";
 
+/// The version changes by at most one minor version, and keeps its major version.
 const VERSION_RULE: &str = "self.spec.version.split('.')[0] == oldSelf.spec.version.split('.')[0] \
     && int(self.spec.version.split('.')[1]) - int(oldSelf.spec.version.split('.')[1]) <= 1 \
     && int(oldSelf.spec.version.split('.')[1]) - int(self.spec.version.split('.')[1]) <= 1";
 
-/// Without the record of the current source, members would lose the certificates that the others
-/// trust. An operator that does not support such a change writes no record.
+/// The issuer of the certificates may change only if the status records the current issuer. Without
+/// that record, members would lose the certificates that the others trust. An operator that does
+/// not support such a change writes no record.
 const ISSUER_RULE: &str = "!oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer) \
     || has(self.spec.tls.secrets) == has(oldSelf.spec.tls.secrets) \
     && has(self.spec.tls.certManager) == has(oldSelf.spec.tls.certManager) \
     && (!has(self.spec.tls.certManager) || self.spec.tls.certManager == oldSelf.spec.tls.certManager)";
 
-/// Without initial data a cluster would start empty. Once it has members, the field has no effect,
-/// but it would prevent a cluster that is created again from using its retained volumes.
+/// `bootstrap` may be removed only after the cluster has started, because it would otherwise start
+/// empty. After the start the field has no effect. Its removal is allowed, because it would prevent
+/// a cluster that is created again from using its retained volumes.
 const BOOTSTRAP_RULE: &str = "has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) \
     || has(self.status) && has(self.status.clusterId)";
 
-/// A wrong source can be corrected until the operator has recorded the volume with the initial
-/// data.
+/// `bootstrap` may be changed, to correct a wrong source, until the operator has recorded the
+/// volume with the initial data.
 const BOOTSTRAP_CHANGE_RULE: &str = "!has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) \
     || self.spec.bootstrap == oldSelf.spec.bootstrap \
     || !has(self.status) || !has(self.status.clusterId) && !has(self.status.volumes)";
 
-/// Prefixes of flags that follow from other fields. Three more are reserved because the operator
-/// changes the membership: one makes members reject a removal that was decided on an outdated state
-/// and would cost the quorum, one allows learners, and one would let members replace themselves.
+/// `extraArgs` must not have a flag with one of these prefixes. Most of these flags follow from
+/// other fields. Three more are reserved because the operator changes the membership:
+///
+/// - `strict-reconfig-check` makes members reject a removal that was decided on an outdated state
+///   and would cost the quorum.
+/// - `max-learners` allows learners.
+/// - `auto-repair` would let members replace themselves.
 const OWN_FLAGS_RULE: &str = "self.all(flag, !['name', 'version', 'data-dir', 'wal-dir', 'config-file', 'listen-', 'advertise-', \
     'initial-', 'discovery', 'force-new-cluster', 'strict-reconfig-check', 'max-learners', 'storage-engine', \
     'quota-', 'group-', 'prefix-quota-', 'auto-compaction-', 'cert-file', 'key-file', 'trusted-ca-file', 'client-', 'peer-', \
@@ -308,8 +320,8 @@ pub struct AutoCompaction {
     pub retention: String,
 }
 
-/// What `--auto-compaction-retention` accepts: a number, or a duration in the format of Go, whose
-/// range ends at 2562047h.
+/// The retention is what `--auto-compaction-retention` accepts: a number, or a duration in the
+/// format of Go, whose range ends at 2562047h.
 const RETENTION_RULE: &str = "self.matches('^[+]?[0-9]{1,18}$') \
     || self.matches('^[-+]?(([0-9]+([.][0-9]*)?|[.][0-9]+)(ns|us|µs|ms|s|m|h))+$') && duration(self) <= duration('2562047h')";
 

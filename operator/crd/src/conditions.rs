@@ -1,5 +1,6 @@
-//! Conditions by the conventions of Kubernetes: a list keyed by type, whose transition time changes
-//! only with the status.
+//! The types of the conditions that the operator writes into the status of its resources, and
+//! helpers to read them. Conditions follow the conventions of Kubernetes: they are a list keyed by
+//! type, and the transition time of a condition changes only when its status changes.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::KubeSchema;
@@ -28,7 +29,7 @@ pub enum ConditionType {
     /// The operator is working on the current spec. It exists only while it is true, as kstatus
     /// defines it.
     Reconciling,
-    /// The present spec cannot be fulfilled without a user. It exists only while it is true, as
+    /// The current spec cannot be fulfilled without a user. It exists only while it is true, as
     /// kstatus defines it.
     Stalled,
     /// The last scheduled backup succeeded, and none is stalled.
@@ -72,8 +73,8 @@ impl ConditionType {
         }
     }
 
-    /// Returns whether a type is one of those that result from an object's other conditions, for
-    /// tools that wait for it.
+    /// Returns whether a type of condition only summarizes the other conditions of an object, for
+    /// tools that wait until the object is ready.
     pub fn is_summary(type_: &str) -> bool {
         let summary = [Self::Ready, Self::Reconciling, Self::Stalled];
         summary.iter().any(|condition| condition.name() == type_)

@@ -1,4 +1,5 @@
-//! The CustomResourceDefinitions in `crds/`.
+//! Generates the CustomResourceDefinitions from the types of this crate. `make crds` writes them
+//! into `crds/`. What the derive macros produce is adjusted here.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt as _;
@@ -29,8 +30,8 @@ pub fn definitions() -> Vec<(String, Value)> {
     .collect()
 }
 
-/// Gives new objects a status without a valid generation. Without one, kstatus considers an object
-/// that the operator has not seen yet as ready.
+/// Gives new objects a default status whose observed generation matches no spec. Without a status,
+/// kstatus considers an object that the operator has not seen yet as ready.
 fn set_initial_status(definition: &mut Value) {
     let schema = &mut definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     schema["properties"]["status"]["default"] = json!({ "observedGeneration": -1 });
@@ -53,8 +54,8 @@ pub fn to_yaml(definition: &Value) -> String {
     format!("# Generated from operator/crd by `make crds`.\n{yaml}")
 }
 
-/// Removes `nullable`. The API server then drops null values, so that `has` in a rule matches what
-/// a client reads.
+/// Returns a definition without `nullable`. The API server then drops null values, so that `has` in
+/// a validation rule agrees with what a client reads.
 pub(crate) fn without_nullable(definition: &CustomResourceDefinition) -> Value {
     let mut value = serde_json::to_value(definition).expect("a definition is plain data");
     drop_nullable(&mut value);

@@ -1,4 +1,7 @@
-//! Locations of backups. References are in the namespace of the object that contains them.
+//! The types that say where a backup is written, and which backup is restored. Backups, schedules,
+//! clusters and tasks all use them in their specs. The Secrets, claims and service accounts that
+//! they name are in the namespace of that object. The doc comments on the types are the
+//! descriptions in the CRDs.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;

@@ -1,4 +1,6 @@
-//! Labels and annotations that users add to the objects of a cluster.
+//! The field `extraMetadata` in the spec of a `MetaStoreCluster`: labels and annotations that a
+//! user wants on the claims, Secrets and Services of the cluster. The doc comments on the types are
+//! the descriptions in the CRD.
 
 use std::collections::BTreeMap;
 

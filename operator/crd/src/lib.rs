@@ -1,14 +1,14 @@
 //! The custom resources in the group [`GROUP`]: clusters, their backups, tasks, users and roles.
 //!
-//! These types are the source of `crds/*.yaml` ([`definitions`]): the description, default and
-//! validation rules of a field are defined at the field. The API server applies the rules before
-//! any program reads an object. What depends on other objects or on the running cluster is checked
-//! by `plan`.
+//! These types are the source of `crds/*.yaml` (see [`definitions`]). The description, the default
+//! and the validation rules of a field are defined at that field. The API server applies the rules
+//! before any client reads an object. Whatever depends on other objects or on the running cluster
+//! is checked by the crate `plan`.
 //!
-//! Rules on changes are on fields that are required or have a default, or on their parent, since
-//! the API server skips a rule on a removed field.
+//! The API server skips the rules of a field that is removed. So a rule about changes is on a field
+//! that is required or has a default, or on the parent of the field.
 //!
-//! Does not depend on: how the operator works; this crate has no client and no runtime.
+//! This crate must not depend on how the operator works. It has no client and no runtime.
 
 // The comments of this crate are the descriptions in the CRDs and in the reference.
 #![warn(missing_docs)]
@@ -74,11 +74,11 @@ pub use task::{
     RecoverQuorum, RecoveryStatus, ReplaceMember, RestoreInPlace, TaskRecord, TaskStatus,
 };
 
-/// The group of all kinds. The derive macros accept only literals; a test compares them with this
-/// constant.
+/// The API group of all kinds. The derive macros accept only literals, so they repeat it, and a
+/// test compares them with this constant.
 pub const GROUP: &str = "metastore.io";
-/// The version that is stored, and that the operator and its plugin use: earlier operators know no
-/// other one.
+/// The version that is stored, and that the operator and its plugin use, because earlier operators
+/// know no other version.
 pub const VERSION: &str = "v1alpha1";
-/// The version that users write, with the same schema.
+/// The version that users write. It has the same schema as [`VERSION`].
 pub const BETA_VERSION: &str = "v1beta1";

@@ -1,5 +1,7 @@
-//! Validation rules for names: DNS, certificates, and Kubernetes' labels and annotations. An
-//! invalid name is thus rejected immediately, not when the operator uses it.
+//! The validation rules for names that several fields of the custom resources share: DNS names,
+//! names in certificates, and Kubernetes' labels and annotations. The rules are written in CEL, and
+//! become part of the CRDs. So the API server rejects an invalid name immediately, and not only
+//! when the operator uses it.
 //!
 //! Kubernetes 1.30 does not support `isIP` in CRDs yet, so IP addresses are recognized by their
 //! form.
@@ -15,7 +17,7 @@ pub const RESERVED_LABELS: [&str; 4] = [
     "app.kubernetes.io/name",
     "app.kubernetes.io/version",
 ];
-/// A DNS name. An IPv4 address has the same form.
+/// The pattern of a DNS name. It matches an IPv4 address as well.
 const DNS_NAME: &str = "[a-zA-Z0-9]+(([.]|-+)[a-zA-Z0-9]+)*";
 
 /// Returns the rule for a string that is a domain.
@@ -23,7 +25,8 @@ pub(crate) fn domain_rule() -> Rule {
     Rule::new(format!("self.matches('^{DNS_NAME}$')")).message("not a domain such as cluster.local")
 }
 
-/// Returns the rule that an object keeps its `clusterName`, unless no cluster has that name.
+/// Returns the rule that an object keeps its `clusterName`. The name can be corrected while the
+/// object's status says that no cluster has it.
 pub(crate) fn cluster_name_rule() -> Rule {
     let rule = "self.spec.clusterName == oldSelf.spec.clusterName \
         || has(self.status) && has(self.status.conditions) \
@@ -43,14 +46,15 @@ pub(crate) fn namespace() -> Rule {
         .message("not a name of a namespace, such as billing")
 }
 
-/// Returns the rule for a list of names in a certificate.
+/// Returns the rule for a list of names in a certificate: DNS names, which may start with a
+/// wildcard, and IP addresses.
 pub(crate) fn certificate_names() -> Rule {
     let group = "[0-9a-fA-F]{1,4}";
     let groups = format!("({group}(:{group})*)?");
     let tests = [
         format!("name.matches('^([*][.])?{DNS_NAME}$')"),
         format!("name.matches('^({group}:){{7}}{group}$')"),
-        // Two colons replace at least one group.
+        // In a shortened IPv6 address, two colons replace at least one group.
         format!("name.matches('^{groups}::{groups}$') && !name.matches('({group}:+){{7}}{group}')"),
     ];
     Rule::new(format!("self.all(name, {})", tests.join(" || "))).message(
@@ -84,7 +88,8 @@ pub(crate) fn unreserved_annotations() -> Rule {
     .message("annotations under metastore.io/ are the operator's")
 }
 
-/// Returns the rule for a map whose values are values of labels. Their length must be bounded.
+/// Returns the rule for a map whose values are values of labels. The schema of the field must limit
+/// their length.
 pub(crate) fn label_values() -> Rule {
     Rule::new(
         "self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$'))",

@@ -1,4 +1,6 @@
-//! Scheduling of members, and additional settings of their pods.
+//! The fields `scheduling` and `pod` in the spec of a `MetaStoreCluster`. They say where members
+//! run, and what a user adds to their pods. The doc comments on the types are the descriptions in
+//! the CRD.
 
 use std::collections::BTreeMap;
 
@@ -119,8 +121,9 @@ impl Default for PodOverrides {
     }
 }
 
-/// The schema of a pod template would make the definition too large for `kubectl apply`, and would
-/// reject a patch that leaves out required fields. The operator checks the patch.
+/// Returns a schema that accepts any object, for `pod.template`. The real schema of a pod template
+/// would make the definition too large for `kubectl apply`, and would reject a patch that leaves
+/// out required fields. The operator checks the patch instead.
 fn any_object(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
 }

@@ -1,7 +1,8 @@
-//! Limits for parts of the data, and the recovery of a full store.
+//! The field `quotas` in the spec of a `MetaStoreCluster`: limits for parts of the data, and the
+//! recovery of a full store. The doc comments on the types are the descriptions in the CRD.
 //!
-//! No field has a default in the schema, because members of earlier versions do not start with the
-//! flags for them.
+//! No field has a default in the schema. Each field that is set becomes a flag of the members, and
+//! members of earlier versions do not start with these flags.
 
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -14,7 +15,8 @@ pub struct Quotas {
     /// Limits for the keys with a prefix. A prefix at its limit cannot grow; all other writes
     /// continue.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    // All prefixes are in one argument of the member, which Linux limits to 128 KiB.
+    // The length is limited, because all prefixes are in one argument of the member, which Linux
+    // limits to 128 KiB.
     #[schemars(
         length(max = 200),
         extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["prefix"])
@@ -61,7 +63,7 @@ pub struct PrefixQuota {
     pub keys: Option<i64>,
 }
 
-/// A positive quantity whose number of bytes fits into 63 bits.
+/// The size is a positive quantity whose number of bytes fits into 63 bits.
 const BYTES_RULE: &str = "self.matches('^([0-9]{1,18}|[0-9]{1,6}([.][0-9]{1,6})?([KMGT]i|[kMGT]))$') && self.matches('[1-9]')";
 
 /// Whether a group above its share only causes a warning, or cannot grow; `Warn` if absent.

@@ -1,12 +1,13 @@
-//! The reference of all kinds for users: `docs/en/reference.md` and `docs/zh/reference.md`. The
-//! descriptions come from the fields' doc comments, and their translations from
-//! `reference/chinese.txt`.
+//! Generates the reference of all kinds for users, `docs/en/reference.md` and
+//! `docs/zh/reference.md`. `make crds` writes the pages. The descriptions come from the fields' doc
+//! comments, and their translations from `reference/chinese.txt`.
 
 use serde_json::Value;
 
 use crate::definitions;
 
-/// Fields of Kubernetes types, which Kubernetes' own reference describes.
+/// Fields with types of Kubernetes. Their nested fields are not listed, because Kubernetes' own
+/// reference describes them.
 const KUBERNETES_FIELDS: [&str; 7] = [
     "clients",
     "conditions",
@@ -17,7 +18,8 @@ const KUBERNETES_FIELDS: [&str; 7] = [
     "tolerations",
 ];
 
-/// All fields named `s3` have one type. Only this one lists its fields.
+/// All fields named `s3` have the same type. The page lists its fields only at this path, and links
+/// there from the others.
 const FIRST_BUCKET: &str = "spec.bootstrap.restore.s3";
 
 /// Descriptions, each with its Chinese translation on the next line, separated by empty lines.
@@ -29,9 +31,9 @@ struct Language {
     introduction: &'static str,
     /// Header of a table.
     head: &'static str,
-    /// Marks a required field.
+    /// The word that marks a required field.
     required: &'static str,
-    /// Precedes a link to [`FIRST_BUCKET`].
+    /// The words before a link to [`FIRST_BUCKET`].
     same_fields: &'static str,
     /// Translations in the format of [`CHINESE_TEXTS`]; a description without one stays in English.
     texts: &'static str,
@@ -104,6 +106,7 @@ fn add_fields(page: &mut String, path: &str, object: &Value, language: &Language
         } else {
             String::new()
         };
+
         let mut value = value(field);
         let is_repeated = name == "s3" && path != FIRST_BUCKET;
         if is_repeated {
@@ -112,6 +115,7 @@ fn add_fields(page: &mut String, path: &str, object: &Value, language: &Language
         }
         let description = description(field, language);
         *page += &format!("| `{path}` | {value}{required} | {description} |\n");
+
         if is_repeated || KUBERNETES_FIELDS.contains(&name.as_str()) {
             continue;
         }
@@ -146,6 +150,7 @@ fn code_span(value: &Value) -> String {
     }
 }
 
+/// Returns the description of a field in this language, as the text of a table's cell.
 fn description(schema: &Value, language: &Language) -> String {
     let text = schema["description"].as_str().unwrap_or_default();
     let text = text.replace('\n', " ");
@@ -154,6 +159,7 @@ fn description(schema: &Value, language: &Language) -> String {
     translated.replace('|', "\\|")
 }
 
+/// Returns each English description in `texts` with its translation.
 fn pairs(texts: &str) -> impl Iterator<Item = (&str, &str)> {
     let parts = texts.split("\n\n");
     parts.filter_map(|part| part.trim().split_once('\n'))

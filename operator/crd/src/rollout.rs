@@ -1,4 +1,6 @@
-//! How changes are rolled out to the members, and the record of it.
+//! The field `rollout` in the spec of a `MetaStoreCluster`, which says how changes reach the
+//! members, and the field `rollout` in its status, in which the operator records their progress.
+//! The doc comments on the types are the descriptions in the CRD.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,6 @@
-//! `MetaStoreBackupSchedule`: scheduled backups.
+//! The custom resource `MetaStoreBackupSchedule`. For it, the operator creates a `MetaStoreBackup`
+//! at each scheduled time, and deletes the backups that have expired. The doc comments on the types
+//! are the descriptions in the CRD.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema};

@@ -1,4 +1,7 @@
-//! The status of a cluster.
+//! The status of a `MetaStoreCluster`, which the operator writes. Some fields only inform users.
+//! Others are the operator's record of facts that it cannot observe anywhere else, such as the
+//! volume of each member, and later reconcile passes rely on them. The doc comments on the types
+//! are the descriptions in the CRD.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::KubeSchema;

@@ -1,4 +1,6 @@
-//! `MetaStoreTask`: a one-time operation on a cluster.
+//! The custom resource `MetaStoreTask`, with which a user requests a one-time operation on a
+//! cluster. The operator runs the tasks of a cluster one at a time, and reports the result in the
+//! task's status. The doc comments on the types are the descriptions in the CRD.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema};
