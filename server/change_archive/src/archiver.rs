@@ -1,9 +1,11 @@
-//! Archives the changes of a cluster.
+//! The archiver: watches all keys of a cluster, and writes the changes to the files of an archive.
+//! `metastore archive-changes` and the automatic backups run it. This module does the waiting and
+//! the requests; the [`Recorder`] decides what each file contains.
 //!
 //! A restarted archiver resumes after the last file if the cluster still has the same history.
-//! After a recovery or a restore it may have another one with the same revisions.
+//! After a recovery or a restore, the cluster may have another history with the same revisions.
 //!
-//! Guarantees that complete transactions that were received are written, even if the cluster never
+//! Guarantees that each completely received transaction is written, even if the cluster never
 //! responds again.
 
 use std::collections::BTreeMap;
@@ -20,29 +22,31 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use crate::files::{ArchiveDirectory, ArchiveEnd, FileWriter};
 use crate::observation::Moment;
-use crate::recorder::{Probe, Recorder};
+use crate::recorder::{FileKind, Probe, Recorder};
 use crate::source::{ChangeSource, ChangeWatch};
 use crate::timestamp::unix_millis;
 
 /// Interval between two checks of whether the archiver should stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a new watch may take to repeat the last archived revision.
 const WATCH_START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for the progress notification of a new watch, which may have nothing to report.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Size of pending changes that are written immediately.
+/// When the pending changes reach this size, they are written without waiting for the interval.
 const MAX_PENDING_BYTES: usize = 1 << 20;
-/// Interval between two probes, which show whether changes arrive when they are made.
+/// Interval between two probes. A probe reads the cluster's revision, which shows whether changes
+/// arrive when they are made.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time for which the watch and the next file wait for a probe, so that a file has the TTLs of its
-/// leases.
+/// How long the archiver waits for a new probe before it continues with the watch and the next
+/// file. It waits at all so that the file has the TTLs of its leases, which the probe requests.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which the next file waits for the TTLs of leases that no probe has requested.
 const LEASE_TIMEOUT: Duration = Duration::from_millis(500);
-/// Time for which an archiver that stops waits for a cluster that does not respond.
+/// How long a stopping archiver waits for a cluster that does not respond.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time for which it waits for changes that the cluster is known to have. The watch needs seconds
-/// for a deletion of many keys.
+/// How long a stopping archiver waits for changes that the cluster is known to have. The watch
+/// needs seconds for a deletion of many keys.
 const MAX_STOP_DURATION: Duration = Duration::from_secs(20);
 /// The revision of an empty store, which has no change.
 const FIRST_REVISION: i64 = 1;
@@ -56,9 +60,9 @@ pub enum ArchiveProgress {
     UpToDate(i64),
     /// The files contain everything up to this revision, and the cluster may have newer ones.
     CatchingUp(i64),
-    /// The cluster does not respond, or a file cannot be written; retrying.
+    /// The cluster does not respond, or a file cannot be written. The archiver tries again.
     Retrying(String),
-    /// Nothing has changed.
+    /// There is nothing to report. The caller only gets the chance to stop the archiver.
     Idle,
 }
 
@@ -88,7 +92,8 @@ pub enum LossKind {
 }
 
 impl LossKind {
-    /// Classifies another last change of a revision. A compaction may have removed the true one.
+    /// Classifies the case that the cluster reports another last change for `revision` than the
+    /// archive has. That proves nothing if a compaction may have removed the true last change.
     fn of_other_change(revision: i64, compact_revision: i64) -> Self {
         if revision > compact_revision {
             return Self::Diverged;
@@ -98,10 +103,11 @@ impl LossKind {
 }
 
 /// Archives all changes after the revision `after`, or after the existing files, until `observe`
-/// returns false. A change is written after at most `every`.
+/// asks it to stop. A change is written at the latest `every` after it was received.
 ///
 /// # Errors
-/// [`HistoryLost`], the existing files cannot be read, or the last one cannot be written.
+/// The history is lost ([`HistoryLost`]), the existing files cannot be read, or the last file
+/// cannot be written.
 pub async fn archive_changes<S: ChangeSource>(
     source: &mut S,
     archive: &ArchiveDirectory,
@@ -115,16 +121,19 @@ pub async fn archive_changes<S: ChangeSource>(
         .archive_end()?
         .filter(|end| end.file.revision >= after);
     archive.delete_partial_files();
+
     let mut archiver = ChangeArchiver {
         writer: FileWriter::new(archive),
         every,
         recorder: Recorder::after(end.unwrap_or(start)),
         last_hashed: None,
     };
+
     loop {
         let followed = archiver.follow(source, observe).await;
         archiver.request_leases(source).await;
         let flushed = archiver.flush(observe);
+
         match followed {
             Err(error) if !error.is::<HistoryLost>() => {
                 if !observe(ArchiveProgress::Retrying(explain(&error))) {
@@ -146,28 +155,33 @@ struct ChangeArchiver<'k> {
 }
 
 impl ChangeArchiver<'_> {
-    /// Archives the changes from one member until an error occurs or `observe` returns false.
+    /// Archives the changes from one member until an error occurs or `observe` asks to stop.
     async fn follow(
         &mut self,
         source: &impl ChangeSource,
         observe: &mut ProgressCallback<'_>,
     ) -> anyhow::Result<()> {
         self.flush(observe)?;
-        // The archive is up to date if it has `expected`, the cluster's revision at the previous
-        // write.
+
+        // `reported` is the cluster's revision at the last probe. `expected` is the value that it
+        // had when the previous file was written; the archive counts as up to date once it has that
+        // revision.
         let (mut watch, mut expected) = self.resume_watch(source).await?;
         let mut reported = expected;
+
         let mut hash = Box::pin(self.next_hash(source));
         let mut poll_interval = interval(POLL_INTERVAL);
         poll_interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut probing = None;
         let mut last_probed = Instant::now();
         let mut last_written = None::<Instant>;
+
+        // `stopping` is the time of the request to stop. The last file must have the revision of
+        // the first probe that begins after that request.
         let mut stopping = None::<Instant>;
-        // The last file must have the revision of the first probe that begins after the request to
-        // stop.
         let mut is_final_probe = false;
         let mut final_revision = None;
+
         loop {
             let mut probed = None;
             tokio::select! {
@@ -180,14 +194,15 @@ impl ChangeArchiver<'_> {
                 _ = poll_interval.tick() => {}
             }
             self.limit_memory()?;
+
             if !observe(ArchiveProgress::Idle) && stopping.is_none() {
                 self.add_hash(source.final_hash().await);
                 stopping = Some(Instant::now());
             }
-            let is_due = !self.recorder.is_incomplete()
-                && (last_written.is_none_or(|at| at.elapsed() >= self.every)
-                    || self.recorder.pending_bytes() >= MAX_PENDING_BYTES
-                    || stopping.is_some());
+
+            // A probe precedes each file. One that takes too long stays in `probing`, and completes
+            // in a later iteration.
+            let is_due = self.is_file_due(last_written, stopping);
             if probing.is_none() && (is_due || last_probed.elapsed() >= PROBE_INTERVAL) {
                 is_final_probe = stopping.is_some();
                 let compacted = self.recorder.compact_revision();
@@ -195,33 +210,61 @@ impl ChangeArchiver<'_> {
                 let started = probing.insert(Box::pin(probe(source, compacted, leases)));
                 probed = timeout(PROBE_TIMEOUT, started).await.ok();
             }
+
             if let Some(Err(_)) = probed {
                 self.receive_rest(&mut watch, stopping).await?;
             }
             if let Some(probe) = probed.transpose()? {
-                (probing, last_probed, reported) = (None, Instant::now(), probe.revision);
-                final_revision = final_revision.or(is_final_probe.then_some(reported));
+                probing = None;
+                last_probed = Instant::now();
+                reported = probe.revision;
+                if is_final_probe && final_revision.is_none() {
+                    final_revision = Some(reported);
+                }
                 self.recorder.add_probe(probe);
             }
+
             if is_due {
                 self.request_leases(source).await;
-                self.write_file(stopping.is_some())?;
-                let archived = self.recorder.end().file.revision;
-                // A cluster that is only slow is as up to date as its last response says.
-                let is_responding = last_probed.elapsed() < PROGRESS_TIMEOUT;
-                observe(if archived >= expected && is_responding {
-                    ArchiveProgress::UpToDate(archived)
-                } else {
-                    ArchiveProgress::CatchingUp(archived)
-                });
-                (last_written, expected) = (Some(Instant::now()), reported);
+                self.write_file(match stopping {
+                    Some(_) => FileKind::Final,
+                    None => FileKind::Regular,
+                })?;
+                observe(self.progress(expected, last_probed));
+                last_written = Some(Instant::now());
+                expected = reported;
             }
+
             let archived = self.recorder.end().file.revision;
             let is_complete = is_due && final_revision.is_some_and(|last| archived >= last);
             let limit = self.stop_timeout(reported);
             if stopping.is_some_and(|since| is_complete || since.elapsed() >= limit) {
                 return Ok(());
             }
+        }
+    }
+
+    /// Returns whether the next file should be written now. It never is in the middle of a
+    /// transaction.
+    fn is_file_due(&self, last_written: Option<Instant>, stopping: Option<Instant>) -> bool {
+        if self.recorder.is_incomplete() {
+            return false;
+        }
+        last_written.is_none_or(|at| at.elapsed() >= self.every)
+            || self.recorder.pending_bytes() >= MAX_PENDING_BYTES
+            || stopping.is_some()
+    }
+
+    /// Returns the progress to report after a file, for a cluster that has had the revision
+    /// `expected`.
+    fn progress(&self, expected: i64, last_probed: Instant) -> ArchiveProgress {
+        let archived = self.recorder.end().file.revision;
+        // The last probe of a cluster that is only slow still counts for a while.
+        let is_responding = last_probed.elapsed() < PROGRESS_TIMEOUT;
+        if archived >= expected && is_responding {
+            ArchiveProgress::UpToDate(archived)
+        } else {
+            ArchiveProgress::CatchingUp(archived)
         }
     }
 
@@ -239,8 +282,8 @@ impl ChangeArchiver<'_> {
         Ok(())
     }
 
-    /// Receives the changes that a member had before it failed. An archiver that is `stopping`
-    /// has no later chance, so it takes more time.
+    /// Receives the changes that the watch still delivers after a probe has failed. An archiver
+    /// that is `stopping` has no later chance to get them, so it takes more time.
     async fn receive_rest(
         &mut self,
         watch: &mut impl ChangeWatch,
@@ -258,7 +301,7 @@ impl ChangeArchiver<'_> {
         Ok(())
     }
 
-    /// Returns how long a stop may take if the cluster has last `reported` this revision.
+    /// Returns how long a stop may take. `reported` is the cluster's revision at the last probe.
     fn stop_timeout(&self, reported: i64) -> Duration {
         if reported > self.recorder.end().file.revision || self.recorder.is_incomplete() {
             return MAX_STOP_DURATION;
@@ -266,10 +309,12 @@ impl ChangeArchiver<'_> {
         STOP_TIMEOUT
     }
 
-    /// Writes pending changes that wait for the end of a large transaction.
+    /// Keeps a large transaction from filling the memory. The complete transactions before it are
+    /// written as a file. If that is not enough, its beginning is written to the next, unfinished
+    /// file.
     fn limit_memory(&mut self) -> anyhow::Result<()> {
         if self.recorder.is_incomplete() && self.recorder.pending_bytes() >= MAX_PENDING_BYTES {
-            self.write_file(false)?;
+            self.write_file(FileKind::Regular)?;
             if self.recorder.pending_bytes() >= MAX_PENDING_BYTES {
                 let append = |name, pieces| self.writer.append(name, pieces);
                 self.recorder.write_beginning(now().wall_ms, append)?;
@@ -278,8 +323,8 @@ impl ChangeArchiver<'_> {
         Ok(())
     }
 
-    /// Requests the TTLs that the next file would lack, because it may be the last one. After a
-    /// failure the next probe requests them.
+    /// Requests the TTLs of leases that the next file would lack, because that file may be the last
+    /// one. If this request fails, the next probe asks for them again.
     async fn request_leases(&mut self, source: &impl ChangeSource) {
         let ttls = read_ttls(source, self.recorder.unknown_leases());
         if let Ok(Ok(ttls)) = timeout(LEASE_TIMEOUT, ttls).await {
@@ -303,26 +348,33 @@ impl ChangeArchiver<'_> {
             let kind = LossKind::Diverged;
             return Err(HistoryLost { kind, message }.into());
         }
+
         source.confirm_history(archived).await?;
+        // The watch begins with the last archived revision, so that its last change can be compared
+        // with the one in the archive.
         let mut watch = source.watch(archived).await?;
+
         let start = if end.newest.is_some() || archived > probe.compact_revision.max(FIRST_REVISION)
         {
             Some(timeout(WATCH_START_TIMEOUT, read_up_to(archived, &mut watch)).await??)
         } else if archived == FIRST_REVISION {
             None
         } else {
-            // The change may be compacted, or the revision was raised without one.
+            // The watch may never report that revision: its change may be compacted, or the
+            // revision was raised without a change.
             timeout(PROGRESS_TIMEOUT, read_up_to(archived, &mut watch))
                 .await
                 .ok()
                 .and_then(Result::ok)
         };
+
         let (newest, remaining) = start.unzip();
         if end.newest.is_some() && end.newest != newest {
             let message = format!("the cluster has had another history up to revision {archived}");
             let kind = LossKind::of_other_change(archived, probe.compact_revision);
             return Err(HistoryLost { kind, message }.into());
         }
+
         self.recorder.begin_watch(newest, probe);
         match remaining {
             Some(remaining) => self.recorder.add_changes(remaining, now()),
@@ -331,9 +383,9 @@ impl ChangeArchiver<'_> {
         Ok((watch, current))
     }
 
-    /// Returns a member's next hash of all keys; none if it returns none. The first one is that of
-    /// the revision where the archiver starts, so that a restore can compare it whatever its target
-    /// is.
+    /// Returns a future for the next hash of all keys; its result is none if the member returns no
+    /// hash. The first hash is that of the revision where the archiver starts, so that a restore
+    /// can compare it whatever its target is. Later ones are those of the newest revision.
     fn next_hash<'s, S: ChangeSource>(
         &self,
         source: &'s S,
@@ -345,7 +397,8 @@ impl ChangeArchiver<'_> {
             if let Some(at) = last_hashed {
                 sleep(HASH_INTERVAL.saturating_sub(at.elapsed())).await;
             } else if let Ok(hash) = source.hash_kv(start).await
-                // Otherwise a compaction has computed it, from records that a snapshot may lack.
+                // A hash with an older compact revision was computed by a compaction, from records
+                // that a snapshot may lack.
                 && hash.compact_revision.max(0) >= compacted
             {
                 return Some(hash);
@@ -354,14 +407,15 @@ impl ChangeArchiver<'_> {
         }
     }
 
-    /// Writes what a watch has returned before it ended.
+    /// Writes the complete transactions that a watch has returned before it ended.
     fn flush(&mut self, observe: &mut ProgressCallback<'_>) -> anyhow::Result<()> {
         let previous = self.recorder.end().file;
         self.recorder.end_watch();
         if !self.recorder.has_begun_file() {
             self.writer.discard();
         }
-        self.write_file(true)?;
+
+        self.write_file(FileKind::Final)?;
         let last = self.recorder.end().file;
         if last != previous {
             observe(ArchiveProgress::CatchingUp(last.revision));
@@ -369,9 +423,9 @@ impl ChangeArchiver<'_> {
         Ok(())
     }
 
-    fn write_file(&mut self, is_final: bool) -> anyhow::Result<()> {
+    fn write_file(&mut self, kind: FileKind) -> anyhow::Result<()> {
         let finish = |name, pieces| self.writer.finish(name, pieces);
-        self.recorder.write_file(now().wall_ms, is_final, finish)
+        self.recorder.write_file(now().wall_ms, kind, finish)
     }
 }
 
@@ -383,8 +437,8 @@ async fn wait_for<F: Future>(future: &mut Option<Pin<Box<F>>>) -> F::Output {
     }
 }
 
-/// Requests the cluster's revisions, and the TTLs of `leases`. It is known to have compacted up to
-/// `compacted`.
+/// Requests the cluster's newest and compact revisions, and the TTLs of `leases`. `compacted` is
+/// the last known compact revision.
 async fn probe(
     source: &impl ChangeSource,
     compacted: i64,
@@ -414,8 +468,8 @@ async fn read_ttls(
     Ok(ttls)
 }
 
-/// Reads the last change of the revision with which a watch starts, and the changes in the same
-/// response.
+/// Reads a new watch up to the end of the revision `archived`, with which it starts. Returns the
+/// last change of that revision, and the rest of the response, which has the later changes.
 async fn read_up_to(
     archived: i64,
     watch: &mut impl ChangeWatch,
@@ -424,6 +478,7 @@ async fn read_up_to(
     loop {
         let mut response = watch.next().await?;
         check_watch_response(&response)?;
+
         let is_archived = |event: &&Event| {
             event
                 .kv
@@ -433,7 +488,8 @@ async fn read_up_to(
         let length = response.events.iter().take_while(is_archived).count();
         let remaining = response.events.split_off(length);
         last = response.events.pop().or(last);
-        // The rest of the revision's changes may be in the next part.
+
+        // The rest of the revision's changes may be in the next fragment.
         let is_incomplete = response.fragment && remaining.is_empty();
         response.events = remaining;
         match last {

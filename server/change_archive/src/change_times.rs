@@ -1,23 +1,25 @@
-//! The times of the replayed revisions, to the second, so that the memory does not follow the
-//! number of changes.
+//! Remembers when each replayed revision was made, for `metastore history`. The times are only kept
+//! to the second, so that the memory does not grow with the number of changes.
 
 use crate::timeline::ReachedTime;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ChangeTimes {
-    /// The last revision that has each time, in ascending order.
+    /// Each element is a time, and the last revision that has this time. The revisions ascend.
     runs: Vec<(i64, ReachedTime)>,
 }
 
 impl ChangeTimes {
-    /// Returns when a revision was made. For those of the snapshot, only a later time is known.
+    /// Returns when a revision was made. For the revisions in the snapshot, the result only says
+    /// that they were made before the first archived time.
     pub fn of(&self, revision: i64) -> ReachedTime {
         let position = self.runs.partition_point(|(last, _)| *last < revision);
         let run = self.runs.get(position);
         run.map_or(ReachedTime::Unknown, |(_, time)| *time)
     }
 
-    /// Records the time at which the cluster has reached a revision, after a snapshot.
+    /// Records the time at which the cluster has reached `revision`. `snapshot` is the revision of
+    /// the snapshot that the archive continues.
     pub(crate) fn add(&mut self, snapshot: i64, revision: i64, time: ReachedTime) {
         let (ReachedTime::At(time_ms) | ReachedTime::Before(time_ms)) = time else {
             return;
@@ -32,6 +34,7 @@ impl ChangeTimes {
         if revision <= *last {
             return;
         }
+        // A revision in the same second as the previous one extends that element.
         match (*last_time, time) {
             (ReachedTime::At(one), ReachedTime::At(other)) if one / 1000 == other / 1000 => {
                 *last = revision;

@@ -1,7 +1,10 @@
 //! Reads an archive without applying it, to tell which histories, revisions and times it has.
+//! `snapshot status` prints the result, and a restore selects its files from it.
 //!
-//! Files that nothing continues are the leaves of the `lineage`. A leaf has a history of its own,
-//! unless another one has all of its changes, and made no further change while it saw none.
+//! The files form a tree (see `lineage`), whose leaves are the files that nothing continues. Each
+//! leaf ends a history of its own, with one exception. It belongs to the history of another leaf if
+//! that one has all of its changes, and has no further change from a time at which this leaf's
+//! archiver still saw none. That is the case if two archivers have watched the same cluster.
 
 use std::cmp::Reverse;
 use std::iter::successors;
@@ -15,31 +18,34 @@ use crate::timeline::Span;
 /// The files of one history in an archive.
 #[derive(Debug, Default)]
 pub struct Branch {
-    /// Its first revision that no earlier branch has.
+    /// The first revision of this branch that no earlier branch has.
     pub(crate) first_revision: i64,
     pub last_revision: i64,
-    /// When that was received; 0 if it precedes the archive.
+    /// When the last revision was received; 0 if that revision precedes the archive.
     pub changed_ms: i64,
-    /// When the observation of its last file began; 0 in the files of earlier versions.
+    /// When the observation of the branch's last file began; 0 in the files of earlier versions.
     pub observed_since_ms: i64,
-    /// The last time in its last file.
+    /// The last time in the branch's last file.
     pub end_ms: i64,
-    /// The position of that file.
+    /// The position of the branch's last file in the archive.
     pub(crate) leaf: usize,
-    /// The times that no earlier branch has.
+    /// The confirmed times of the files that no earlier branch has.
     pub spans: Vec<Span>,
-    /// For each span, the leaf whose ancestors have it.
+    /// For each span, the position of the leaf to which its files lead. A restore to a time in the
+    /// span applies the ancestors of that leaf.
     pub(crate) span_leaves: Vec<usize>,
 }
 
+/// The histories, revisions and times that one archive can restore.
 #[derive(Debug, Default)]
 pub struct Coverage {
     /// The revision of the snapshot.
     pub snapshot: i64,
-    /// The first is the original one. Without an intact piece there is none.
+    /// The first branch is the original one. An archive without an intact piece has no branch.
     pub branches: Vec<Branch>,
-    /// Why the remaining files are of no use.
+    /// The error at which reading has stopped. The files from there on are of no use.
     pub damage: Option<anyhow::Error>,
+    /// For each file, the position of the file that it continues.
     parents: Vec<Option<usize>>,
 }
 
@@ -79,19 +85,23 @@ pub fn read_coverage(
     }
 }
 
-/// How a leaf compares with one that has at least its revision.
+/// How a leaf compares with another leaf whose revision is at least as high.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Relation {
     SameHistory,
-    /// The other has all of its changes, but had further ones before it saw none.
+    /// The other leaf has all changes of this one, and further changes from a time at which this
+    /// leaf's archiver still saw none.
     RolledBack,
+    /// The other leaf lacks changes that this one has.
     OtherChanges,
 }
 
 struct Tree<'f> {
     snapshot: i64,
     files: &'f [File],
-    /// For each file, the leaf that its original continuation leads to.
+    /// For each file, the position of the leaf that is reached by always following the original
+    /// child. Of several files that continue a file, the original child is one that stays in the
+    /// same observation, and otherwise the one that was written first.
     leaves: Vec<usize>,
 }
 
@@ -100,6 +110,9 @@ impl<'f> Tree<'f> {
         let rank = |child: usize| (!files[child].is_same_observation, files[child].written_ms);
         let mut original_children = vec![None::<usize>; files.len()];
         let mut leaves = Vec::from_iter(0..files.len());
+
+        // A child comes after its parent, so going backwards finds all children of a file before
+        // the file itself.
         for (position, file) in files.iter().enumerate().rev() {
             if let Some(child) = original_children[position] {
                 leaves[position] = leaves[child];
@@ -110,6 +123,7 @@ impl<'f> Tree<'f> {
                 original_children[parent] = Some(position);
             }
         }
+
         Self {
             snapshot,
             files,
@@ -117,11 +131,13 @@ impl<'f> Tree<'f> {
         }
     }
 
+    /// Assigns each file, and so its spans, to the branch of its history.
     fn branches(&self) -> Vec<Branch> {
         let main_leaves = self.find_main_leaves();
         let mut branches: Vec<Branch> = Vec::new();
         // For each file, the span of its branch that the next file can continue.
         let mut last_spans = vec![None::<usize>; self.files.len()];
+
         for (position, file) in self.files.iter().enumerate() {
             let leaf = self.leaves[position];
             let main_leaf = main_leaves[leaf];
@@ -137,7 +153,7 @@ impl<'f> Tree<'f> {
                 _ => None,
             };
             for span in &file.spans {
-                // Damage has cut off a transaction.
+                // This span ends in a transaction that damage has cut off.
                 if span.last_revision > self.files[leaf].end.revision.max(self.snapshot) {
                     break;
                 }
@@ -155,17 +171,21 @@ impl<'f> Tree<'f> {
         branches
     }
 
+    /// Returns a branch without spans that begins with the file `first`, and ends with `leaf`.
     fn begin_branch(&self, first: &File, leaf: usize, earlier: &[Branch]) -> Branch {
         let last = &self.files[leaf];
         let last_revision = last.end.revision.max(self.snapshot);
+
         let is_repeated = |other: &Branch| self.compare(leaf, other.leaf) != Relation::OtherChanges;
         let first_revision = if earlier.is_empty() {
             self.snapshot
         } else if earlier.iter().any(is_repeated) {
+            // An earlier branch has all of these revisions.
             last_revision.saturating_add(1)
         } else {
             first.previous_revision.max(self.snapshot).saturating_add(1)
         };
+
         Branch {
             first_revision,
             last_revision,
@@ -177,7 +197,8 @@ impl<'f> Tree<'f> {
         }
     }
 
-    /// Returns for each leaf the one with the highest revision in its history.
+    /// Returns for each leaf its main leaf: the leaf of the same history that has the highest
+    /// revision. The result is indexed by the positions of files.
     fn find_main_leaves(&self) -> Vec<usize> {
         let positions = 0..self.files.len();
         let mut leaves = Vec::from_iter(positions.filter(|file| self.leaves[*file] == *file));
@@ -195,12 +216,15 @@ impl<'f> Tree<'f> {
         main_leaves
     }
 
+    /// Compares the leaves at two positions, of which `other` has at least the revision of `leaf`.
     fn compare(&self, leaf: usize, other: usize) -> Relation {
         let leaf = &self.files[leaf];
         if leaf.end.revision < self.snapshot {
             return Relation::SameHistory;
         }
 
+        // Search the ancestors of `other` for the end of `leaf`, and for the time of a file with
+        // changes after that end.
         let mut has_changes = leaf.end.revision == self.snapshot;
         let mut next_change_ms = None;
         for position in successors(Some(other), |position| self.files[*position].parent) {
@@ -211,7 +235,9 @@ impl<'f> Tree<'f> {
             if file.end.revision > leaf.end.revision {
                 next_change_ms = Some(file.timeline.changed_ms);
             }
-            has_changes |= file.end == leaf.end || file.marks.contains(&leaf.end);
+            if file.end == leaf.end || file.marks.contains(&leaf.end) {
+                has_changes = true;
+            }
         }
         if !has_changes {
             return Relation::OtherChanges;
@@ -224,6 +250,8 @@ impl<'f> Tree<'f> {
             return Relation::SameHistory;
         }
 
+        // If the leaf's archiver still saw no change after `other` had received the next one, the
+        // two have watched different histories.
         let mut last_possible_ms = next_change_ms;
         if leaf.timeline.observed_since_ms <= next_change_ms {
             // Two archivers that run at the same time have two clocks.
@@ -235,8 +263,9 @@ impl<'f> Tree<'f> {
         Relation::SameHistory
     }
 
-    /// Returns whether another archiver has taken over from the observation in which a leaf ends.
-    /// That leaf is then not the one that has returned to older files, whatever the clocks say.
+    /// Returns whether the branch of `other` forks off from the observation in which `leaf` ends.
+    /// Then another archiver has only taken over, and `leaf` has not returned to older files,
+    /// whatever the clocks say.
     fn is_relieved_by(&self, leaf: &File, other: usize) -> bool {
         let since_ms = leaf.timeline.observed_since_ms;
         let positions = successors(Some(other), |position| self.files[*position].parent);

@@ -1,4 +1,6 @@
-//! The directory of an archive, and the names of its files.
+//! The directory of an archive, and the names of its files. The archiver adds files with a
+//! [`FileWriter`], and a restore reads them with an [`ArchiveReader`]. `pieces` has the format of
+//! their content.
 
 use std::fmt;
 use std::fs::{self, DirBuilder, File};
@@ -19,7 +21,8 @@ use crate::timestamp::unix_time;
 
 const COMPLETE_SUFFIX: &str = ".changes";
 const PARTIAL_EXTENSION: &str = "part";
-/// No piece is so long that it starts with these bytes.
+/// A file starts with the length of its first piece. No piece is so long that its length starts
+/// with these bytes.
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// The name of a file. Names sort in the order of the changes.
@@ -27,6 +30,7 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 pub(crate) struct FileName {
     /// The archive is complete up to this revision.
     pub(crate) revision: i64,
+    /// The Unix time at which the file was written.
     pub(crate) written_ms: i64,
 }
 
@@ -63,7 +67,7 @@ pub(crate) struct ArchiveEnd {
 /// A directory to which files of changes are added. Only their owner can read them.
 #[derive(Debug, Clone)]
 pub struct ArchiveDirectory {
-    /// Locked while a file is written.
+    /// The lock is held while a file is written, so that [`Self::rename`] waits for that.
     path: Arc<Mutex<PathBuf>>,
     added_bytes: Arc<AtomicU64>,
 }
@@ -79,7 +83,7 @@ impl ArchiveDirectory {
         Ok(Self::at(path))
     }
 
-    /// Returns a directory that must exist.
+    /// Returns the archive in a directory that must already exist.
     pub fn at(path: &Path) -> Self {
         Self {
             path: Arc::new(Mutex::new(path.to_owned())),
@@ -118,6 +122,7 @@ impl ArchiveDirectory {
         let Some((Some(file), path)) = files.pop() else {
             return Ok(None);
         };
+
         let advice = || {
             format!(
                 "cannot continue after {}; if it is damaged, remove it",
@@ -126,9 +131,14 @@ impl ArchiveDirectory {
         };
         let open = || FileReader::new(File::open(&path)?, Some(file));
         let mut reader = open().with_context(advice)?;
+
         let mut newest = None;
         while let Some(piece) = reader.read().with_context(advice)? {
-            newest = events(&piece).last().cloned().or(piece.newest).or(newest);
+            if let Some(event) = events(&piece).last() {
+                newest = Some(event.clone());
+            } else if piece.newest.is_some() {
+                newest = piece.newest;
+            }
         }
         Ok(Some(ArchiveEnd { file, newest }))
     }
@@ -139,23 +149,24 @@ impl ArchiveDirectory {
         for path in entries.map(|entry| entry.path()) {
             let is_partial = path.extension() == Some(PARTIAL_EXTENSION.as_ref());
             if is_partial && FileName::of(&path.with_extension("changes")).is_some() {
-                // The next start tries again.
+                // If this fails, the next start tries again.
                 let _ = fs::remove_file(path);
             }
         }
     }
 }
 
-/// Adds files to an archive. Each gets its name when it is complete and durable.
+/// Adds files to an archive. Each file gets its final name when it is complete and durable.
 pub(crate) struct FileWriter<'d> {
     directory: &'d ArchiveDirectory,
     partial: Option<PartialFile>,
 }
 
 struct PartialFile {
-    /// Its name in the directory, which can be moved meanwhile.
+    /// The name of the file without its directory, because the directory can be moved meanwhile.
     name: PathBuf,
     file: File,
+    /// The number of pieces that were written so far.
     pieces: u32,
 }
 
@@ -167,12 +178,13 @@ impl<'d> FileWriter<'d> {
         }
     }
 
-    /// Adds pieces to the next file, which stays unfinished. An error discards all of it.
+    /// Adds pieces to the next file, which stays unfinished. An error discards the whole file.
     pub(crate) fn append(&mut self, name: FileName, pieces: Vec<Piece>) -> anyhow::Result<()> {
         self.write(name, pieces, |_, _| Ok(()))
     }
 
-    /// Adds the last pieces to the next file, and gives it its name. An error discards all of it.
+    /// Adds the last pieces to the next file, and gives the file its name. An error discards the
+    /// whole file.
     pub(crate) fn finish(&mut self, name: FileName, mut pieces: Vec<Piece>) -> anyhow::Result<()> {
         if let Some(last) = pieces.last_mut() {
             last.is_last = true;
@@ -198,6 +210,7 @@ impl<'d> FileWriter<'d> {
     ) -> anyhow::Result<()> {
         let directory = self.directory.path();
         let path = directory.join(name.to_string());
+
         let slot = &mut self.partial;
         let write = || {
             let partial = match slot {
@@ -206,7 +219,8 @@ impl<'d> FileWriter<'d> {
             };
             let bytes = encode_pieces(pieces, &mut partial.pieces)?;
             partial.file.write_all(&bytes)?;
-            // Each part is synced, because a sync of a member's log can wait for other files.
+            // Each part is synced at once, because a sync of a member's log can have to wait for
+            // the unsynced data of other files.
             partial.file.sync_all()?;
             anyhow::Ok(complete(partial, &path)?)
         };
@@ -222,7 +236,7 @@ impl<'d> FileWriter<'d> {
     /// Deletes the unfinished file, if there is one.
     pub(crate) fn discard(&mut self) {
         if let Some(partial) = self.partial.take() {
-            // The next start tries again.
+            // If this fails, the next start tries again.
             let _ = fs::remove_file(self.directory.path().join(partial.name));
         }
     }
@@ -250,7 +264,8 @@ pub fn disk_bytes(file: &fs::Metadata) -> u64 {
     file.len().max(file.blocks() * 512)
 }
 
-/// Returns the entries of a directory: first the foreign ones, then the files of changes in order.
+/// Returns the entries of a directory, except for unfinished files. Entries with other names than
+/// those of changes come first, and then the files of changes in order.
 fn list(directory: &Path) -> io::Result<Vec<(Option<FileName>, PathBuf)>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
@@ -265,9 +280,10 @@ fn list(directory: &Path) -> io::Result<Vec<(Option<FileName>, PathBuf)>> {
 
 /// The files that an archive had when it was opened. They can be read several times.
 pub struct ArchiveReader {
-    /// One that the user has named has no `FileName`.
+    /// The `FileName` is none if the user has named a single file instead of a directory.
     files: Vec<(Option<FileName>, PathBuf)>,
-    /// The content of a pipe that the user has named.
+    /// If the user has named a pipe, this temporary file has its content, because a pipe can be
+    /// read only once.
     copy: Option<File>,
     /// The size of the files as they are stored.
     pub bytes: u64,
@@ -324,6 +340,7 @@ impl ArchiveReader {
     }
 }
 
+/// Copies the content of a pipe to a file that has no name, and so disappears when it is closed.
 fn copy_to_temporary_file(pipe: &Path) -> io::Result<File> {
     let name = format!("metastore-{}-{}", std::process::id(), unix_time());
     let path = std::env::temp_dir().join(name);
@@ -333,6 +350,7 @@ fn copy_to_temporary_file(pipe: &Path) -> io::Result<File> {
     Ok(file)
 }
 
+/// Iterates over the pieces of all files of an archive.
 struct Pieces<'a> {
     archive: &'a ArchiveReader,
     /// The position of the file that is being read.
@@ -350,11 +368,13 @@ impl Pieces<'_> {
                 };
                 self.current = Some(FileReader::new(file, *name)?);
             }
+
             if let Some(file) = &mut self.current
                 && let Some(piece) = file.read()?
             {
                 return Ok(Some(piece));
             }
+
             self.current = None;
             self.position += 1;
         }
@@ -367,6 +387,7 @@ impl Iterator for Pieces<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let piece = self.read().transpose()?;
+        // An error names its file, unless the user has named that file.
         let Some((Some(_), path)) = self.archive.files.get(self.position) else {
             return Some(piece);
         };
@@ -374,6 +395,7 @@ impl Iterator for Pieces<'_> {
     }
 }
 
+/// Reads the pieces of one file, which may be compressed.
 struct FileReader {
     pieces: PieceReader<Box<dyn BufRead>>,
     name: Option<FileName>,
@@ -385,15 +407,18 @@ impl FileReader {
     fn new(mut file: File, name: Option<FileName>) -> anyhow::Result<Self> {
         file.rewind()?;
         let mut file = BufReader::new(file);
+
         let mut input: Box<dyn BufRead> = if file.fill_buf()?.starts_with(&GZIP_MAGIC) {
-            // Legacy pieces have only gzip's checksum, at the end of the file, and a replay may
-            // stop before it.
+            // The pieces of earlier versions have no checksum of their own. gzip's checksum is at
+            // the end of the file, and a replay may stop before it, so the whole file is read once
+            // first.
             io::copy(&mut MultiGzDecoder::new(&mut file), &mut io::sink())?;
             file.rewind()?;
             Box::new(BufReader::new(MultiGzDecoder::new(file)))
         } else {
             Box::new(file)
         };
+
         ensure!(!input.fill_buf()?.is_empty(), "the file is empty");
         Ok(Self {
             pieces: PieceReader::new(input),
@@ -409,9 +434,12 @@ impl FileReader {
                 // Earlier versions have this time only in the name.
                 piece.written_ms = name.written_ms;
             }
-            self.revision = events(piece).last().map(revision).or(self.revision);
+            if let Some(event) = events(piece).last() {
+                self.revision = Some(revision(event));
+            }
         } else if let Some((name, revision)) = self.name.zip(self.revision) {
-            // Only its name tells where a legacy file ends.
+            // The file has ended. For a file of an earlier version, only the name tells at which
+            // revision it must end.
             ensure!(revision >= name.revision, TRUNCATED);
         }
         Ok(piece)

@@ -1,4 +1,4 @@
-//! The decoder of change archives, for mutated input.
+//! Lets the fuzz tests run the decoder of change archives on mutated input.
 
 use std::ops::ControlFlow;
 
@@ -15,7 +15,8 @@ use crate::selection::Target;
 /// Applies the changes in a file to an empty engine.
 pub const ARCHIVE: Decoder = Decoder {
     name: "change-archive",
-    // Mutations of the legacy file are not stopped by a checksum.
+    // The first input has the format of earlier versions. It has no checksums, which would reject
+    // nearly every mutation.
     generate: || {
         let mut file = pieces();
         file[2].is_last = true;
@@ -38,7 +39,7 @@ pub const ARCHIVE: Decoder = Decoder {
         )
         .is_ok()
     },
-    // An empty event has two bytes.
+    // An empty event has only two bytes in the input, but is a large struct in memory.
     memory_factor: 400,
 };
 
@@ -46,7 +47,7 @@ pub const ARCHIVE: Decoder = Decoder {
 const EMPTY_REVISION: i64 = 1;
 const LEASE: i64 = 7;
 
-/// Creates a key, overwrites it, and deletes it.
+/// Returns pieces that create a key, overwrite it, and delete it.
 fn pieces() -> Vec<Piece> {
     let change = |mod_revision: i64, kind: EventType, version: i64| {
         let kv = KeyValue {
@@ -72,6 +73,7 @@ fn pieces() -> Vec<Piece> {
             ..Piece::default()
         }
     };
+
     let mut pieces = vec![
         change(2, EventType::Put, 1),
         change(3, EventType::Put, 2),

@@ -1,5 +1,6 @@
-//! Computes the hash of a snapshot with its archive, without restoring them. It writes nothing, and
-//! keeps only the names of the keys in memory.
+//! Computes the `HashKV` of a snapshot with its archive, without restoring them, so that a backup
+//! can be compared with a member. It writes nothing, and keeps only the names of the keys in
+//! memory.
 
 use anyhow::ensure;
 use metastore_migration::record_of;
@@ -12,10 +13,12 @@ use metastore_snapshot::{
 use crate::files::ArchiveReader;
 use crate::pieces::{events, revision};
 
-/// Returns the hash of the files at the revisions of `other`, which a member has computed.
+/// Returns the hash of the snapshot and its archive, at the same revision and compact revision as
+/// the hash `other`, which a member has computed.
 ///
 /// # Errors
-/// The files are damaged, lack those revisions or have one twice, or `progress` has cancelled it.
+/// The files are damaged, lack those revisions or have one twice, or `progress` has cancelled the
+/// computation.
 pub fn hash_archived(
     snapshot: &SnapshotFile,
     archive: &ArchiveReader,
@@ -34,15 +37,19 @@ pub fn hash_archived(
     Ok(hash.hash)
 }
 
-/// Visits the changes after a revision.
+/// Calls `visit` with the record of each change after the revision `after`. Fails unless the
+/// revisions are consecutive.
 fn read_changes(
     archive: &ArchiveReader,
     after: i64,
     progress: ProgressCallback<'_>,
     visit: &mut RecordVisitor<'_>,
 ) -> anyhow::Result<()> {
+    // `last` is the position of the last visited change, and `complete` the newest revision whose
+    // transaction has ended.
     let mut last = Revision::start_of(after);
     let mut complete = after;
+
     for piece in archive.pieces() {
         let piece = piece?;
         ensure!(progress(0).is_continue(), "interrupted");
@@ -57,6 +64,7 @@ fn read_changes(
                 "revision {main} follows revision {}",
                 last.main
             );
+
             if main == last.main {
                 last.sub += 1;
             } else {

@@ -1,9 +1,10 @@
-//! Checks that archived changes belong to the history in an engine. Equal revisions prove nothing:
-//! after a restore or a recovery a cluster uses them again.
+//! Checks during a replay that the archived changes belong to the history in the engine. Equal
+//! revisions prove nothing: after a restore or a recovery, a cluster uses them again.
 //!
-//! Every archived change whose revision the engine already has is compared with its record: those
-//! that are in the snapshot, those in duplicate files, and the change before each file. A member's
-//! hash covers all other records.
+//! Every archived change whose revision the engine already has is compared with its record. These
+//! are the changes that are also in the snapshot, the changes in duplicate files, and the change
+//! before each file, which the file repeats. At the end, a hash that a member has computed covers
+//! all other records.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -22,12 +23,15 @@ const ADVICE: &str =
 
 pub(crate) struct HistoryCheck<'e> {
     engine: &'e Arc<dyn Engine>,
+    /// The revision of the snapshot.
     snapshot: i64,
-    /// The snapshot may lack records up to this revision.
+    /// The compact revision of the snapshot, which may lack records up to this revision.
     compacted: i64,
-    /// The position of the next change, if it continues a transaction.
+    /// While a transaction is being compared, the position that its next change must have.
     next: Option<Revision>,
+    /// The hashes of the cluster that the archive has contained so far.
     hashes: Vec<HashKvResponse>,
+    /// Whether a change was found equal to a record with the snapshot's revision.
     is_snapshot_compared: bool,
 }
 
@@ -52,11 +56,15 @@ impl<'e> HistoryCheck<'e> {
         !self.hashes.is_empty()
     }
 
-    /// Compares the last change of a revision that the engine has.
+    /// Compares the change that a file repeats from before its beginning. It is the last change of
+    /// a revision that the engine already has.
     pub(crate) fn compare_newest(&mut self, event: &Event) -> anyhow::Result<()> {
         let main = revision(event);
         let key = record_of(event)?.key;
         ensure!(main > 0, "a change without a revision");
+
+        // The position of the change within its transaction is unknown, so the record is found by
+        // its key.
         let [from, to] = [main, main + 1].map(|main| Revision::start_of(main).to_key());
         let mut stored = None;
         self.engine
@@ -66,13 +74,15 @@ impl<'e> HistoryCheck<'e> {
                 }
                 ControlFlow::Continue(())
             })?;
-        // No compaction removes the newest put.
+
+        // No compaction removes the newest put, so the snapshot must have its record.
         let is_live = main == self.snapshot && event.r#type() == EventType::Put;
         ensure!(stored.is_some() || !is_live, self.mismatch(main));
         self.compare(event, stored)
     }
 
-    /// Compares the changes of a response up to `stored`, the newest revision in the engine.
+    /// Compares the changes of a response up to the revision `stored`, which is the newest in the
+    /// engine.
     pub(crate) fn compare_changes(
         &mut self,
         response: &WatchResponse,
@@ -87,20 +97,21 @@ impl<'e> HistoryCheck<'e> {
             if main > stored {
                 break;
             }
+
             let mut position = self.next.unwrap_or(Revision::start_of(main));
-            self.compare(
-                event,
-                self.engine.get(Keyspace::Record, &position.to_key())?,
-            )?;
+            let record = self.engine.get(Keyspace::Record, &position.to_key())?;
+            self.compare(event, record)?;
             position.sub += 1;
             self.next = Some(position);
         }
+
         if !response.fragment {
             self.end_transaction()?;
         }
         Ok(())
     }
 
+    /// Checks that the compared transaction has no further record in the engine.
     fn end_transaction(&mut self) -> anyhow::Result<()> {
         if let Some(next) = self.next.take() {
             let further = self.engine.get(Keyspace::Record, &next.to_key())?;
@@ -109,6 +120,7 @@ impl<'e> HistoryCheck<'e> {
         Ok(())
     }
 
+    /// Compares a change with its record. The record may only be missing if it can be compacted.
     fn compare(&mut self, event: &Event, stored: Option<Vec<u8>>) -> anyhow::Result<()> {
         let main = revision(event);
         let is_same = match &stored {
@@ -116,7 +128,10 @@ impl<'e> HistoryCheck<'e> {
             None => main <= self.compacted,
         };
         ensure!(is_same, self.mismatch(main));
-        self.is_snapshot_compared |= stored.is_some() && main == self.snapshot;
+
+        if stored.is_some() && main == self.snapshot {
+            self.is_snapshot_compared = true;
+        }
         Ok(())
     }
 
@@ -131,14 +146,15 @@ impl<'e> HistoryCheck<'e> {
         )
     }
 
-    /// Compares the last hash that the engine, which ends at `newest`, has the records for. Returns
-    /// its revision.
+    /// Compares the engine, whose newest revision is `newest`, with the last archived hash for
+    /// which it has the records. Returns the revision of that hash; none if there is no such hash.
     pub(crate) fn finish(&self, newest: i64) -> anyhow::Result<Option<i64>> {
-        // A member that is past the snapshot has applied its compaction.
+        // A member whose revision is past the snapshot has also applied the snapshot's compaction.
         let lacks_compaction = self.hashes.iter().any(|hash| {
             hash.hash_revision > self.snapshot && hash.compact_revision.max(0) < self.compacted
         });
         ensure!(!lacks_compaction, self.mismatch(self.compacted));
+
         let comparable = self.hashes.iter().filter(|hash| {
             (1..=newest).contains(&hash.hash_revision)
                 && (self.compacted..=hash.hash_revision).contains(&hash.compact_revision)
@@ -146,6 +162,7 @@ impl<'e> HistoryCheck<'e> {
         let Some(hash) = comparable.max_by_key(|hash| hash.hash_revision) else {
             return Ok(None);
         };
+
         compare_hashes(self.engine, hash).with_context(|| {
             format!("the result does not have the cluster's hash, as with changes from another history; {ADVICE}")
         })?;
@@ -155,6 +172,6 @@ impl<'e> HistoryCheck<'e> {
     /// Returns whether a change, or the hash at `hash_revision`, connects the archive with the
     /// snapshot.
     pub(crate) fn is_compared(&self, hash_revision: Option<i64>) -> bool {
-        self.is_snapshot_compared || hash_revision >= Some(self.snapshot)
+        self.is_snapshot_compared || hash_revision.is_some_and(|hashed| hashed >= self.snapshot)
     }
 }

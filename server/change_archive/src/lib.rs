@@ -4,10 +4,13 @@
 //! source ──► archiver ──► recorder ──► files ──► coverage ──► selection ──► replay
 //! ```
 //!
+//! The first four modules write an archive, and the last three restore it.
+//!
 //! Guarantees that the restored state is the one that the cluster had at the target, or that the
-//! restore fails. `pieces` detects corruption, `lineage` missing files and forks, and `history`
-//! changes that do not belong to the snapshot. A time counts only if an `observation` covers it
-//! (`timeline`), and the clock has shown it once (`windows`).
+//! restore fails. `pieces` detects corruption, `lineage` detects missing files and forks, and
+//! `history` detects changes that do not belong to the snapshot. A time can be restored only if the
+//! archiver was observing the cluster then (`observation`, `timeline`), and if the clock has shown
+//! that time only once (`windows`).
 //!
 //! Users and roles are those of the snapshot, because a watch does not report their changes.
 

@@ -1,7 +1,9 @@
-//! Finds for each file of an archive the one that it continues.
+//! Finds for each file of an archive its parent, which is the file that it continues. `coverage`
+//! derives the histories of the archive from the result.
 //!
-//! The files form a tree. Two of them continue the same one if two archivers ran at a time, or if a
-//! machine returned from an image and a copy has the files of both of its lives.
+//! The files form a tree. Two files have the same parent if two archivers ran at the same time.
+//! They also do if a machine has returned from an image, and a copy of the archive has the files
+//! from both before and after that.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +16,8 @@ use prost::Message;
 use crate::pieces::{FileCounter, events, is_legacy, next_revision, revision};
 use crate::timeline::{Span, Timeline};
 
-/// Identifies the changes from the snapshot up to a revision.
+/// Identifies the changes from the snapshot up to a revision. Two files with an equal mark have the
+/// same history up to that revision.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) revision: i64,
@@ -23,26 +26,31 @@ pub(crate) struct Mark {
 
 /// The summary of a file.
 pub(crate) struct File {
-    /// The position of the file that it continues, which is an earlier one.
+    /// The position of the file that this one continues, which is an earlier one. It is none for a
+    /// file that continues the snapshot.
     pub(crate) parent: Option<usize>,
-    /// Whether it begins in the observation in which its parent ends.
+    /// Whether the file begins in the observation in which its parent ends.
     pub(crate) is_same_observation: bool,
-    /// 0 if unknown.
+    /// The time in the file's name; 0 if it is unknown.
     pub(crate) written_ms: i64,
-    /// The revision before its changes.
+    /// The revision before the file's changes.
     pub(crate) previous_revision: i64,
-    /// Its last complete revision.
+    /// The mark of the file's last complete revision.
     pub(crate) end: Mark,
-    /// Those of its other revisions at which earlier files end.
+    /// The marks of the revisions in this file at which earlier files end. They show whether this
+    /// file has the same changes as those files.
     pub(crate) marks: Vec<Mark>,
     /// The checksum of the last change so far, if that is known.
     last_change: Option<u32>,
-    /// The timeline at its end.
+    /// The state of the timeline at the end of the file.
     pub(crate) timeline: Timeline,
+    /// The times that the file confirms.
     pub(crate) spans: Vec<Span>,
 }
 
+/// The summaries of the files that were read so far.
 pub(crate) struct Lineage {
+    /// The revision of the snapshot that the archive continues.
     snapshot: i64,
     pub(crate) files: Vec<File>,
     /// The positions of the finished files, by their last revision.
@@ -63,7 +71,7 @@ impl Lineage {
     /// Adds the next piece of the archive.
     ///
     /// # Errors
-    /// It continues neither the snapshot nor an earlier file.
+    /// The piece continues neither the snapshot nor an earlier file.
     pub(crate) fn add(&mut self, piece: &Piece) -> anyhow::Result<()> {
         let position = self.counter.count(piece);
         if position == self.files.len() {
@@ -102,6 +110,7 @@ impl Lineage {
             // Most files have one span, and a day has many thousands of files.
             spans: Vec::with_capacity(1),
         };
+
         if let Some(parent) = file.parent.map(|parent| &self.files[parent]) {
             file.is_same_observation = parent.timeline.observed_since_ms == piece.observed_since_ms;
             file.end = parent.end;
@@ -112,19 +121,28 @@ impl Lineage {
         Ok(())
     }
 
-    /// Returns the file that the one with this first piece continues; none for the snapshot.
+    /// Returns the parent of the file that begins with `piece`, after the revision `previous`; none
+    /// if that file continues the snapshot.
     fn find_parent(&self, piece: &Piece, previous: i64) -> anyhow::Result<Option<usize>> {
         if is_legacy(piece) {
-            // Legacy pieces need not name their position.
+            // The pieces of earlier versions need not name the revision before them, so they
+            // continue the preceding file.
             return Ok(self.files.len().checked_sub(1));
         }
 
+        // The candidates end at the right revision, and with the change that the piece repeats, as
+        // far as both are known. The latest candidate comes first.
         let claimed = piece.newest.as_ref().map(checksum);
         let positions = self.by_revision.get(&previous).map_or(&[][..], |all| all);
         let candidates = positions.iter().rev().copied().filter(|position| {
-            let both = self.files[*position].last_change.zip(claimed);
-            both.is_none_or(|(known, claimed)| known == claimed)
+            match (self.files[*position].last_change, claimed) {
+                (Some(known), Some(claimed)) => known == claimed,
+                _ => true,
+            }
         });
+
+        // The parent is the latest candidate that was written before this file. One of the same
+        // observation is preferred.
         let mut earlier = candidates.clone().filter(|position| {
             piece.written_ms == 0 || self.files[*position].written_ms < piece.written_ms
         });
@@ -162,11 +180,13 @@ impl Lineage {
 }
 
 impl File {
+    /// Adds the times that a piece confirms to the spans of the file.
     fn add_times(&mut self, piece: &Piece, snapshot: i64) {
         let before = self.timeline.begin_piece(piece);
         self.add_span(before);
 
-        // The legacy pieces so far have confirmed an older state than that of the snapshot.
+        // The archive turns out to begin before the snapshot. So the pieces so far, which an
+        // earlier version has written, have confirmed an older state than that of the snapshot.
         let first = events(piece).first().map(revision);
         if self.timeline.revision < snapshot && first.is_some_and(|first| first <= snapshot) {
             self.spans.clear();
@@ -183,13 +203,17 @@ impl File {
         }
     }
 
+    /// Advances the end of the file over the changes of a piece. `ends` has the revisions at which
+    /// earlier files end, for which this file keeps a mark.
     fn add_changes(&mut self, piece: &Piece, snapshot: i64, ends: &BTreeMap<i64, Vec<usize>>) {
         let Some(changes) = &piece.changes else {
             return;
         };
+
         let known = self.end.revision;
         let mut last = None;
         for event in changes.events.iter().filter(|new| revision(new) > known) {
+            // A change shows that all revisions before its own are complete.
             let complete = revision(event) - 1;
             if complete > self.end.revision {
                 self.end.revision = complete;
@@ -197,6 +221,7 @@ impl File {
                     self.marks.push(self.end);
                 }
             }
+
             let change = checksum(event);
             if revision(event) > snapshot {
                 self.end.checksum = crc32c_append(self.end.checksum, &change.to_le_bytes());

@@ -1,8 +1,10 @@
-//! Decides how long an archiver has observed a cluster without an interruption.
+//! Decides how long an archiver has observed a cluster without an interruption. The recorder passes
+//! it each reading of the clocks, and each probe, which is a read of the cluster's revision.
 //!
 //! An observation is one watch, with regular probes and a wall clock that does not step. Only
-//! within it does an unchanged revision prove that the cluster had no change. Between two
-//! observations it may have had changes that a restored machine or a forced cluster has lost.
+//! within an observation does an unchanged revision prove that the cluster had no change. Between
+//! two observations, the cluster may have had changes that were lost when a machine was restored,
+//! or when a new cluster was forced.
 
 /// The precision of the times in an archive. Smaller steps of the wall clock do not count.
 pub const PRECISION_MS: i64 = 3_000;
@@ -39,12 +41,13 @@ impl Observation {
         }
     }
 
-    /// Returns the wall time of its beginning, which identifies it in the files.
+    /// Returns the wall time at which the observation began, which identifies it in the files.
     pub(crate) fn since_ms(&self) -> i64 {
         self.began.wall_ms
     }
 
-    /// Returns the wall time of the latest reading. It stalls after a small step back.
+    /// Returns the wall time of the latest reading. After a small step back, the result stalls
+    /// until the clock has caught up.
     pub(crate) fn time_ms(&self) -> i64 {
         self.time_ms
     }
@@ -53,18 +56,20 @@ impl Observation {
         self.latest
     }
 
-    /// Returns whether the wall clock has stepped between the latest reading and this one.
+    /// Returns whether the wall clock has stepped between the latest reading and `now`.
     pub(crate) fn is_stepped(&self, now: Moment) -> bool {
         let elapsed_ms = now.steady_ms - self.latest.steady_ms;
         if elapsed_ms < 0 {
             return false;
         }
 
+        // The second condition catches several small steps back that add up.
         let step_ms = now.wall_ms - self.latest.wall_ms - elapsed_ms;
         step_ms.abs() > PRECISION_MS || self.time_ms - now.wall_ms > PRECISION_MS
     }
 
-    /// Records a reading without a step. That of a slow probe can be older than the latest.
+    /// Records a reading at which the clock has not stepped. The reading of a slow probe can be
+    /// older than the latest one, and is then ignored.
     pub(crate) fn advance(&mut self, now: Moment) {
         if now.steady_ms >= self.latest.steady_ms {
             self.latest = now;
@@ -72,13 +77,14 @@ impl Observation {
         }
     }
 
-    /// Returns whether this probe follows the last one too late.
+    /// Returns whether a probe that was `requested` at this moment follows the last one too late
+    /// for the same observation.
     pub(crate) fn is_overdue(&self, requested: Moment) -> bool {
         requested.steady_ms - self.probed_ms > MAX_PROBE_INTERVAL_MS
     }
 
-    /// Records a successful probe. Returns the moment that it confirms; none if it was requested
-    /// before this observation.
+    /// Records a successful probe. Returns the moment that the probe confirms; none if it was
+    /// requested before this observation began.
     pub(crate) fn add_probe(&mut self, requested: Moment) -> Option<Moment> {
         if requested.steady_ms < self.began.steady_ms {
             return None;

@@ -1,8 +1,11 @@
-//! The content of a file of changes, in the format of `proto/proto/changes.proto`.
+//! Encodes and decodes the content of a file of changes, in the format of
+//! `proto/proto/changes.proto`: a sequence of pieces, each after its length.
 //!
 //! Guarantees that a corrupt piece and an incomplete file are errors, also among concatenated
-//! files. Legacy pieces, those of earlier versions, have neither a checksum nor a number. A wrong
-//! length costs no more memory than the intact piece.
+//! files. A wrong length costs no more memory than the intact piece.
+//!
+//! A legacy piece is one that an earlier version has written. It has neither a checksum nor a
+//! number.
 
 use std::io::BufRead;
 
@@ -14,7 +17,8 @@ use metastore_transport::remote::MAX_MESSAGE_BYTES;
 use prost::Message;
 use prost::encoding::{WireType, decode_key};
 
-/// Upper limit of a piece: one message of a server, the change before it, and its leases.
+/// The maximum size of a piece, which has one message of a server, the change before it, and its
+/// leases.
 const MAX_PIECE_BYTES: usize = 3 * MAX_MESSAGE_BYTES;
 const MAX_VARINT_BYTES: usize = 10;
 /// The first byte of a piece: field 15 of the type fixed32, which earlier versions skip.
@@ -24,7 +28,7 @@ const TIME_TAG: u8 = 0x08;
 const CORRUPT: &str = "the file is corrupt, or is no file of changes";
 pub(crate) const TRUNCATED: &str = "a file of changes is truncated";
 
-/// Returns the revision of a change; 0 if there is none.
+/// Returns the revision of a change; 0 if the event has no key-value.
 pub(crate) fn revision(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }
@@ -50,7 +54,8 @@ pub(crate) fn is_legacy(piece: &Piece) -> bool {
     piece.number == 0
 }
 
-/// Tells to which file of an archive each piece belongs. Consecutive legacy pieces count as one.
+/// Tells to which file of an archive each piece belongs. Consecutive legacy pieces count as one
+/// file.
 #[derive(Default)]
 pub(crate) struct FileCounter {
     files: usize,
@@ -58,7 +63,7 @@ pub(crate) struct FileCounter {
 }
 
 impl FileCounter {
-    /// Returns the position of the file that has the next piece, from 0.
+    /// Counts the next piece, and returns the position of its file, from 0.
     pub(crate) fn count(&mut self, piece: &Piece) -> usize {
         let begins_legacy_file = is_legacy(piece) && !self.is_in_legacy_file;
         if self.files == 0 || piece.number == 1 || begins_legacy_file {
@@ -69,7 +74,8 @@ impl FileCounter {
     }
 }
 
-/// Encodes the pieces that follow the first `count` of a file, and adds them to that number.
+/// Numbers and encodes the next pieces of a file. `count` is the number of pieces that the file has
+/// so far, and is increased.
 pub(crate) fn encode_pieces(pieces: Vec<Piece>, count: &mut u32) -> anyhow::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     for mut piece in pieces {
@@ -95,15 +101,18 @@ pub(crate) fn encode_legacy_file(pieces: &[Piece]) -> Vec<u8> {
     bytes
 }
 
+/// Returns none if the piece is corrupt.
 fn decode(bytes: &[u8]) -> Option<Piece> {
     match bytes.split_first()? {
         (&CHECKSUM_TAG, rest) => {
             let (checksum, body) = rest.split_first_chunk()?;
-            let is_intact = crc32c(body) == u32::from_le_bytes(*checksum);
-            is_intact.then(|| Piece::decode(body).ok())?
+            if crc32c(body) != u32::from_le_bytes(*checksum) {
+                return None;
+            }
+            Piece::decode(body).ok()
         }
-        // Earlier versions write no unknown field, so corruption cannot make a piece pass for one
-        // of theirs.
+        // Earlier versions write no unknown field, so encoding their piece again gives the same
+        // length. That keeps a corrupt piece from passing for a legacy one.
         (&TIME_TAG, _) => Piece::decode(bytes)
             .ok()
             .filter(|piece| is_legacy(piece) && piece.encoded_len() == bytes.len()),
@@ -128,25 +137,31 @@ impl<R: BufRead> PieceReader<R> {
             ensure!(self.number == 0, TRUNCATED);
             return Ok(None);
         }
+
         let mut length = Vec::new();
         self.append_bytes(&mut length, 4)?;
         let length = length
             .iter()
             .fold(0, |sum, byte| (sum << 8) | usize::from(*byte));
         ensure!(length <= MAX_PIECE_BYTES, CORRUPT);
+
         let piece = decode(&self.read_fields(length)?).context(CORRUPT)?;
+        // The numbers are consecutive within a file. Legacy pieces have the number 0, and can only
+        // come between files.
         ensure!(piece.number.saturating_sub(1) == self.number, TRUNCATED);
         self.number = if piece.is_last { 0 } else { piece.number };
         Ok(Some(piece))
     }
 
-    /// Reads a piece field by field, because no checksum covers its length. If that is too large,
-    /// the length of the next piece follows the last field, and its first byte is no valid key.
+    /// Reads a piece field by field, because no checksum covers its length. If `length` is too
+    /// large, the length of the next piece follows the last field. Its first byte is no valid key
+    /// of a field, so the error is found before more is read.
     fn read_fields(&mut self, length: usize) -> anyhow::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         while bytes.len() < length {
             let key = self.append_varint(&mut bytes)?;
             let (_, wire_type) = decode_key(&mut &bytes[key..]).ok().context(CORRUPT)?;
+
             let value_bytes = match wire_type {
                 WireType::Varint => {
                     self.append_varint(&mut bytes)?;
@@ -161,13 +176,15 @@ impl<R: BufRead> PieceReader<R> {
                 WireType::SixtyFourBit => 8,
                 WireType::StartGroup | WireType::EndGroup => bail!(CORRUPT),
             };
+
             ensure!(bytes.len().saturating_add(value_bytes) <= length, CORRUPT);
             self.append_bytes(&mut bytes, value_bytes)?;
         }
         Ok(bytes)
     }
 
-    /// Returns the position in `bytes` at which the number begins.
+    /// Moves a varint from the input to `bytes`. Returns the position in `bytes` at which it
+    /// begins.
     fn append_varint(&mut self, bytes: &mut Vec<u8>) -> anyhow::Result<usize> {
         let start = bytes.len();
         for position in start..start + MAX_VARINT_BYTES {
@@ -179,7 +196,8 @@ impl<R: BufRead> PieceReader<R> {
         bail!(CORRUPT)
     }
 
-    /// Memory is allocated as the bytes arrive, because the file may be much shorter.
+    /// Moves `count` bytes from the input to `bytes`. Memory is allocated as they arrive, because
+    /// the file may be much shorter than `count`.
     fn append_bytes(&mut self, bytes: &mut Vec<u8>, mut count: usize) -> anyhow::Result<()> {
         while count > 0 {
             let available = self.input.fill_buf()?;

@@ -1,8 +1,11 @@
-//! Turns what a cluster has reported into the pieces of the next file. Has neither I/O nor a clock.
+//! Turns what the archiver has received from a cluster into the pieces of the next file. It does no
+//! I/O, and reads no clock.
 //!
-//! Guarantees that a file ends with a complete transaction, that a change is marked as late unless
-//! the cluster is known not to have had it [`PRECISION_MS`] before it was received, and that the
-//! first and the last confirmed time of each [`Observation`] are recorded.
+//! Guarantees:
+//! - A file ends with a complete transaction.
+//! - A change is marked as late, unless the cluster is known not to have had it [`PRECISION_MS`]
+//!   before it was received.
+//! - The first and the last confirmed time of each [`Observation`] are recorded.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,6 +20,7 @@ use crate::pieces::{events, revision};
 
 /// Time without changes after which a file records that there were none.
 const IDLE_FILE_INTERVAL_MS: i64 = 60_000;
+/// The maximum number of probes that wait for the watch to reach their revision.
 const MAX_PROBES_AHEAD: usize = 64;
 
 /// The state of the cluster according to a linearizable read.
@@ -29,12 +33,22 @@ pub(crate) struct Probe {
     pub(crate) leases: BTreeMap<i64, i64>,
 }
 
+/// Says when a file records a time in which the cluster had no change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FileKind {
+    /// More files follow, so such a time is worth a file only after [`IDLE_FILE_INTERVAL_MS`].
+    Regular,
+    /// The file may be the last one of its watch, so any such time is recorded.
+    Final,
+}
+
 #[derive(Default)]
 pub(crate) struct Recorder {
     /// The end of the written files.
     end: ArchiveEnd,
     /// The time in the name of the next file, if its beginning has been written already.
     begun_file_ms: Option<i64>,
+    /// The pieces that are in no file yet.
     pending: Vec<Piece>,
     pending_bytes: usize,
     /// The newest revision that was received completely.
@@ -44,15 +58,18 @@ pub(crate) struct Recorder {
     observation: Observation,
     /// The latest moment of the observation at which the cluster had no revision after `received`.
     current: Option<Moment>,
-    /// The latest such time in a file.
+    /// The latest wall time of `current` that a file has recorded.
     written_current_ms: i64,
-    /// Revision and moment of the probes that are ahead of `received`, oldest first.
+    /// The revisions and moments of the probes that have seen a revision after `received`, oldest
+    /// first. Such a probe confirms its moment once the watch has caught up with it.
     probes_ahead: VecDeque<(i64, Moment)>,
     /// The changes up to this revision were made before the watch began.
     unwatched: i64,
     compact_revision: i64,
+    /// The compact revision in the last file.
     written_compact_revision: i64,
-    /// The leases of pending changes, and earlier ones whose TTL is in no file yet.
+    /// The TTLs of the leases in pending changes, and of earlier leases whose TTL is in no file
+    /// yet. A TTL is none until the cluster has reported it.
     leases: BTreeMap<i64, Option<i64>>,
 }
 
@@ -93,7 +110,7 @@ impl Recorder {
     }
 
     /// Records that a watch has begun after the written files and after `probe`. `newest` is the
-    /// change before it.
+    /// last change before the watch.
     pub(crate) fn begin_watch(&mut self, newest: Option<Event>, probe: Probe) {
         self.end.newest = newest;
         self.unwatched = probe.revision;
@@ -110,6 +127,7 @@ impl Recorder {
         }
     }
 
+    /// Begins a new observation, after a piece for the last confirmed time of the previous one.
     fn begin_observation(&mut self, now: Moment) {
         if self.current.is_some() && self.current_ms() != self.written_current_ms {
             self.pending.push(self.piece());
@@ -119,6 +137,7 @@ impl Recorder {
         self.probes_ahead.clear();
     }
 
+    /// Records a reading of the clocks. A step of the wall clock begins a new observation.
     fn read_clock(&mut self, now: Moment) {
         if self.observation.is_stepped(now) {
             self.begin_observation(now);
@@ -159,6 +178,8 @@ impl Recorder {
         self.advance_current_time();
     }
 
+    /// Confirms the moments of the probes whose revisions the watch has now reached. The first
+    /// confirmed time of an observation gets a piece.
     fn advance_current_time(&mut self) {
         while let Some(&(revision, mut moment)) = self.probes_ahead.front()
             && revision <= self.received
@@ -174,25 +195,33 @@ impl Recorder {
     }
 
     pub(crate) fn add_changes(&mut self, response: WatchResponse, now: Moment) {
-        let (Some(first), Some(last)) = (response.events.first(), response.events.last()) else {
+        let Some(first) = response.events.first() else {
             return;
         };
+        let last = response.events.last().unwrap_or(first);
+
         self.read_clock(now);
         let is_outdated = |current: Moment| now.steady_ms - current.steady_ms > PRECISION_MS;
         let mut piece = self.piece();
         piece.is_late = revision(first) <= self.unwatched || self.current.is_none_or(is_outdated);
 
         self.is_incomplete = response.fragment;
-        self.received = revision(last) - i64::from(response.fragment);
+        self.received = revision(last);
+        if response.fragment {
+            // The next response may have further changes of the last revision.
+            self.received -= 1;
+        }
+
         let keys = response.events.iter().filter_map(|event| event.kv.as_ref());
         for kv in keys.filter(|kv| kv.lease != 0) {
-            // The ID may have been granted again with another TTL, unless the lease is known to be
-            // alive.
+            // A lease that was recorded as expired may have been granted again under the same ID,
+            // so its TTL becomes unknown. A lease that is known to be alive keeps its TTL.
             self.leases
                 .entry(kv.lease)
                 .or_default()
                 .take_if(|ttl| *ttl == 0);
         }
+
         self.pending_bytes += response.encoded_len();
         piece.changes = Some(response);
         self.pending.push(piece);
@@ -206,6 +235,7 @@ impl Recorder {
         });
     }
 
+    /// Returns a piece without changes that describes the current moment.
     fn piece(&self) -> Piece {
         Piece {
             heard_ms: self.observation.time_ms(),
@@ -217,18 +247,18 @@ impl Recorder {
         }
     }
 
-    /// Passes the next file, or its rest, to `finish`, if there is anything to record. An
-    /// incomplete transaction stays pending. Time without changes is recorded at intervals, and in
-    /// the final file of a watch.
+    /// Passes the pieces of the next file to `finish`, if there is anything to record. If the
+    /// beginning of that file is already written, these are the remaining pieces. An incomplete
+    /// transaction stays pending.
     ///
     /// After an error the changes are still pending, or the next watch returns them again.
     pub(crate) fn write_file(
         &mut self,
         now_ms: i64,
-        is_final: bool,
+        kind: FileKind,
         finish: impl FnOnce(FileName, Vec<Piece>) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        if !self.needs_file(is_final) {
+        if !self.needs_file(kind) {
             return Ok(());
         }
 
@@ -238,6 +268,7 @@ impl Recorder {
         }
         let newest = pieces.iter().flat_map(events).next_back().cloned();
         let current_ms = pieces.last().map_or(0, |piece| piece.current_ms);
+
         let file = self.prepare(&mut pieces, now_ms);
         if let Err(error) = finish(file, pieces) {
             self.forget_begun_file();
@@ -254,14 +285,15 @@ impl Recorder {
         Ok(())
     }
 
-    /// Passes pieces of an incomplete transaction to `append`, so that a large one needs no more
-    /// memory than a small one. To be called after [`Self::write_file`].
+    /// Passes pieces of an incomplete transaction to `append`, so that a large transaction needs no
+    /// more memory than a small one. The caller must call [`Self::write_file`] first.
     pub(crate) fn write_beginning(
         &mut self,
         now_ms: i64,
         append: impl FnOnce(FileName, Vec<Piece>) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        // Only the next response tells whether the last piece ends the transaction.
+        // The last piece with changes stays pending, because only the next response tells whether
+        // it ends the transaction.
         let has_changes = |piece: &Piece| piece.changes.is_some();
         let Some(last @ 1..) = self.pending.iter().rposition(has_changes) else {
             return Ok(());
@@ -274,16 +306,19 @@ impl Recorder {
         append(file, pieces).inspect_err(|_| self.forget_begun_file())
     }
 
-    fn needs_file(&self, is_final: bool) -> bool {
+    fn needs_file(&self, kind: FileKind) -> bool {
         if self.is_incomplete {
             return self.received > self.end.file.revision;
         }
 
-        let idle_ms = if is_final { 1 } else { IDLE_FILE_INTERVAL_MS };
+        let idle_ms = match kind {
+            FileKind::Regular => IDLE_FILE_INTERVAL_MS,
+            FileKind::Final => 1,
+        };
         let has_news = self.current_ms() - self.written_current_ms >= idle_ms
             || self.compact_revision != self.written_compact_revision
             || self.leases.values().any(Option::is_some);
-        !self.pending.is_empty() || has_news && self.current.is_some()
+        !self.pending.is_empty() || (has_news && self.current.is_some())
     }
 
     /// Returns the pending pieces up to the last complete transaction, and those after it.
@@ -294,6 +329,7 @@ impl Recorder {
             return (self.pending.clone(), Vec::new());
         };
 
+        // The piece at `position` can have changes for both sides, so it is divided.
         let mut complete = self.pending[..=position].to_vec();
         keep_changes_up_to(&mut complete, self.received);
 
@@ -305,12 +341,14 @@ impl Recorder {
         (complete, rest)
     }
 
-    /// Adds to the first of the next pieces what a reader needs before their changes. Returns the
-    /// name that their file has if it ends with the received transactions.
+    /// Adds to the first of `pieces` what a reader needs before their changes: the TTLs of leases,
+    /// and at the beginning of a file the previous change and the file's time. Returns the name
+    /// that the file has if it ends with the received transactions.
     fn prepare(&self, pieces: &mut [Piece], now_ms: i64) -> FileName {
         // Files with the same revision stay in order if the wall clock goes back.
         let next_ms = now_ms.max(self.end.file.written_ms.saturating_add(1));
         let written_ms = self.begun_file_ms.unwrap_or(next_ms);
+
         if !self.has_begun_file() {
             pieces[0].newest = self.end.newest.clone();
             pieces[0].written_ms = written_ms;
@@ -319,6 +357,7 @@ impl Recorder {
             let ttl = ttl.unwrap_or_default();
             pieces[0].leases.push(LeaseGrantRequest { id, ttl });
         }
+
         FileName {
             revision: self.received,
             written_ms,
@@ -330,7 +369,8 @@ impl Recorder {
         self.pending = pieces;
     }
 
-    /// Returns to the end of the written files, if pieces were lost with an unfinished one.
+    /// If the beginning of a file was written and is now discarded, its pieces are lost. The
+    /// recorder then returns to the end of the finished files, from where the next watch starts.
     fn forget_begun_file(&mut self) {
         if self.has_begun_file() {
             *self = Self::after(std::mem::take(&mut self.end));
@@ -338,7 +378,8 @@ impl Recorder {
     }
 }
 
-/// Removes the changes after a revision that is complete.
+/// Removes the changes after the revision `complete`, and marks the last remaining change as the
+/// end of its transaction.
 fn keep_changes_up_to(pieces: &mut [Piece], complete: i64) {
     for piece in pieces.iter_mut() {
         if let Some(changes) = &mut piece.changes {

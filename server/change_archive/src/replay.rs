@@ -1,4 +1,8 @@
-//! Applies archived changes to an engine that was filled from a snapshot.
+//! Applies archived changes to an engine that was filled from a snapshot. `restore` calls it.
+//!
+//! A replay reads the archive twice. The first pass finds the histories and times that the archive
+//! has, and selects the files that lead to the target. The second pass applies the changes of those
+//! files, and compares them with what the engine already has.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -29,8 +33,8 @@ use metastore_migration::WatchedChanges;
 const BATCH_BYTES: usize = 1 << 20;
 /// Interval between two checks of whether a compaction should be cancelled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// TTL in seconds of a lease that ended before its TTL was known, so that its keys are deleted
-/// soon.
+/// The TTL in seconds for a lease that has ended before its TTL was known. It is short, so that the
+/// lease's keys are deleted soon.
 const EXPIRED_LEASE_TTL: i64 = 60;
 
 /// The state that a replay has reached.
@@ -40,19 +44,20 @@ pub struct Replayed {
     pub snapshot: i64,
     pub revision: i64,
     pub time: ReachedTime,
-    /// The number of its history, if the archive has several and the target names none.
+    /// The number of the restored history, if the archive has several and the target names none.
     pub found_history: Option<usize>,
     /// Whether a common change or a hash has shown that the archive continues the snapshot.
     pub is_history_compared: bool,
-    /// The revision at which the result has an archived hash of the cluster, if one was compared.
+    /// The revision at which the result was compared with an archived hash of the cluster, if it
+    /// was.
     pub hash_revision: Option<i64>,
     /// Whether an earlier version has written some of the files, without checksums.
     pub has_legacy_files: bool,
 }
 
 /// Applies archived changes after the revision `snapshot`, which is the newest in the engine.
-/// `read` returns the pieces; it is called twice. Calls `observe` regularly with the newest
-/// revision; it can cancel the replay.
+/// `read` returns the pieces, and is called twice. `observe` is called regularly with the newest
+/// revision, and can cancel the replay.
 ///
 /// # Errors
 /// Changes up to the target are corrupt, missing or from another history, or the archive has the
@@ -101,7 +106,7 @@ pub(crate) fn replay_with_revisions<P: Iterator<Item = anyhow::Result<Piece>>>(
         }
     }
 
-    // Damage after the target does not matter.
+    // The pieces after the target can still have a hash and TTLs. Damage in them does not matter.
     for piece in pieces.map_while(Result::ok) {
         ensure!(observe(replay.last).is_continue(), "interrupted");
         if replay.add_later_piece(piece).is_break() {
@@ -114,13 +119,15 @@ pub(crate) fn replay_with_revisions<P: Iterator<Item = anyhow::Result<Piece>>>(
         found_history = Some(selection.history);
     }
 
-    // The comparison with the cluster's hash opens a store, which begins to compact.
+    // The state is taken before `finish`, whose comparison with the cluster's hash opens a store,
+    // and that store begins to compact.
     replay.write_batch()?;
     let state = state_of(engine)?;
     Ok((replay.finish(found_history)?, AllRevisions { state, times }))
 }
 
-/// Selects the history that has the target before any damage.
+/// Selects the history that has the target. If the archive is damaged, the target must be a
+/// revision or a time before the damage, because the true end is unknown.
 fn select_intact(coverage: &Coverage, target: Target) -> anyhow::Result<Selection<'_>> {
     let selection = select(&History::all_in(coverage), target);
     let Some(damage) = &coverage.damage else {
@@ -138,7 +145,7 @@ fn select_intact(coverage: &Coverage, target: Target) -> anyhow::Result<Selectio
 
 /// Keeps the pieces of the files that lead to the target, and of those that continue them.
 fn select_pieces(
-    pieces: impl Iterator<Item = anyhow::Result<Piece>>,
+    mut pieces: impl Iterator<Item = anyhow::Result<Piece>>,
     selection: &Selection<'_>,
 ) -> impl Iterator<Item = anyhow::Result<Piece>> {
     let branch = selection.part.branch();
@@ -149,12 +156,20 @@ fn select_pieces(
     let is_needed = selection.part.coverage.files_up_to(leaf);
 
     let mut counter = FileCounter::default();
-    let selected = pieces.map_while(move |piece| match piece {
-        Ok(piece) if *is_needed.get(counter.count(&piece))? => Some(Some(Ok(piece))),
-        Ok(_) => Some(None),
-        Err(error) => Some(Some(Err(error))),
-    });
-    selected.flatten()
+    let next_needed = move || -> Option<anyhow::Result<Piece>> {
+        loop {
+            let piece = match pieces.next()? {
+                Ok(piece) => piece,
+                Err(error) => return Some(Err(error)),
+            };
+            // `is_needed` ends at the leaf, and so do the selected pieces.
+            let is_file_needed = *is_needed.get(counter.count(&piece))?;
+            if is_file_needed {
+                return Some(Ok(piece));
+            }
+        }
+    };
+    std::iter::from_fn(next_needed).fuse()
 }
 
 fn leases_in(engine: &Arc<dyn Engine>) -> anyhow::Result<BTreeSet<i64>> {
@@ -166,8 +181,8 @@ fn leases_in(engine: &Arc<dyn Engine>) -> anyhow::Result<BTreeSet<i64>> {
     Ok(ids)
 }
 
-/// Removes the compacted history, because the history since a snapshot may exceed a member's quota.
-/// `observe` can cancel it.
+/// Removes the old revisions that the cluster had compacted, because all revisions since a snapshot
+/// may exceed a member's quota. `observe` can cancel the compaction.
 ///
 /// # Errors
 /// The store has failed, also temporarily, or `observe` has cancelled the compaction.
@@ -180,12 +195,15 @@ pub(crate) fn compact_replayed(
         compaction_pause: Duration::ZERO,
         ..metastore_mvcc::Options::default()
     };
+
+    // A store begins the scheduled compaction when it is opened.
     let (store, writer) = Store::open(engine.clone(), options)?;
     let (sender, receiver) = mpsc::channel();
     let notify = move || {
         let _ = sender.send(());
     };
     store.on_compacted(store.compact_revision(), Box::new(notify));
+
     while let Err(RecvTimeoutError::Timeout) = receiver.recv_timeout(POLL_INTERVAL) {
         if let Some(error) = store.last_compaction_error() {
             return Err(error).context("remove compacted revisions");
@@ -196,14 +214,18 @@ pub(crate) fn compact_replayed(
     Ok(())
 }
 
+/// The state of a replay while it applies the selected pieces.
 struct ChangeReplay<'e> {
     engine: &'e Arc<dyn Engine>,
+    /// The revision of the snapshot.
     snapshot: i64,
     target: RecoveryTarget,
+    /// Whether all changes up to the target are applied.
     is_reached: bool,
     /// The last revision to restore.
     end: i64,
-    /// For a time, the revision with which its span begins. Earlier changes can have any time.
+    /// If the target is a time, the revision with which the span of that time begins. The changes
+    /// up to this revision are applied whatever their times are.
     first_in_span: i64,
     changes: WatchedChanges,
     /// The revision of the last applied change.
@@ -218,7 +240,7 @@ struct ChangeReplay<'e> {
     leases: BTreeMap<i64, i64>,
     /// Leases that already exist.
     granted: BTreeSet<i64>,
-    /// Those of them with [`EXPIRED_LEASE_TTL`].
+    /// The existing leases that have got [`EXPIRED_LEASE_TTL`], because their TTL is unknown.
     without_ttl: BTreeSet<i64>,
 }
 
@@ -263,6 +285,7 @@ impl<'e> ChangeReplay<'e> {
         self.add_leases(&piece.leases);
         self.timeline.begin_piece(&piece);
 
+        // The first new change that was received after the target time ends the replay.
         if self.is_after_target_time(&piece) {
             let known = self.last.max(self.first_in_span);
             if events(&piece).iter().any(|event| revision(event) > known) {
@@ -277,8 +300,8 @@ impl<'e> ChangeReplay<'e> {
         if let Some(response) = piece.changes {
             self.apply_changes(response)?;
         }
-        if self.last == self.changes.complete_through() {
-            self.is_reached |= self.timeline.revision >= self.end;
+        if self.last == self.changes.complete_through() && self.timeline.revision >= self.end {
+            self.is_reached = true;
         }
         Ok(())
     }
@@ -287,8 +310,9 @@ impl<'e> ChangeReplay<'e> {
         matches!(self.target, RecoveryTarget::Time(time) if piece.heard_ms > time)
     }
 
-    /// Takes from a piece after the last change what is recorded later than that: a hash, the TTL
-    /// of a lease, and a compaction before the target time. Breaks if nothing more is needed.
+    /// Reads a piece that follows the last restored change. An archive records some facts later
+    /// than the changes to which they belong: a hash, the TTL of a lease, and a compaction before
+    /// the target time. Returns `Break` if no further piece is needed.
     fn add_later_piece(&mut self, mut piece: Piece) -> ControlFlow<()> {
         let is_time = matches!(self.target, RecoveryTarget::Time(_));
         if is_time && !self.is_after_target_time(&piece) && piece.previous_revision <= self.last {
@@ -306,15 +330,18 @@ impl<'e> ChangeReplay<'e> {
         ControlFlow::Continue(())
     }
 
-    /// Checks that a piece continues or repeats the history so far.
+    /// Checks that a piece continues the history so far, or repeats a part of it.
     fn check_continuity(&mut self, piece: &Piece) -> anyhow::Result<()> {
         let first = events(piece).first().map(revision);
         let next = next_revision(piece);
         ensure!(next <= self.last + 1, missing_error(self.last, next));
+
+        // A repeated change is compared with its record, so that record must be in the engine.
         let complete = self.changes.complete_through();
         if piece.newest.is_some() || first.is_some_and(|first| first <= complete) {
             self.write_batch()?;
         }
+
         self.history.add_hash(piece.hash);
         if let Some(newest) = &piece.newest {
             self.history.compare_newest(newest)?;
@@ -330,12 +357,14 @@ impl<'e> ChangeReplay<'e> {
         for kv in response.events.iter().filter_map(|event| event.kv.as_ref()) {
             self.ensure_lease(kv.lease);
         }
+
         if !response.events.is_empty() {
             self.changes.apply_response(&response, &mut self.batch)?;
         }
         if self.is_reached {
             self.changes.mark_complete_through(self.last);
         }
+
         if self.batch.byte_len() >= BATCH_BYTES {
             self.write_batch()?;
         }
@@ -351,18 +380,21 @@ impl<'e> ChangeReplay<'e> {
     fn add_leases(&mut self, leases: &[LeaseGrantRequest]) {
         for lease in leases {
             self.leases.insert(lease.id, lease.ttl);
-            // The cluster did not respond when the file with its keys was written.
+            // The lease was created without its TTL, because the cluster did not respond when the
+            // file with its keys was written.
             if self.without_ttl.contains(&lease.id) {
                 self.ensure_lease(lease.id);
             }
         }
     }
 
-    /// Creates a lease to which a key is attached, if it is missing.
+    /// Creates a lease to which a key is attached, or updates its TTL, if a piece has named the
+    /// lease since the last call.
     fn ensure_lease(&mut self, id: i64) {
         let Some(mut ttl) = self.leases.remove(&id) else {
             return;
         };
+
         let is_new = self.granted.insert(id);
         if ttl > 0 {
             self.without_ttl.remove(&id);
@@ -373,12 +405,13 @@ impl<'e> ChangeReplay<'e> {
             // An existing TTL is more accurate than an unknown one.
             return;
         }
+
         let remaining = 0;
         put_lease(&mut self.batch, Lease { id, ttl, remaining });
     }
 
-    /// Removes changes that are already applied or exceed the target. Returns whether any exceeded
-    /// it.
+    /// Removes the changes that are already applied or lie after the target, and checks that the
+    /// others are consecutive. Returns whether any change lay after the target.
     fn filter_changes(&mut self, response: &mut WatchResponse) -> anyhow::Result<bool> {
         let complete = self.changes.complete_through();
         let end = self.end;
@@ -387,7 +420,10 @@ impl<'e> ChangeReplay<'e> {
             .events
             .retain(|event| (complete + 1..=end).contains(&revision(event)));
         // The last transaction before the target is complete if another one follows.
-        response.fragment &= !is_reached;
+        if is_reached {
+            response.fragment = false;
+        }
+
         for event in &response.events {
             let last = self.last;
             let next = revision(event);
@@ -402,10 +438,12 @@ impl<'e> ChangeReplay<'e> {
         let complete = self.changes.complete_through();
         let last = self.last;
         let time = match self.target {
-            // Legacy files do not show short gaps, so the target itself is not certain.
+            // The files of earlier versions do not show short gaps, so with them the target itself
+            // is not certain.
             RecoveryTarget::Time(target) if !self.has_legacy_files => ReachedTime::At(target),
             _ => self.timeline.reached,
         };
+
         // The files may have changed since the selection.
         ensure!(
             self.target == RecoveryTarget::End || complete >= self.end,
@@ -415,15 +453,18 @@ impl<'e> ChangeReplay<'e> {
             last == complete,
             "not all changes of revision {last} are kept"
         );
-        // An archive does not record when the alarm was disarmed. A store that is still full raises
-        // it again.
+
+        // An archive does not record when the alarm `NOSPACE` was disarmed, so the alarm is
+        // deleted. A store that is still full raises it again.
         for alarm in ClusterState::read_from(&state_of(self.engine)?)?.alarms {
             if alarm.alarm() == AlarmType::Nospace {
                 delete_alarm(&mut self.batch, &alarm);
             }
         }
         self.write_batch()?;
+
         let hash_revision = self.history.finish(complete)?;
+
         let compactions = state_of(self.engine)?.compactions()?;
         let scheduled = self.compact_revision.min(complete);
         if scheduled > compactions.scheduled.max(0) {
@@ -436,6 +477,7 @@ impl<'e> ChangeReplay<'e> {
             );
             self.write_batch()?;
         }
+
         Ok(Replayed {
             snapshot: self.snapshot,
             revision: complete,

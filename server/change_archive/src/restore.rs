@@ -1,4 +1,6 @@
-//! Restores a snapshot file and the changes after it into an empty engine.
+//! Restores a snapshot file, and optionally the archived changes after it, into an empty engine.
+//! `metastore snapshot restore` builds a data directory from the result, and `metastore history`
+//! reads it.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -12,26 +14,27 @@ use crate::files::ArchiveReader;
 use crate::replay::{AllRevisions, Replayed, compact_replayed, replay, replay_with_revisions};
 use crate::selection::Target;
 
+/// What a restore is currently doing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoreStage {
     Importing(Imported),
-    /// Applying the changes after the snapshot: the newest revision.
+    /// The restore applies the changes after the snapshot, and has reached this revision.
     Replaying(i64),
-    /// Removing the compacted history.
+    /// The restore removes the old revisions that the cluster had compacted.
     Compacting,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Restored {
-    /// Number of records in the snapshot, and of revisions after it.
+    /// The number of records in the snapshot, plus the number of revisions after it.
     pub records: u64,
     /// The newest revision.
     pub revision: i64,
     pub replayed: Option<Replayed>,
 }
 
-/// Imports `source`, and applies `changes` up to a target. `bump` raises the revision
-/// after that. `observe` is called regularly and can cancel the restore.
+/// Imports the snapshot `source`, and applies the archive in `changes` up to its target. `bump`
+/// raises the revision after that. `observe` is called regularly, and can cancel the restore.
 ///
 /// # Errors
 /// A file is corrupt, changes are missing, or the restore was cancelled.
@@ -42,11 +45,13 @@ pub fn restore(
     bump: Option<RevisionBump>,
     observe: &mut dyn FnMut(RestoreStage) -> ControlFlow<()>,
 ) -> anyhow::Result<Restored> {
-    let bump_on_import = bump.filter(|_| changes.is_none());
+    // The archived changes continue the snapshot's own revision, so it is raised only after them.
+    let bump_on_import = if changes.is_some() { None } else { bump };
     let imported = import(source, &**engine, bump_on_import, &mut |progress| {
         observe(RestoreStage::Importing(progress))
     })?;
     let snapshot = imported.revision;
+
     let Some((archive, target)) = changes else {
         return Ok(Restored {
             records: imported.records,
@@ -54,23 +59,28 @@ pub fn restore(
             replayed: None,
         });
     };
+
     let read = || archive.pieces();
     let replayed = replay(engine, snapshot, read, target, &mut |revision| {
         observe(RestoreStage::Replaying(revision))
     })?;
+
     let newest = replayed.revision;
-    let raised = bump.map(|bump| bump_revision(&**engine, &imported, newest, bump));
-    let raised = raised.transpose()?;
+    let revision = match bump {
+        Some(bump) => bump_revision(&**engine, &imported, newest, bump)?,
+        None => newest,
+    };
     compact_replayed(engine, &mut || observe(RestoreStage::Compacting))?;
+
     Ok(Restored {
         records: imported.records + newest.abs_diff(snapshot),
-        revision: raised.unwrap_or(newest),
+        revision,
         replayed: Some(replayed),
     })
 }
 
-/// As [`restore`], and returns all records, with those that the cluster has compacted since the
-/// snapshot. The engine itself may lack them.
+/// Restores as [`restore`] does, and also returns all records, including those that the cluster has
+/// compacted since the snapshot. The engine itself may lack those.
 ///
 /// # Errors
 /// As for [`restore`].

@@ -1,4 +1,5 @@
-//! Selects the history and the files that have a target. Does no I/O.
+//! Selects the history and the archive that have the target of a restore, or explains what can be
+//! restored instead. It works on the [`Coverage`] of one or several archives, and does no I/O.
 //!
 //! Guarantees that each time of a [`Window`] can be selected, and that a target which several
 //! histories have is an error unless the user names one.
@@ -10,8 +11,10 @@ use crate::timeline::Span;
 use crate::timestamp::format_time;
 use crate::windows::unambiguous_times;
 
+/// The point up to which a restore applies the changes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RecoveryTarget {
+    /// The last archived change.
     #[default]
     End,
     /// This revision, inclusive.
@@ -28,7 +31,7 @@ pub struct Target {
     pub history: Option<usize>,
 }
 
-/// A branch of one of several archives.
+/// A part of a history: one branch of one archive. A directory of backups has several archives.
 #[derive(Debug, Clone, Copy)]
 pub struct Part<'c> {
     /// The position of the archive in the caller's list.
@@ -49,16 +52,17 @@ impl<'c> Part<'c> {
 pub struct Window<'c> {
     pub from_ms: i64,
     pub until_ms: i64,
-    /// The revision at its end; only an upper bound if ambiguous times follow.
+    /// The revision at the end of the window. It is only an upper bound if ambiguous times follow.
     pub revision: i64,
     pub part: Part<'c>,
-    /// The position of its span in the branch.
+    /// The position in the branch of the span from which the window was cut.
     span: usize,
 }
 
 impl Window<'_> {
-    /// Returns its first whole second if it has one, because Kubernetes drops the fraction of a
-    /// time, and so would move its very beginning into the gap.
+    /// Returns the first time of the window that a message names. That is its first whole second,
+    /// if it has one: Kubernetes drops the fraction of a time, and so would move the exact
+    /// beginning into the gap before it.
     fn first_named_ms(&self) -> i64 {
         let second_ms = self.from_ms.saturating_add(999) / 1000 * 1000;
         if (self.from_ms..=self.until_ms).contains(&second_ms) {
@@ -68,12 +72,12 @@ impl Window<'_> {
     }
 }
 
-/// Branches of which each continues the one before it.
+/// One history, as a sequence of branches of which each continues the one before it.
 #[derive(Debug)]
 pub struct History<'c> {
-    /// There is at least one.
+    /// A history has at least one part.
     pub parts: Vec<Part<'c>>,
-    /// Whether a restore has ended it, so that its end is not the newest state.
+    /// Whether a restore has ended this history, so that its end is not the newest state.
     pub is_superseded: bool,
 }
 
@@ -93,20 +97,23 @@ impl<'c> History<'c> {
 
     /// Returns the times that can be restored, in the order in which they were observed.
     pub fn windows(&self) -> Vec<Window<'c>> {
+        // `times` has one element for each span, in the same order as the loops below.
         let mut times = unambiguous_times(&self.spans()).into_iter();
         let mut windows = Vec::new();
+
         for part in &self.parts {
             for (position, span) in part.branch().spans.iter().enumerate() {
                 for range in times.next().unwrap_or_default() {
                     let has_changed = span.first_change_ms.is_some_and(|at| at <= *range.end());
+                    let revision = if has_changed {
+                        span.last_revision
+                    } else {
+                        span.first_revision
+                    };
                     windows.push(Window {
                         from_ms: *range.start(),
                         until_ms: *range.end(),
-                        revision: if has_changed {
-                            span.last_revision
-                        } else {
-                            span.first_revision
-                        },
+                        revision,
                         part: *part,
                         span: position,
                     });
@@ -129,22 +136,24 @@ impl<'c> History<'c> {
     }
 }
 
-/// Where a target is.
+/// The place at which a target was found.
 #[derive(Debug, Clone, Copy)]
 pub struct Selection<'c> {
-    /// The number of its history, from 1.
+    /// The number of the history that has the target, from 1.
     pub history: usize,
     pub part: Part<'c>,
-    /// For a time, the position of its span in the branch.
+    /// If the target is a time, the position in the branch of the span that has it.
     pub(crate) span: Option<usize>,
 }
 
 /// Returns the newest part that has the target.
 ///
 /// # Errors
-/// No history has the target, or several. The message has one line, and names what works.
+/// No history has the target, or several have it. The message has one line, and names what can be
+/// restored.
 pub fn select<'c>(histories: &[History<'c>], target: Target) -> anyhow::Result<Selection<'c>> {
     ensure!(!histories.is_empty(), "no changes are kept");
+
     let mut allowed = Vec::from_iter((1..).zip(histories));
     if let Some(wanted) = target.history {
         allowed.retain(|(number, _)| *number == wanted);
@@ -159,6 +168,7 @@ pub fn select<'c>(histories: &[History<'c>], target: Target) -> anyhow::Result<S
     let found = found.filter_map(|(number, history)| find(history, *number, target));
     let found = Vec::from_iter(found);
     let allowed = Vec::from_iter(allowed.into_iter().map(|(_, history)| history));
+
     match (found.as_slice(), target.point) {
         ([selection], _) => Ok(*selection),
         ([], RecoveryTarget::Time(time)) => Err(explain_missing_time(&allowed, time)),
@@ -181,13 +191,15 @@ pub fn select<'c>(histories: &[History<'c>], target: Target) -> anyhow::Result<S
     }
 }
 
+/// Returns the newest part of one history that has the target.
 fn find<'c>(history: &History<'c>, number: usize, target: Target) -> Option<Selection<'c>> {
     let mut span = None;
     let part = match target.point {
         RecoveryTarget::End if history.is_superseded && target.history.is_none() => return None,
         RecoveryTarget::End => *history.parts.last()?,
         RecoveryTarget::Revision(revision) => *history.parts.iter().rfind(|part| {
-            // A revision that branches share is found in the first, unless another is named.
+            // A revision that several branches share is found only in the first of them, unless the
+            // user has named a history.
             let first = match target.history {
                 Some(_) => part.coverage.snapshot,
                 None => part.branch().first_revision,
@@ -201,6 +213,7 @@ fn find<'c>(history: &History<'c>, number: usize, target: Target) -> Option<Sele
             window.part
         }
     };
+
     Some(Selection {
         history: number,
         part,

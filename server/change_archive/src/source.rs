@@ -1,5 +1,6 @@
-//! What an archiver needs from a cluster, which it reaches through the network or in the process of
-//! a member.
+//! The requests that an archiver makes of a cluster. This file implements them for a cluster that
+//! is reached through the network. The crate `backup` also implements them for the member in whose
+//! process the archiver runs.
 
 use anyhow::Context;
 use metastore_proto::etcdserverpb::{HashKvResponse, WatchResponse};
@@ -11,22 +12,23 @@ use metastore_migration::SourceCluster;
 pub trait ChangeSource {
     type Watch: ChangeWatch;
 
-    /// Watches all changes from a revision on, in fragments.
+    /// Watches all changes from a revision on. Large responses arrive in fragments.
     fn watch(&self, revision: i64) -> impl Future<Output = anyhow::Result<Self::Watch>>;
 
-    /// Returns the compact revision, which was `compacted` or 0 before, and the newest revision by
-    /// a linearizable read.
+    /// Returns the compact revision and the newest revision, by a linearizable read. `compacted` is
+    /// the last known compact revision, or 0.
     fn revision_range(&self, compacted: i64) -> impl Future<Output = anyhow::Result<(i64, i64)>>;
 
-    /// Returns those of the leases that exist, with their granted TTL.
+    /// Returns the leases among `ids` that exist, with their granted TTL.
     fn existing_leases(&self, ids: &[i64]) -> impl Future<Output = anyhow::Result<Vec<Lease>>>;
 
-    /// Returns the hash of everything up to a revision; with 0, up to the member's newest.
+    /// Returns the hash of everything up to a revision. With 0, that is the member's newest
+    /// revision.
     fn hash_kv(&self, revision: i64) -> impl Future<Output = anyhow::Result<HashKvResponse>>;
 
-    /// Called before each watch, with the revision at which the archive ends. Fails with
-    /// `HistoryLost` if the source knows better than by the last change that it does not continue
-    /// it.
+    /// Is called before each watch, with the revision at which the archive ends. The archiver
+    /// itself only compares the last change. A source that has better evidence fails with
+    /// `HistoryLost` if the cluster does not continue the archive.
     fn confirm_history(&self, _archived: i64) -> impl Future<Output = anyhow::Result<()>> {
         async { Ok(()) }
     }
@@ -36,7 +38,7 @@ pub trait ChangeSource {
         async { None }
     }
 
-    /// Called after an error.
+    /// Is called after an error, so that the next attempt can use another member.
     fn use_next_endpoint(&mut self) {}
 }
 

@@ -1,17 +1,19 @@
-//! Decides which times the pieces of consecutive files confirm.
+//! Decides which times the pieces of consecutive files confirm. A reader passes it each piece in
+//! order, and gets the [`Span`]s of time that can be restored.
 //!
 //! A time is confirmed if it lies between two probes or timely changes of one observation, and no
 //! change between them was received late. Any other time is a gap.
 //!
-//! Earlier versions do not record their observations. In their files only a long silence or a time
-//! that goes back shows an interruption.
+//! Earlier versions do not record their observations. In their files, whose pieces are called
+//! legacy pieces, only a long silence or a time that goes back shows an interruption.
 
 use metastore_proto::changespb::Piece;
 
 use crate::observation::PRECISION_MS;
 use crate::pieces::{events, is_legacy, revision};
 
-/// An idle archiver writes a file a minute after the last one, plus up to `--every`.
+/// A longer time between two legacy pieces is an interruption. An idle archiver writes a file a
+/// minute after the last one, plus up to `--every`.
 const MAX_SILENCE_MS: i64 = 130_000;
 
 /// When the cluster had a restored state, as Unix time in milliseconds.
@@ -25,18 +27,19 @@ pub enum ReachedTime {
     Unknown,
 }
 
-/// Confirmed times without a gap between them, as Unix time in milliseconds. It includes both ends.
+/// Confirmed times without a gap between them, as Unix time in milliseconds. Both ends are
+/// included.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Span {
     pub from_ms: i64,
     pub until_ms: i64,
-    /// The revisions at its ends.
+    /// The cluster's revisions at the beginning and at the end of the span.
     pub(crate) first_revision: i64,
     pub(crate) last_revision: i64,
-    /// When its first and its last change were received.
+    /// When the first and the last change of the span were received; none if it has no change.
     pub(crate) first_change_ms: Option<i64>,
     pub(crate) last_change_ms: Option<i64>,
-    /// Whether no gap is between the previous span and this one.
+    /// Whether this span follows the previous one without a gap.
     pub(crate) is_continuation: bool,
 }
 
@@ -55,14 +58,16 @@ impl Span {
 enum Knowledge {
     #[default]
     Nothing,
-    /// It was received late, at the latest time, so the cluster may have had newer ones by then.
+    /// The revision was received late, at `latest_ms`, so the cluster may have had newer ones by
+    /// then.
     Late,
-    /// It was the cluster's newest at the latest time.
+    /// The revision was the cluster's newest at `latest_ms`.
     Confirmed,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Timeline {
+    /// The revision of the snapshot that the archive continues.
     snapshot: i64,
     /// The newest revision so far. It may be incomplete, or older than the snapshot.
     pub(crate) revision: i64,
@@ -75,10 +80,11 @@ pub(crate) struct Timeline {
     /// The last time that was confirmed, or at which a change was received.
     pub(crate) latest_ms: i64,
     knowledge: Knowledge,
+    /// When the cluster had the state of `revision`.
     pub(crate) reached: ReachedTime,
-    /// The latest time before the current file.
+    /// The value of `latest_ms` when the current file began.
     file_begin_ms: i64,
-    /// The time that the previous file took. It is long if `--every` is.
+    /// The time that the previous file has covered. It is long if `--every` is long.
     file_interval_ms: i64,
 }
 
@@ -90,7 +96,8 @@ impl Timeline {
         }
     }
 
-    /// Records what a piece says about the time before its changes. Returns what it confirms.
+    /// Records what a piece says about the time before its changes. Returns the times that this
+    /// confirms.
     pub(crate) fn begin_piece(&mut self, piece: &Piece) -> Option<Span> {
         if piece.number == 1 {
             self.begin_file();
@@ -104,6 +111,7 @@ impl Timeline {
         }
 
         self.revision = self.revision.max(piece.previous_revision);
+        // A piece that repeats older revisions says nothing about the newest one.
         if piece.previous_revision != self.revision {
             return None;
         }
@@ -117,7 +125,8 @@ impl Timeline {
         self.file_begin_ms = self.latest_ms;
     }
 
-    /// A legacy piece with neither changes nor a hash records idle time.
+    /// Does the same as [`Self::begin_piece`] for a legacy piece. Such a piece records a time
+    /// without changes only if it has neither changes nor a hash.
     fn begin_legacy_piece(&mut self, piece: &Piece) -> Option<Span> {
         if piece.changes.is_some() || piece.hash.is_some() {
             return None;
@@ -134,20 +143,25 @@ impl Timeline {
         self.add_probe(piece.heard_ms, self.revision)
     }
 
+    /// Records that the cluster had no revision after `revision` at this time, which is 0 if it is
+    /// unknown.
     fn add_probe(&mut self, time_ms: i64, revision: i64) -> Option<Span> {
         if time_ms <= 0 {
             return None;
         }
+
+        // Without a recorded observation, the times themselves must show an interruption.
         if self.observed_since_ms == 0 {
             // After a step back, pieces repeat the time of the last probe until the next one.
             if time_ms == self.probed_ms {
                 return None;
             }
             let is_stepped_back = self.probed_ms.saturating_sub(time_ms) > PRECISION_MS;
-            if is_stepped_back && self.is_long_before(time_ms) || self.is_after_silence(time_ms) {
+            if (is_stepped_back && self.is_long_before(time_ms)) || self.is_after_silence(time_ms) {
                 self.knowledge = Knowledge::Nothing;
             }
         }
+
         self.probed_ms = time_ms;
 
         let is_outdated = self.knowledge == Knowledge::Late && time_ms < self.latest_ms;
@@ -157,7 +171,8 @@ impl Timeline {
         Some(self.confirm(time_ms, revision, revision))
     }
 
-    /// Records the changes of a piece up to the revision `end`. Returns what they confirm.
+    /// Records the changes of a piece up to the revision `end`. Returns the times that they
+    /// confirm.
     pub(crate) fn add_changes(&mut self, piece: &Piece, end: i64) -> Option<Span> {
         let previous = self.revision;
         let last = events(piece).last().map_or(0, revision).min(end);
@@ -172,7 +187,7 @@ impl Timeline {
             self.reached = ReachedTime::Unknown;
             return None;
         }
-        if piece.is_late || is_legacy(piece) && self.is_after_silence(piece.heard_ms) {
+        if piece.is_late || (is_legacy(piece) && self.is_after_silence(piece.heard_ms)) {
             self.knowledge = Knowledge::Late;
             self.latest_ms = piece.heard_ms;
             self.reached = ReachedTime::Before(piece.heard_ms);
@@ -184,6 +199,7 @@ impl Timeline {
         if !is_after_snapshot || self.is_long_before(piece.heard_ms) {
             self.knowledge = Knowledge::Nothing;
         }
+
         let mut span = self.confirm(piece.heard_ms, previous, last);
         span.first_change_ms = Some(span.until_ms);
         span.last_change_ms = Some(span.until_ms);
@@ -215,10 +231,13 @@ impl Timeline {
         span
     }
 
+    /// Returns whether a time precedes the latest one by more than the precision.
     fn is_long_before(&self, time_ms: i64) -> bool {
         self.latest_ms.saturating_sub(time_ms) > PRECISION_MS
     }
 
+    /// Returns whether a time follows the latest one later than a running archiver would have
+    /// written a file.
     fn is_after_silence(&self, time_ms: i64) -> bool {
         let max_silence_ms = MAX_SILENCE_MS.saturating_add(self.file_interval_ms);
         self.latest_ms > 0 && time_ms.saturating_sub(self.latest_ms) > max_silence_ms

@@ -25,11 +25,15 @@ pub fn format_time(ms: i64) -> String {
         .unwrap_or_else(|| format!("{ms}ms"))
 }
 
-/// Parses a time of RFC 3339; `None` for one before the epoch, or another format.
+/// Parses a time in the format of RFC 3339. Returns none for another format, and for a time
+/// before 1970.
 pub fn parse_time(text: &str) -> Option<i64> {
     let time = OffsetDateTime::parse(text, &Rfc3339).ok()?;
     let ms = i64::try_from(time.unix_timestamp_nanos() / NANOS_PER_MILLI).ok()?;
-    (ms >= 0).then_some(ms)
+    if ms < 0 {
+        return None;
+    }
+    Some(ms)
 }
 
 #[cfg(test)]

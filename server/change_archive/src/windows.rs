@@ -1,7 +1,9 @@
 //! Removes from the spans of one history the times that a step of the clock has made ambiguous.
+//! `selection` offers the remaining times as windows.
 //!
-//! A time is ambiguous if the clock has shown it twice, and the cluster had two revisions at it.
-//! If the step is below the precision, the time belongs to the earlier state.
+//! A time is ambiguous if the clock has shown it twice, and the cluster had two different revisions
+//! at it. Both spans then lose that time. If the step is not larger than [`PRECISION_MS`], the span
+//! with the earlier state keeps it.
 
 use std::ops::RangeInclusive;
 
@@ -13,6 +15,7 @@ pub(crate) fn unambiguous_times(spans: &[Span]) -> Vec<Vec<RangeInclusive<i64>>>
     let mut order = Vec::from_iter(0..spans.len());
     order.sort_by_key(|position| spans[*position].from_ms);
 
+    // Compare each pair of overlapping spans, and collect the times that each span loses.
     let mut removed = vec![Vec::new(); spans.len()];
     for (rank, &one) in order.iter().enumerate() {
         let is_overlapping = |other: &&usize| spans[**other].from_ms <= spans[one].until_ms;
@@ -25,6 +28,7 @@ pub(crate) fn unambiguous_times(spans: &[Span]) -> Vec<Vec<RangeInclusive<i64>>>
                 // Two archivers have received the same changes, so they ran at the same time.
                 continue;
             };
+
             for conflict in find_conflicts(&spans[earlier], &spans[later]) {
                 if conflict.step_ms > PRECISION_MS {
                     removed[earlier].push(conflict.times.clone());
@@ -46,7 +50,8 @@ struct Conflict {
     step_ms: i64,
 }
 
-/// Compares two overlapping spans, of which the earlier has no revision after those of the later.
+/// Returns the times at which two overlapping spans disagree. `earlier` has no revision after the
+/// first revision of `later`.
 fn find_conflicts(earlier: &Span, later: &Span) -> Vec<Conflict> {
     let from_ms = earlier.from_ms.max(later.from_ms);
     let until_ms = earlier.until_ms.min(later.until_ms);
@@ -57,7 +62,8 @@ fn find_conflicts(earlier: &Span, later: &Span) -> Vec<Conflict> {
         }];
     }
 
-    // Both have the same state after the last change of one, and before the first of the other.
+    // The spans share one revision. They agree after the last change of `earlier`, and before the
+    // first change of `later`.
     let mut conflicts = Vec::new();
     if let Some(changed_ms) = earlier.last_change_ms {
         conflicts.push(Conflict {
@@ -75,6 +81,7 @@ fn find_conflicts(earlier: &Span, later: &Span) -> Vec<Conflict> {
     conflicts
 }
 
+/// Returns the times of a span that are in none of the `removed` ranges.
 fn subtract(span: &Span, mut removed: Vec<RangeInclusive<i64>>) -> Vec<RangeInclusive<i64>> {
     removed.sort_by_key(|times| *times.start());
 

@@ -11,7 +11,7 @@ use super::RecoveryTarget::{End, Revision, Time};
 use super::*;
 use crate::files::{ArchiveEnd, FileName, FileWriter};
 use crate::observation::Moment;
-use crate::recorder::{Probe, Recorder};
+use crate::recorder::{FileKind, Probe, Recorder};
 use crate::{ArchiveDirectory, ArchiveReader};
 
 /// The revision after which each archive begins, at second 100.
@@ -106,7 +106,9 @@ impl Archive {
     pub(super) fn write(&mut self) {
         let now_ms = self.now().wall_ms;
         let finish = |name, pieces| FileWriter::new(&self.directory).finish(name, pieces);
-        self.recorder.write_file(now_ms, true, finish).unwrap();
+        self.recorder
+            .write_file(now_ms, FileKind::Final, finish)
+            .unwrap();
     }
 
     /// Stops the archiver, and starts the next one when the cluster has a revision.
@@ -461,7 +463,7 @@ fn complete_transactions_survive_a_failed_watch_and_a_failed_write() {
     archive.recorder.end_watch();
     archive
         .recorder
-        .write_file(0, true, |_, _| Err(anyhow!("the disk is full")))
+        .write_file(0, FileKind::Final, |_, _| Err(anyhow!("the disk is full")))
         .unwrap_err();
     archive.write();
     assert_eq!(archive.restore(End).unwrap().revision, 6);
@@ -527,7 +529,7 @@ fn transactions_that_are_written_in_parts_are_archived_whole_or_not_at_all() {
             archive.receive_without_probe(101, fragment);
             let recorder = &mut archive.recorder;
             let finish = |name, pieces| writer.finish(name, pieces);
-            recorder.write_file(0, false, finish).unwrap();
+            recorder.write_file(0, FileKind::Regular, finish).unwrap();
             let append = |name, pieces| writer.append(name, pieces);
             recorder.write_beginning(0, append).unwrap();
         }
@@ -560,7 +562,10 @@ fn a_transaction_whose_file_fails_is_received_again() {
         archive.recorder.write_beginning(0, |_, _| Ok(())).unwrap();
     }
     let fail = |_, _| Err(anyhow!("the disk is full"));
-    archive.recorder.write_file(0, true, fail).unwrap_err();
+    archive
+        .recorder
+        .write_file(0, FileKind::Final, fail)
+        .unwrap_err();
 
     archive.restart(102, 6);
     archive.receive_without_probe(102, response(6));
