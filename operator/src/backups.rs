@@ -13,7 +13,9 @@ use kube::{Api, Client, ResourceExt as _};
 use metastore_crd::{BackupStatus, ConditionType, MetaStoreBackup, MetaStoreCluster};
 use metastore_plan::backup::change_archive::ChangeArchive;
 use metastore_plan::backup::job::AfterFailure;
-use metastore_plan::backup::{backup_destination, conditions, location, status_for_spec};
+use metastore_plan::backup::{
+    Verification, backup_destination, conditions, location, status_for_spec,
+};
 use metastore_plan::build::backup_jobs::{copy_job, save, save_name};
 use metastore_plan::status::readiness::Readiness;
 use metastore_plan::{BackupFile, BackupJob, ClusterObject, JobAction, JobInputs};
@@ -249,8 +251,12 @@ fn backup_status(
     status.completed_at = job.result.is_some().then(|| now.clone());
     let generation = backup.metadata.generation.unwrap_or_default();
     // A copy is compared with its original before it is reported as written.
-    let verify = backup.spec.verify && backup.spec.copy_of.is_none();
-    let conditions = conditions(&job, verify).into_iter();
+    let verification = if backup.spec.verify && backup.spec.copy_of.is_none() {
+        Verification::Requested
+    } else {
+        Verification::Skipped
+    };
+    let conditions = conditions(&job, verification).into_iter();
     status
         .conditions
         .retain(|former| former.type_ == ConditionType::Continuous.name());

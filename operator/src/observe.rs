@@ -50,6 +50,7 @@ use kube::ResourceExt as _;
 use metastore_crd::{MetaStoreCluster, MetaStoreTask};
 use metastore_plan::build::{HALTED_ANNOTATION, TEMPLATE_ANNOTATION, VERSION_LABEL, template_hash};
 use metastore_plan::object_conflict::blocking_reason;
+use metastore_plan::rollout::SpecState;
 use metastore_plan::task::recover_quorum;
 use metastore_plan::writes::ObservedObjects;
 use metastore_plan::{
@@ -210,7 +211,13 @@ fn with_rollout_record(
     pods: &BTreeMap<Ordinal, Pod>,
 ) -> ObservedCluster {
     restart::observe_restart(&mut observed, set, pods);
-    rollout::defer_operator_change(observed, VERSION, is_same_spec(object))
+
+    let spec = if is_same_spec(object) {
+        SpecState::Unchanged
+    } else {
+        SpecState::Changed
+    };
+    rollout::defer_operator_change(observed, VERSION, spec)
 }
 
 /// Adds why members do not run, as far as the status of their pods does not show it.

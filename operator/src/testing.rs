@@ -15,6 +15,7 @@ use k8s_openapi::serde::de::DeserializeOwned;
 use kube::{Client, Resource};
 use metastore_crd::MetaStoreCluster;
 use metastore_plan::ClusterObject;
+use metastore_plan::build::CaKind;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -94,7 +95,7 @@ pub(crate) fn secret(files: &[(&str, &str)]) -> Secret {
 }
 
 pub(crate) fn client_ca(now: SystemTime) -> Ca {
-    Ca::create("orders-ca", false, None, now).unwrap()
+    Ca::create("orders-ca", CaKind::Client, None, now).unwrap()
 }
 
 pub(crate) fn condition(type_: &str, status: &str, reason: &str) -> Value {

@@ -85,6 +85,14 @@ pub struct AccessRecord {
     pub roles: BTreeSet<String>,
 }
 
+/// Whether another client has changed users or roles while the operator made its calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConcurrentChanges {
+    Absent,
+    /// The changes may include a password.
+    Present,
+}
+
 impl AccessRecord {
     /// Returns the record that the operator stores before it makes any call. That record has all
     /// requested users and roles, and those that the operator created earlier and that still exist.
@@ -106,13 +114,13 @@ impl AccessRecord {
         record
     }
 
-    /// Records the members' auth revision after all calls. `has_concurrent_changes` means that
-    /// another client made changes meanwhile, which may include a password; `failed` are the calls
-    /// that failed.
+    /// Records the members' auth revision after all calls. `failed` are the calls that failed. If a
+    /// password may be wrong, the revision is recorded as unknown, so that the passwords are set
+    /// again.
     pub fn set_revision(
         &mut self,
         revision: u64,
-        has_concurrent_changes: bool,
+        concurrent_changes: ConcurrentChanges,
         failed: &[AuthCall],
     ) {
         // A failed call leaves a doubt only if the record already has the requested login. If the
@@ -124,7 +132,8 @@ impl AccessRecord {
             _ => false,
         };
 
-        let is_known = !has_concurrent_changes && !failed.iter().any(needs_retry);
+        let is_known =
+            concurrent_changes == ConcurrentChanges::Absent && !failed.iter().any(needs_retry);
         self.revision = if is_known { revision } else { 0 };
     }
 

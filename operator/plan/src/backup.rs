@@ -172,8 +172,15 @@ pub fn location(file: &Destination) -> String {
     }
 }
 
+/// Whether the Job of a backup verifies it, so that the backup has the condition `Verified`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verification {
+    Requested,
+    Skipped,
+}
+
 /// Returns the conditions of a backup whose Job has this state.
-pub fn conditions(job: &BackupJob, verify: bool) -> Vec<ConditionUpdate> {
+pub fn conditions(job: &BackupJob, verification: Verification) -> Vec<ConditionUpdate> {
     let saved = container_condition(
         ConditionType::Succeeded,
         job,
@@ -182,7 +189,7 @@ pub fn conditions(job: &BackupJob, verify: bool) -> Vec<ConditionUpdate> {
     );
 
     // A failed backup cannot be verified.
-    if !verify || saved.status == Some(false) {
+    if verification == Verification::Skipped || saved.status == Some(false) {
         return vec![saved];
     }
 

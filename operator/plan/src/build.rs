@@ -36,8 +36,8 @@ use crate::{ClusterObject, ObservedCluster, Ordinal, PlanInput};
 pub(crate) use cert_manager::competing_certificate_objects;
 pub use cert_manager::{certificate_issuer, certificate_objects, user_certificate_object};
 pub use certificate::{
-    Certificate, MAX_LIFETIME, ca_secret, certificates, client_secret, client_secret_source,
-    trust_secret,
+    CaKind, Certificate, MAX_LIFETIME, ca_secret, certificates, client_secret,
+    client_secret_source, trust_secret,
 };
 pub use claim_annotations::{
     HOST_ANNOTATION, RETAINED_ANNOTATION, SIZE_ANNOTATION, USED_BY_ANNOTATION,

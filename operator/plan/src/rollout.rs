@@ -215,14 +215,20 @@ pub fn template_revision(
         .unwrap_or(TemplateRevision::Current)
 }
 
+/// Whether a cluster's spec has changed since the last reconcile pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SpecState {
+    Unchanged,
+    Changed,
+}
+
 /// Defers a template change that has no other cause than a new operator version. Otherwise an
 /// upgrade of the operator would restart the members of all clusters at once. The members take the
-/// new template together with their next change. `version` is the operator's; `same_spec` is
-/// whether the spec is unchanged since the last reconcile pass.
+/// new template together with their next change. `version` is the operator's version.
 pub fn defer_operator_change(
     mut observed: ObservedCluster,
     version: &str,
-    same_spec: bool,
+    spec: SpecState,
 ) -> ObservedCluster {
     let image = &observed.cluster.default_image;
     let operator = format!("{version}+{} {image}", TemplateRevision::Current as u32);
@@ -239,7 +245,7 @@ pub fn defer_operator_change(
     let deferred = if is_changing_issuer {
         None
     } else {
-        deferred_template(&observed, &operator, same_spec)
+        deferred_template(&observed, &operator, spec)
     };
 
     let desired = observed.template.clone();
@@ -260,7 +266,7 @@ pub fn defer_operator_change(
 fn deferred_template(
     observed: &ObservedCluster,
     operator: &str,
-    same_spec: bool,
+    spec: SpecState,
 ) -> Option<String> {
     let previous = &observed.record.rollout;
     let desired = &observed.template;
@@ -278,7 +284,7 @@ fn deferred_template(
             .operator
             .as_deref()
             .is_some_and(|last| last != operator);
-        is_new && same_spec && was_applied
+        is_new && spec == SpecState::Unchanged && was_applied
     };
 
     // A failure ends the deferral, because the failing member may run with the new template. That

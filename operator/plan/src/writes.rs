@@ -15,7 +15,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 
 use crate::build::{
-    Certificate, ca_secret, certificate_objects, certificates, claim_annotation_patches,
+    CaKind, Certificate, ca_secret, certificate_objects, certificates, claim_annotation_patches,
     claim_owner_patches, competing_certificate_objects, desired_objects, metadata_patch,
     monitoring_objects, obsolete_objects, owner_patch, token_secret,
 };
@@ -31,20 +31,14 @@ use crate::{ClusterObject, ConflictCause, ObservedCluster, Ordinal};
 /// still carried out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
-    CreateCa {
-        /// Whether it is the peer CA, not the client CA.
-        peer: bool,
-    },
+    /// Create a CA, and store it in its Secret.
+    CreateCa { kind: CaKind },
     /// Issue a certificate, and store it in its Secret.
     IssueCertificate(Certificate),
     /// Request a certificate from cert-manager.
     RequestCertificate(Value),
     /// Start the next phase of a CA's rotation.
-    RotateCa {
-        /// Whether it is the peer CA, not the client CA.
-        peer: bool,
-        phase: RotationPhase,
-    },
+    RotateCa { kind: CaKind, phase: RotationPhase },
     /// Carry out the inner write for the other issuer, while the issuer of the certificates is
     /// being changed.
     ForOtherIssuer(Box<Self>),
@@ -101,8 +95,7 @@ impl Write {
 /// A CA that the operator has created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObservedCa {
-    /// Whether it is the peer CA, not the client CA.
-    pub peer: bool,
+    pub kind: CaKind,
     pub state: CaState,
     /// Members that have not confirmed the current phase.
     pub unconfirmed: Vec<Ordinal>,
@@ -115,9 +108,8 @@ pub struct ObservedCa {
 pub struct ObservedObjects {
     /// The CAs that exist.
     pub cas: Vec<ObservedCa>,
-    /// The CAs of the other issuer that exist, if the operator issues its certificates; `true` is
-    /// the peer CA.
-    pub other_cas: BTreeSet<bool>,
+    /// The CAs of the other issuer that exist, if the operator issues its certificates.
+    pub other_cas: BTreeSet<CaKind>,
     /// Whether the CAs of both issuers are known, and still have to be stored.
     pub lacks_trust: bool,
     /// Whether applications need another client certificate than the current one, and that
@@ -141,8 +133,12 @@ pub struct ObservedObjects {
 }
 
 impl ObservedObjects {
-    fn has_ca(&self, peer: bool) -> bool {
-        self.cas.iter().any(|ca| ca.peer == peer)
+    fn has_ca(&self, kind: CaKind) -> bool {
+        self.cas.iter().any(|ca| ca.kind == kind)
+    }
+
+    fn has_both_cas(&self) -> bool {
+        self.has_ca(CaKind::Client) && self.has_ca(CaKind::Peer)
     }
 
     fn is_outdated(&self, object: &Value) -> bool {
@@ -220,10 +216,10 @@ fn propose_certificates(observed: &ObservedCluster, objects: &ObservedObjects) -
         writes.extend(competing.map(Write::Delete));
     }
 
-    let missing = [false, true]
+    let missing = CaKind::ALL
         .into_iter()
-        .filter(|peer| !objects.has_ca(*peer));
-    writes.extend(missing.map(|peer| Write::CreateCa { peer }));
+        .filter(|kind| !objects.has_ca(*kind));
+    writes.extend(missing.map(|kind| Write::CreateCa { kind }));
     writes.extend(outdated_certificates(observed, objects).map(Write::IssueCertificate));
 
     // No CA is rotated while the issuer changes. Members trust the CAs of both issuers until they
@@ -231,8 +227,8 @@ fn propose_certificates(observed: &ObservedCluster, objects: &ObservedObjects) -
     if cluster.issuer_change.phase.is_none() {
         for ca in &objects.cas {
             if let Some(phase) = ca_rotation::next(&ca.state, &ca.unconfirmed) {
-                let peer = ca.peer;
-                writes.push(Write::RotateCa { peer, phase });
+                let kind = ca.kind;
+                writes.push(Write::RotateCa { kind, phase });
             }
         }
     }
@@ -274,9 +270,9 @@ fn propose_issuer_change(observed: &ObservedCluster, objects: &ObservedObjects) 
 fn other_issuer_writes(other: &ClusterObject, objects: &ObservedObjects) -> Vec<Write> {
     let mut writes = certificate_requests(other, objects);
     if issues_certificates(&other.spec) {
-        let missing = [false, true].into_iter();
-        let missing = missing.filter(|peer| !objects.other_cas.contains(peer));
-        writes.extend(missing.map(|peer| Write::CreateCa { peer }));
+        let missing = CaKind::ALL.into_iter();
+        let missing = missing.filter(|kind| !objects.other_cas.contains(kind));
+        writes.extend(missing.map(|kind| Write::CreateCa { kind }));
         let mut outdated = certificates(other);
         outdated.retain(|certificate| !objects.current_certificates.contains(&certificate.secret));
         writes.extend(outdated.into_iter().map(Write::IssueCertificate));
@@ -363,12 +359,12 @@ fn propose_extra_metadata(observed: &ObservedCluster, objects: &ObservedObjects)
 /// their certificates have expired, so certificates are renewed during a pause, too. But a paused
 /// cluster gets no new CA.
 fn respects_pause(observed: &ObservedCluster, objects: &ObservedObjects, write: &Write) -> bool {
-    let has_cas = objects.has_ca(false) && objects.has_ca(true);
+    let has_cas = objects.has_both_cas();
     match write {
         Write::IssueCertificate(_) => !observed.cluster.spec.paused || has_cas,
         // Applications may already use a certificate of the other issuer.
         Write::ForOtherIssuer(write) if matches!(**write, Write::IssueCertificate(_)) => {
-            !observed.cluster.spec.paused || objects.other_cas.len() == 2
+            !observed.cluster.spec.paused || objects.other_cas.len() == CaKind::ALL.len()
         }
         Write::CopyClientCertificate => true,
         Write::CheckExpansion { .. } => true,
@@ -415,35 +411,34 @@ fn rotates_confirmed_phase(
     objects: &ObservedObjects,
     write: &Write,
 ) -> bool {
-    let Write::RotateCa { peer, phase } = write else {
+    let Write::RotateCa { kind, phase } = write else {
         return true;
     };
     let mut cas = objects.cas.iter();
     let is_next = cas.any(|ca| {
-        ca.peer == *peer && ca_rotation::next(&ca.state, &ca.unconfirmed) == Some(*phase)
+        ca.kind == *kind && ca_rotation::next(&ca.state, &ca.unconfirmed) == Some(*phase)
     });
     is_next && has_stored_certificates(observed, objects)
 }
 
 /// Returns whether the certificates of the current phase are stored.
 fn has_stored_certificates(observed: &ObservedCluster, objects: &ObservedObjects) -> bool {
-    let has_cas = objects.has_ca(false) && objects.has_ca(true);
+    let has_cas = objects.has_both_cas();
     has_cas && outdated_certificates(observed, objects).next().is_none()
 }
 
-/// Returns the rotations in progress. `started` has the phases that have just started, by whether
-/// the CA is the peer CA.
+/// Returns the rotations in progress. `started` has the phase that has just started for each CA.
 pub fn ca_rotations(
     cluster: &ClusterObject,
     objects: &ObservedObjects,
-    started: &BTreeMap<bool, RotationPhase>,
+    started: &BTreeMap<CaKind, RotationPhase>,
 ) -> Vec<CaRotation> {
     let rotation = |ca: &ObservedCa| {
         let current = ca.state.phase;
-        let following = started.get(&ca.peer).copied();
+        let following = started.get(&ca.kind).copied();
         let is_in_progress = current != RotationPhase::Stable || following.is_some();
         is_in_progress.then(|| CaRotation {
-            secret: ca_secret(cluster, ca.peer),
+            secret: ca_secret(cluster, ca.kind),
             phase: following.unwrap_or(current),
             unconfirmed: ca.unconfirmed.clone(),
             until: ca.state.waits_for_clients().then_some(ca.until),

@@ -12,7 +12,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::{Client, ResourceExt as _};
 use metastore_crd::{MetaStoreCluster, MetaStoreUser};
 use metastore_plan::access::{not_ready_condition, user_certificate};
-use metastore_plan::build::{MAX_LIFETIME, ca_secret, is_owned_by, trust_secret};
+use metastore_plan::build::{CaKind, MAX_LIFETIME, ca_secret, is_owned_by, trust_secret};
 use metastore_plan::certificates::condition::issues_certificates;
 use metastore_plan::{ClusterObject, Reason};
 
@@ -139,12 +139,12 @@ impl UserCertificates {
         cluster: &ClusterObject,
     ) -> kube::Result<Option<Ca>> {
         let namespace = &cluster.namespace;
-        let name = ca_secret(cluster, false);
+        let name = ca_secret(cluster, CaKind::Client);
         let secret = reader.get::<Secret>(namespace, &name).await?;
         let version = secret.as_ref().and_then(|secret| secret.resource_version());
         self.versions.insert((namespace.clone(), name), version);
         let owned = secret.filter(|secret| is_owned_by(cluster, &secret.metadata));
-        Ok(owned.and_then(|secret| Ca::read(&secret, false)))
+        Ok(owned.and_then(|secret| Ca::read(&secret, CaKind::Client)))
     }
 
     /// Returns the Secret of a user's certificate, if it exists.

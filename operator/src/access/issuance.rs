@@ -9,7 +9,7 @@ use kube::{Client, Resource as _, ResourceExt as _};
 use metastore_crd::MetaStoreUser;
 use metastore_plan::access::{inactive_condition, not_ready_condition, secret_missing_condition};
 use metastore_plan::build::{
-    Certificate, add_extra_metadata, ca_secret, certificate_issuer, user_certificate_object,
+    CaKind, Certificate, add_extra_metadata, ca_secret, certificate_issuer, user_certificate_object,
 };
 use metastore_plan::names::CLUSTER_LABEL;
 use metastore_plan::{ClusterObject, ConditionUpdate, Reason};
@@ -92,7 +92,7 @@ impl Issuance<'_> {
         let cluster = self.issuer.cluster;
         let now = SystemTime::now();
         let Some(ca) = self.issuer.ca else {
-            let message = missing_secret(&ca_secret(cluster, false));
+            let message = missing_secret(&ca_secret(cluster, CaKind::Client));
             return Err(Error::Unready(secret_missing_condition(&message)));
         };
         let trust = self.issuer.trust.cloned();

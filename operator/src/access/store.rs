@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use metastore_crd::Grant;
-use metastore_plan::access::{AccessRecord, ActualAccess, AuthCall, LoginMethod, RangePermissions};
+use metastore_plan::access::{
+    AccessRecord, ActualAccess, AuthCall, ConcurrentChanges, LoginMethod, RangePermissions,
+};
 use metastore_proto::authpb::permission::Type;
 use metastore_proto::authpb::{Permission, UserAddOptions};
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
@@ -115,7 +117,12 @@ impl AccessClient {
         let status = self.client.auth_status(AuthStatusRequest {}).await?;
         let revision = status.into_inner().auth_revision;
         call_errors.has_concurrent_changes = revision != self.revision + changes;
-        record.set_revision(revision, call_errors.has_concurrent_changes, &rejected);
+        let concurrent_changes = if call_errors.has_concurrent_changes {
+            ConcurrentChanges::Present
+        } else {
+            ConcurrentChanges::Absent
+        };
+        record.set_revision(revision, concurrent_changes, &rejected);
         Ok(call_errors)
     }
 

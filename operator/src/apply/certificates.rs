@@ -12,7 +12,7 @@ use kube::{Api, Client, ResourceExt as _};
 use metastore_crd::MetaStoreCluster;
 use metastore_plan::ClusterObject;
 use metastore_plan::build::{
-    Certificate, ca_secret, certificates, client_secret, is_owned_by, trust_secret,
+    CaKind, Certificate, ca_secret, certificates, client_secret, is_owned_by, trust_secret,
 };
 use metastore_plan::certificates::ca_rotation::RotationPhase;
 use metastore_plan::names::secrets;
@@ -47,7 +47,7 @@ pub(crate) async fn renew_operator_certificate(
     let Some(desired) = outdated.next() else {
         return Ok(());
     };
-    if tls.ca(desired.peer).is_none() {
+    if tls.ca(desired.ca_kind).is_none() {
         return Ok(());
     }
     match issue_certificate(client, cluster, tls, &desired).await {
@@ -65,11 +65,11 @@ pub(super) async fn create_ca(
     object: &MetaStoreCluster,
     cluster: &ClusterObject,
     tls: &mut Certificates,
-    peer: bool,
+    kind: CaKind,
 ) -> Result<(), Error> {
-    let name = ca_secret(cluster, peer);
+    let name = ca_secret(cluster, kind);
     let requested = rotation_request(object);
-    let first = Ca::create(&name, peer, requested, SystemTime::now())?;
+    let first = Ca::create(&name, kind, requested, SystemTime::now())?;
     let data = [
         ("tls.crt", first.signer.certificate.clone()),
         ("tls.key", first.signer.key.clone()),
@@ -80,7 +80,7 @@ pub(super) async fn create_ca(
     // This fails if the name is taken, or if another operator created the CA meanwhile, which the
     // next pass then finds.
     let secret = api.create(&PostParams::default(), &secret).await?;
-    tls.cas.extend(Ca::read(&secret, peer));
+    tls.cas.extend(Ca::read(&secret, kind));
     Ok(())
 }
 
@@ -91,8 +91,8 @@ pub(super) async fn issue_certificate(
     tls: &mut Certificates,
     desired: &Certificate,
 ) -> Result<(), Error> {
-    let Some(issuer) = tls.ca(desired.peer) else {
-        let name = ca_secret(cluster, desired.peer);
+    let Some(issuer) = tls.ca(desired.ca_kind) else {
+        let name = ca_secret(cluster, desired.ca_kind);
         let is_rejected = tls.conflicts.iter().any(|conflict| conflict.name == name);
         return if is_rejected {
             Ok(())
@@ -118,9 +118,10 @@ pub(super) async fn rotate_ca(
     object: &MetaStoreCluster,
     cluster: &ClusterObject,
     tls: &Certificates,
-    (peer, phase): (bool, RotationPhase),
+    kind: CaKind,
+    phase: RotationPhase,
 ) -> Result<(), Error> {
-    let ca = tls.ca(peer).cloned().ok_or(Error::Outdated)?;
+    let ca = tls.ca(kind).cloned().ok_or(Error::Outdated)?;
     let name = ca.name.clone();
     let next = ca.with_phase(phase, rotation_request(object), SystemTime::now())?;
     patch_secret(client, &cluster.namespace, &name, &next.patch()).await?;
@@ -143,7 +144,7 @@ pub(super) async fn replace_cas(pass: &Pass<'_>) -> Result<(), Error> {
     for former in former {
         let name = &former.name;
         let requested = rotation_request(pass.object);
-        let next = Ca::create(name, former.peer, requested, SystemTime::now())?;
+        let next = Ca::create(name, former.kind, requested, SystemTime::now())?;
         patch_secret(pass.client(), namespace, name, &next.patch()).await?;
     }
     Ok(())
@@ -222,7 +223,7 @@ mod tests {
         assert!(matches!(result, Err(Error::Outdated)), "{result:?}");
         tls.conflicts.push(ObjectConflict {
             kind: "Secret".into(),
-            name: ca_secret(&cluster, desired.peer),
+            name: ca_secret(&cluster, desired.ca_kind),
             cause: ConflictCause::Rejected("exceeded quota".into()),
         });
         let result = issue_certificate(client, &cluster, &mut tls, &desired).await;
@@ -235,8 +236,8 @@ mod tests {
     async fn cert_manager_replaces_certificates_of_the_operator() {
         let (client, cluster) = (api_with(&[]).0, default_cluster());
         let (desired, mut tls) = (certificates(&cluster).remove(0), Certificates::default());
-        let name = ca_secret(&cluster, desired.peer);
-        let ca = Ca::create(&name, desired.peer, None, SystemTime::now());
+        let name = ca_secret(&cluster, desired.ca_kind);
+        let ca = Ca::create(&name, desired.ca_kind, None, SystemTime::now());
         tls.cas.push(ca.unwrap());
         let result = issue_certificate(client, &cluster, &mut tls, &desired).await;
         result.unwrap();

@@ -20,7 +20,7 @@ pub(super) async fn prepare_detach(pass: &Pass<'_>, incarnation: i64) -> Result<
     let request = task.spec.detach_copy.as_ref().ok_or(Error::Outdated)?;
     let observed = pass.observed();
     let operator = operator_user(pass)?;
-    let job = detach_job(observed, (task, request), incarnation, &operator);
+    let job = detach_job(observed, task, request, incarnation, &operator);
     Ok(create_job(pass.client(), &observed.cluster, &job).await?)
 }
 

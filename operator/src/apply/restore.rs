@@ -41,8 +41,8 @@ pub(super) async fn switch_over(pass: &Pass<'_>, pod: &str) -> kube::Result<()> 
 pub(super) async fn try_restore(pass: &Pass<'_>, incarnation: i64) -> Result<(), Error> {
     let observed = pass.observed();
     let operator = operator_user(pass)?;
-    let (task, source) = ready_backup(pass, |restore| &restore.trial)?;
-    let job = restore_trial_job(observed, task, source, incarnation, &operator);
+    let (task, source, backup) = ready_backup(pass, |restore| &restore.trial)?;
+    let job = restore_trial_job(observed, task, source, backup, incarnation, &operator);
     Ok(create_job(pass.client(), &observed.cluster, &job).await?)
 }
 
@@ -51,10 +51,10 @@ pub(super) async fn try_restore(pass: &Pass<'_>, incarnation: i64) -> Result<(),
 pub(super) async fn prepare_restore(pass: &Pass<'_>, incarnation: i64) -> Result<(), Error> {
     let observed = pass.observed();
     let operator = operator_user(pass)?;
-    let (task, source) = ready_backup(pass, |restore| &restore.restoration)?;
+    let (task, source, backup) = ready_backup(pass, |restore| &restore.restoration)?;
     let is_missing = !observed.claims.contains_key(&0);
     let claim = is_missing.then(|| first_claim(&observed.cluster));
-    let job = restore_job(observed, task, source, incarnation, &operator);
+    let job = restore_job(observed, task, source, backup, incarnation, &operator);
     let objects: Vec<Value> = claim.into_iter().chain([job]).collect();
     Ok(apply_all(pass, &objects).await?)
 }
@@ -64,11 +64,11 @@ pub(super) async fn prepare_restore(pass: &Pass<'_>, incarnation: i64) -> Result
 fn ready_backup<'a>(
     pass: &'a Pass<'_>,
     progress: fn(&InPlaceRestore) -> &RestoreProgress,
-) -> Result<(&'a MetaStoreTask, (&'a BackupSource, &'a BackupFile)), Error> {
+) -> Result<(&'a MetaStoreTask, &'a BackupSource, &'a BackupFile), Error> {
     let progress = pass.observed().in_place_restore.as_ref().map(progress);
     match (restore_task(&pass.observation.tasks), progress) {
         (Some((task, restore)), Some(RestoreProgress::Ready(backup))) => {
-            Ok((task, (&restore.source, backup)))
+            Ok((task, &restore.source, backup))
         }
         _ => Err(Error::Outdated),
     }

@@ -54,7 +54,7 @@ pub(crate) async fn execute_writes(
             known,
         );
         match (result.await, write) {
-            (Ok(()), Write::RotateCa { peer, phase }) => drop(rotated.insert(*peer, *phase)),
+            (Ok(()), Write::RotateCa { kind, phase }) => drop(rotated.insert(*kind, *phase)),
             (Ok(()), _) => {}
             (Err(error), _) => record_failure(&mut outcome, cluster, write, error)?,
         }
@@ -95,8 +95,8 @@ async fn execute_write(
         }
         Write::StoreTrust => store_trust(client, cluster, tls).await,
         Write::CopyClientCertificate => copy_client_certificate(client, cluster, tls).await,
-        Write::RotateCa { peer, phase } => {
-            rotate_ca(client, object, cluster, tls, (*peer, *phase)).await
+        Write::RotateCa { kind, phase } => {
+            rotate_ca(client, object, cluster, tls, *kind, *phase).await
         }
         Write::Delete(obsolete) => Ok(remove(client, cluster, obsolete).await?),
         Write::Apply(desired) => {
@@ -137,7 +137,7 @@ async fn write_certificate(
     known: &KnownObjects,
 ) -> Result<(), Error> {
     match write {
-        Write::CreateCa { peer } => create_ca(client, object, cluster, tls, *peer).await,
+        Write::CreateCa { kind } => create_ca(client, object, cluster, tls, *kind).await,
         Write::IssueCertificate(desired) => issue_certificate(client, cluster, tls, desired).await,
         Write::RequestCertificate(desired) => {
             let stored = apply_if_known(client, desired).await?;
@@ -211,8 +211,8 @@ fn record_failure(
 fn subject(cluster: &ClusterObject, write: &Write) -> (String, String) {
     let secret = |name: String| ("Secret".to_owned(), name);
     match write {
-        Write::CreateCa { peer } | Write::RotateCa { peer, .. } => {
-            secret(ca_secret(cluster, *peer))
+        Write::CreateCa { kind } | Write::RotateCa { kind, .. } => {
+            secret(ca_secret(cluster, *kind))
         }
         Write::IssueCertificate(certificate) => secret(certificate.secret.clone()),
         Write::ForOtherIssuer(write) => match cluster.with_other_issuer() {

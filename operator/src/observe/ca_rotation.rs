@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
 use k8s_openapi::jiff::Timestamp;
-use metastore_plan::build::{ca_secret, client_url, peer_url};
+use metastore_plan::build::{CaKind, ca_secret, client_url, peer_url};
 use metastore_plan::certificates::ca_rotation::{
     RotationPhase, TlsProbeResults, unconfirmed_members,
 };
@@ -37,7 +37,7 @@ pub(super) async fn observe_cas(
                 let results = results.unwrap_or_else(|error| {
                     conflicts.push(ObjectConflict {
                         kind: "Secret".into(),
-                        name: ca_secret(&observed.cluster, ca.peer),
+                        name: ca_secret(&observed.cluster, ca.kind),
                         cause: ConflictCause::Rejected(error),
                     });
                     BTreeMap::new()
@@ -46,7 +46,7 @@ pub(super) async fn observe_cas(
             }
         };
         cas.push(ObservedCa {
-            peer: ca.peer,
+            kind: ca.kind,
             until: unix_seconds(now + state.remaining_client_lifetime),
             state,
             unconfirmed,
@@ -83,7 +83,10 @@ async fn probe_members(
     let other = new_prober(other)?;
     let signer = &signer;
     let other = &other;
-    let url = if ca.peer { peer_url } else { client_url };
+    let url = match ca.kind {
+        CaKind::Client => client_url,
+        CaKind::Peer => peer_url,
+    };
     let mut probes = Vec::new();
     for ordinal in observed.pods.keys() {
         let url = url(&observed.cluster, &observed.name_of(*ordinal));

@@ -11,8 +11,8 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use metastore_crd::{IssuerReference, MetaStoreCluster};
 use metastore_plan::build::{
-    Certificate, ca_secret, certificate_issuer, certificates, client_secret, client_secret_source,
-    is_owned_by, trust_secret,
+    CaKind, Certificate, ca_secret, certificate_issuer, certificates, client_secret,
+    client_secret_source, is_owned_by, trust_secret,
 };
 use metastore_plan::certificates::condition::{
     CertificateValidity, cert_manager_missing_condition, expired_before_change_condition,
@@ -87,11 +87,11 @@ impl Certificates {
                     .into_iter()
                     .map(|certificate| certificate.secret),
             );
-            for peer in [false, true] {
-                let (name, secret) = read(ca_secret(cluster, peer)).await?;
+            for kind in CaKind::ALL {
+                let (name, secret) = read(ca_secret(cluster, kind)).await?;
                 result.versions.insert(name, version(secret.as_ref()));
                 let owned = secret.filter(|secret| is_owned_by(cluster, &secret.metadata));
-                let ca = owned.and_then(|secret| Ca::read(&secret, peer));
+                let ca = owned.and_then(|secret| Ca::read(&secret, kind));
                 result.cas.extend(ca);
             }
         }
@@ -107,15 +107,15 @@ impl Certificates {
         Ok(result)
     }
 
-    pub(crate) fn ca(&self, peer: bool) -> Option<&Ca> {
-        self.cas.iter().find(|ca| ca.peer == peer)
+    pub(crate) fn ca(&self, kind: CaKind) -> Option<&Ca> {
+        self.cas.iter().find(|ca| ca.kind == kind)
     }
 
     /// Returns whether a certificate is correct and need not be renewed yet. While the cluster is
     /// paused, only an expiring one is renewed.
     pub(crate) fn is_current(&self, cluster: &ClusterObject, desired: &Certificate) -> bool {
         let secret = self.secrets.get(&desired.secret);
-        let Some((secret, issuer)) = secret.zip(self.ca(desired.peer)) else {
+        let Some((secret, issuer)) = secret.zip(self.ca(desired.ca_kind)) else {
             return false;
         };
         let is_paused = cluster.spec.paused && desired.secret != secrets(cluster).operator;

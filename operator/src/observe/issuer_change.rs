@@ -40,7 +40,7 @@ pub(super) async fn observe_issuer_change(
     let Some((other, other_tls)) = cluster.with_other_issuer().zip(tls.other.as_deref()) else {
         return;
     };
-    objects.other_cas = other_tls.cas.iter().map(|ca| ca.peer).collect();
+    objects.other_cas = other_tls.cas.iter().map(|ca| ca.kind).collect();
     objects
         .current_certificates
         .extend(other_tls.current(&other));

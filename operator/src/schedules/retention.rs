@@ -61,8 +61,11 @@ pub(super) async fn delete_expired(
         // Without its cluster no new backup is created, and the old ones may be the only data.
         return Ok(deletions);
     };
-    let times = (created(&object), Timestamp::now().as_second());
-    expired.retain(|backup| !is_last_of_former_cluster(schedule, backup, states, times));
+    let cluster_created = created(&object);
+    let now = Timestamp::now().as_second();
+    expired.retain(|backup| {
+        !is_last_of_former_cluster(schedule, backup, states, cluster_created, now)
+    });
     if expired.is_empty() {
         return Ok(deletions);
     }
@@ -114,13 +117,14 @@ fn is_last_of_former_cluster(
     schedule: &MetaStoreBackupSchedule,
     backup: &MetaStoreBackup,
     [backups, copies]: [&[ScheduledBackup]; 2],
-    times: (i64, i64),
+    cluster_created: i64,
+    now: i64,
 ) -> bool {
     let (states, retention) = match (&backup.spec.copy_of, &schedule.spec.copies) {
         (Some(_), Some(copy_spec)) => (copies, &copy_spec.retention),
         _ => (backups, &schedule.spec.retention),
     };
-    is_needed_for_former_cluster(&backup.name_any(), states, retention, times)
+    is_needed_for_former_cluster(&backup.name_any(), states, retention, cluster_created, now)
 }
 
 /// Takes the next step to delete a backup. Returns the problem, if there is one.

@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
-use metastore_plan::build::MAX_LIFETIME;
+use metastore_plan::build::{CaKind, MAX_LIFETIME};
 use metastore_plan::certificates::ca_rotation::{self, RotationPhase, request_id};
 use serde_json::{Value, json};
 
@@ -30,8 +30,7 @@ const MAX_EARLIER_REQUESTS: usize = 32;
 pub(crate) struct Ca {
     /// Name of its Secret.
     pub(crate) name: String,
-    /// Whether it is the peer CA, not the client CA.
-    pub(crate) peer: bool,
+    pub(crate) kind: CaKind,
     /// The phase that members are moving to.
     pub(crate) phase: RotationPhase,
     /// The CA that issues certificates.
@@ -52,13 +51,13 @@ impl Ca {
     /// Creates the first CA. It also fulfils the current rotation request.
     pub(crate) fn create(
         name: &str,
-        peer: bool,
+        kind: CaKind,
         requested: Option<&String>,
         now: SystemTime,
     ) -> Result<Self, rcgen::Error> {
         Ok(Self {
             name: name.to_owned(),
-            peer,
+            kind,
             phase: RotationPhase::Stable,
             signer: issue::issue_ca(name, now)?,
             other: None,
@@ -70,7 +69,7 @@ impl Ca {
     }
 
     /// Reads the CA from a Secret; `None` if the Secret contains none.
-    pub(crate) fn read(secret: &Secret, peer: bool) -> Option<Self> {
+    pub(crate) fn read(secret: &Secret, kind: CaKind) -> Option<Self> {
         let pair = |name: &str| {
             Some(PemKeyPair {
                 certificate: text_value(secret, &format!("{name}.crt"))?,
@@ -84,7 +83,7 @@ impl Ca {
             .and_then(|name| RotationPhase::from_name(name));
         Some(Self {
             name: secret.name_any(),
-            peer,
+            kind,
             // Without a second CA no rotation is in progress.
             phase: phase.filter(|_| other.is_some()).unwrap_or_default(),
             signer: pair("tls")?,
@@ -124,7 +123,7 @@ impl Ca {
     ) -> ca_rotation::CaState {
         let until = |end: Option<SystemTime>| end.and_then(|end| end.duration_since(now).ok());
         // The former CA issued certificates until it cross-signed this one.
-        let replaced = issue::issued_at(&self.cross_signed).filter(|_| !self.peer);
+        let replaced = issue::issued_at(&self.cross_signed).filter(|_| self.kind == CaKind::Client);
         ca_rotation::CaState {
             phase: self.phase,
             remaining_lifetime: until(issue::not_after(&self.signer.certificate))
@@ -258,7 +257,7 @@ mod tests {
             RotationPhase::Stable,
         ] {
             ca = ca.with_phase(phase, requested.as_ref(), now).unwrap();
-            let read = Ca::read(&written(&ca), false).unwrap();
+            let read = Ca::read(&written(&ca), CaKind::Client).unwrap();
             assert!(read == ca, "{phase:?} is read as something else");
             let trusts_first = ca.trust_bundle().contains(&first.certificate);
             assert_eq!(
@@ -282,7 +281,7 @@ mod tests {
             let next = ca_rotation::next(&ca.rotation_state(request.as_ref(), now), &[]);
             let next = next.map(|phase| ca.clone().with_phase(phase, request.as_ref(), now));
             let next = next.map(|next| next.unwrap().with_phase(RotationPhase::Stable, None, now));
-            next.map(|next| Ca::read(&written(&next.unwrap()), false).unwrap())
+            next.map(|next| Ca::read(&written(&next.unwrap()), CaKind::Client).unwrap())
         };
         let first = client_ca(now);
         let first = rotate(first, "2027-01/now").unwrap();
@@ -298,12 +297,12 @@ mod tests {
     #[test]
     fn waits_until_certificates_of_the_former_ca_have_expired() {
         let (now, second) = (SystemTime::now(), Duration::from_secs(1));
-        let reissued = |peer| {
-            let stable = Ca::create("orders-ca", peer, None, now).unwrap();
+        let reissued = |kind| {
+            let stable = Ca::create("orders-ca", kind, None, now).unwrap();
             let both = in_phase(&stable, RotationPhase::TrustBoth, now);
             in_phase(&both, RotationPhase::ReissueCertificates, now)
         };
-        let (clients, members) = (reissued(false), reissued(true));
+        let (clients, members) = (reissued(CaKind::Client), reissued(CaKind::Peer));
         let waits_for_clients = |ca: &Ca, time| ca.rotation_state(None, time).waits_for_clients();
         assert!(waits_for_clients(&clients, now));
         assert!(waits_for_clients(&clients, now + MAX_LIFETIME - 2 * second));

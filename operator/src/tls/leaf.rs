@@ -72,6 +72,7 @@ pub(crate) fn is_still_valid(
 mod tests {
     use std::time::Duration;
 
+    use metastore_plan::build::CaKind;
     use metastore_plan::certificates::ca_rotation::RotationPhase;
 
     use super::*;
@@ -84,7 +85,7 @@ mod tests {
             secret: "orders-server-tls".into(),
             common_name: "orders".into(),
             names: names.iter().map(|name| (*name).to_owned()).collect(),
-            peer: false,
+            ca_kind: CaKind::Client,
             lifetime: 90 * DAY,
         }
     }

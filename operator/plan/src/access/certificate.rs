@@ -6,7 +6,7 @@
 
 use super::ready::not_ready_condition;
 use super::{ROOT_NAME, inactive_condition};
-use crate::build::{Certificate, MAX_LIFETIME};
+use crate::build::{CaKind, Certificate, MAX_LIFETIME};
 use crate::names::{OPERATOR_USER, PEER_SUFFIX, peer_service};
 use crate::{ClusterObject, ConditionUpdate, Reason};
 
@@ -47,7 +47,7 @@ pub fn user_certificate(
         },
         common_name: user.to_owned(),
         names: Vec::new(),
-        peer: false,
+        ca_kind: CaKind::Client,
         lifetime: MAX_LIFETIME,
     })
 }

@@ -55,7 +55,8 @@ pub fn is_needed_for_former_cluster(
     backup: &str,
     all: &[ScheduledBackup],
     retention: &BackupRetention,
-    (created, now): (i64, i64),
+    created: i64,
+    now: i64,
 ) -> bool {
     if now - created >= FORMER_CLUSTER_PERIOD {
         return false;

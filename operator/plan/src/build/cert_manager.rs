@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use metastore_crd::IssuerReference;
 use serde_json::{Value, json};
 
-use super::{Certificate, certificates, cluster_object};
+use super::{CaKind, Certificate, certificates, cluster_object};
 use crate::ClusterObject;
 use crate::names::CLUSTER_LABEL;
 
@@ -38,10 +38,9 @@ pub fn certificate_issuer<'a>(
     certificate: &Certificate,
 ) -> Option<&'a IssuerReference> {
     let issuers = cluster.spec.tls.cert_manager.as_ref()?;
-    Some(if certificate.peer {
-        &issuers.peer_issuer
-    } else {
-        &issuers.client_issuer
+    Some(match certificate.ca_kind {
+        CaKind::Client => &issuers.client_issuer,
+        CaKind::Peer => &issuers.peer_issuer,
     })
 }
 

@@ -10,6 +10,19 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Maximum lifetime of the certificates of members and clients.
 pub const MAX_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
 
+/// One of the two CAs of a cluster. They are separate, so that no client can act as a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CaKind {
+    /// The CA of the certificates that are used on the client port, by members and by clients.
+    Client,
+    /// The CA of the certificates with which members connect to each other.
+    Peer,
+}
+
+impl CaKind {
+    pub const ALL: [Self; 2] = [Self::Client, Self::Peer];
+}
+
 /// A certificate, and the Secret that stores it as `tls.crt`, `tls.key` and `ca.crt`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
@@ -18,15 +31,18 @@ pub struct Certificate {
     pub common_name: String,
     /// DNS names and IP addresses.
     pub names: Vec<String>,
-    /// Whether the peer CA issues it, not the client CA.
-    pub peer: bool,
+    /// The CA that issues the certificate.
+    pub ca_kind: CaKind,
     /// The lifetime of the certificate. It is renewed when a third of that is left.
     pub lifetime: Duration,
 }
 
 /// Returns the name of the Secret with the peer CA or the client CA.
-pub fn ca_secret(cluster: &ClusterObject, peer: bool) -> String {
-    issuer_secret(cluster, if peer { "peer-ca" } else { "ca" })
+pub fn ca_secret(cluster: &ClusterObject, kind: CaKind) -> String {
+    match kind {
+        CaKind::Client => issuer_secret(cluster, "ca"),
+        CaKind::Peer => issuer_secret(cluster, "peer-ca"),
+    }
 }
 
 /// Returns the name of the Secret with the CAs of both issuers, which members trust while the
@@ -87,14 +103,14 @@ pub fn certificates(cluster: &ClusterObject) -> Vec<Certificate> {
                 .chain(members.clone())
                 .chain(tls.extra_sans.iter().cloned())
                 .collect(),
-            peer: false,
+            ca_kind: CaKind::Client,
             lifetime: MAX_LIFETIME,
         },
         Certificate {
             secret: secrets.peer,
             common_name: service,
             names: members.into(),
-            peer: true,
+            ca_kind: CaKind::Peer,
             lifetime: MAX_LIFETIME,
         },
         // The lifetime is short, so that a stolen certificate of the operator is valid for at most
@@ -116,7 +132,7 @@ fn client_certificate(secret: String, common_name: &str, lifetime: Duration) -> 
         secret,
         common_name: common_name.into(),
         names: Vec::new(),
-        peer: false,
+        ca_kind: CaKind::Client,
         lifetime,
     }
 }

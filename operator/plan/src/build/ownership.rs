@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use super::backup_jobs::restore_name;
 use super::{
-    CLUSTER_KIND, ca_secret, certificates, cluster_object, object_meta, root_secret, token_secret,
+    CLUSTER_KIND, CaKind, ca_secret, certificates, cluster_object, object_meta, root_secret,
+    token_secret,
 };
 use crate::names::{CLUSTER_LABEL, peer_service};
 use crate::{ClusterObject, ConflictCause};
@@ -79,7 +80,7 @@ pub fn expected_objects(cluster: &ClusterObject) -> Vec<Value> {
     let mut secrets = Vec::new();
     // cert-manager manages its own Secrets, and users manage those that they provide.
     if spec.tls.enabled && spec.tls.secrets.is_none() && spec.tls.cert_manager.is_none() {
-        secrets.extend([false, true].map(|peer| ca_secret(cluster, peer)));
+        secrets.extend(CaKind::ALL.map(|kind| ca_secret(cluster, kind)));
         secrets.extend(
             certificates(cluster)
                 .into_iter()

@@ -6,9 +6,9 @@ use expect_test::{Expect, expect};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use metastore_crd::Permission;
 use metastore_plan::access::{
-    AccessRecord, ActualAccess, AuthCall, DesiredAccess, LoginMethod, ROOT_NAME, User,
-    effective_permissions, plan_auth_calls, role_condition, unmanaged_root_users, user_certificate,
-    user_condition,
+    AccessRecord, ActualAccess, AuthCall, ConcurrentChanges, DesiredAccess, LoginMethod, ROOT_NAME,
+    User, effective_permissions, plan_auth_calls, role_condition, unmanaged_root_users,
+    user_certificate, user_condition,
 };
 use metastore_plan::build::{certificates, stateful_set, user_certificate_object};
 use metastore_plan::names::OPERATOR_USER;
@@ -217,9 +217,9 @@ fn a_failed_password_change_is_repeated() {
     );
     let failed = plan_auth_calls(&desired, &actual, &record);
     assert_eq!(failed.len(), 1);
-    record.set_revision(REVISION, false, &failed);
+    record.set_revision(REVISION, ConcurrentChanges::Absent, &failed);
     assert_eq!(plan_auth_calls(&desired, &actual, &record), failed);
-    record.set_revision(REVISION, false, &[]);
+    record.set_revision(REVISION, ConcurrentChanges::Absent, &[]);
     assert!(plan_auth_calls(&desired, &actual, &record).is_empty());
 }
 

@@ -81,7 +81,7 @@ fn backups_of_a_recreated_cluster_do_not_displace_those_of_the_former_one() {
     let deleted = |now: i64| {
         let outdated = expired(&all, &retention, now).into_iter();
         let is_needed = |backup: &&ScheduledBackup| {
-            is_needed_for_former_cluster(&backup.name, &all, &retention, (created, now))
+            is_needed_for_former_cluster(&backup.name, &all, &retention, created, now)
         };
         let mut outdated = days(outdated.filter(|backup| !is_needed(backup)));
         outdated.sort_unstable();

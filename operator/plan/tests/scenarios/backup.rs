@@ -5,7 +5,7 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::jiff::Timestamp;
 use metastore_crd::{BackupRetention, Destination, MetaStoreBackup};
 use metastore_plan::backup::{
-    BackupPhase, SAVE_CONTAINER, ScheduleHealth, ScheduledBackup, VERIFY_CONTAINER,
+    BackupPhase, SAVE_CONTAINER, ScheduleHealth, ScheduledBackup, VERIFY_CONTAINER, Verification,
     backup_destination, backup_file, cluster_backup_condition, conditions, expired,
     failure_message, has_succeeded, location, schedule_condition,
 };
@@ -279,7 +279,7 @@ fn only_the_container_that_connects_to_members_has_a_certificate() {
 }
 
 fn check_conditions(job: &BackupJob, expected: Expect) {
-    let updates = conditions(job, true);
+    let updates = conditions(job, Verification::Requested);
     let line =
         |update: &ConditionUpdate| format!("{} {}", update.condition.name(), summary(update));
     let lines = updates.iter().map(line);

@@ -5,7 +5,7 @@ use k8s_openapi::api::batch::v1::Job;
 use metastore_crd::RecoveryTarget;
 use metastore_plan::backup::copies::next;
 use metastore_plan::backup::{
-    BackupPhase, FETCH_CONTAINER, SAVE_CONTAINER, ScheduledBackup, conditions,
+    BackupPhase, FETCH_CONTAINER, SAVE_CONTAINER, ScheduledBackup, Verification, conditions,
 };
 use metastore_plan::build::backup_jobs::copy_job;
 use metastore_plan::{BackupFile, BackupJob};
@@ -140,7 +140,7 @@ fn one_service_account_has_access_to_both_locations() {
 #[test]
 fn a_copy_without_its_original_reports_the_cause() {
     let describe = |job: &BackupJob| {
-        let describe = conditions(job, false);
+        let describe = conditions(job, Verification::Skipped);
         format!("{:?} {}", describe[0].status, describe[0].message)
     };
     let mut job = BackupJob::default();

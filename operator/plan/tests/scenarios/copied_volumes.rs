@@ -264,9 +264,10 @@ fn the_job_knows_nothing_of_the_original() {
     let spec = serde_yaml::from_str("{clusterName: orders, detachCopy: {}}").unwrap();
     let mut task = MetaStoreTask::new("detach", spec);
     task.metadata.uid = Some("77aa".into());
-    let request = (&task, task.spec.detach_copy.as_ref().unwrap());
+    let request = task.spec.detach_copy.as_ref().unwrap();
     let job = detach_job(
         &observed(&all("set=0", STOPPED)),
+        &task,
         request,
         STARTED_AT,
         "keeper",

@@ -363,8 +363,8 @@ fn the_jobs_restore_for_a_cluster_that_no_former_member_can_join() {
     let task: MetaStoreTask = serde_yaml::from_str(task).unwrap();
     let source = &task.spec.restore.as_ref().unwrap().source;
     let (observed, archive) = (observed(STOPPED), archive());
-    let trial = restore_trial_job(&observed, &task, (source, &archive), STARTED_AT, "keeper");
-    let prepared = restore_job(&observed, &task, (source, &archive), STARTED_AT, "keeper");
+    let trial = restore_trial_job(&observed, &task, source, &archive, STARTED_AT, "keeper");
+    let prepared = restore_job(&observed, &task, source, &archive, STARTED_AT, "keeper");
     for job in [&trial, &prepared] {
         check_round_trip::<Job>(job);
         assert_eq!(job["metadata"]["ownerReferences"][0]["uid"], "77aa");
@@ -396,7 +396,7 @@ fn a_restore_ends_above_every_revision_that_clients_have_seen() {
         let task = format!("{{clusterName: orders, restore: {{source: {source}, confirm: 6f1c}}}}");
         let task = MetaStoreTask::new("back", serde_yaml::from_str(&task).unwrap());
         let source = &task.spec.restore.as_ref().unwrap().source;
-        let job = restore_job(observed, &task, (source, &archive()), STARTED_AT, "keeper");
+        let job = restore_job(observed, &task, source, &archive(), STARTED_AT, "keeper");
         arguments(&job).lines().last().unwrap().to_owned()
     };
     // An earlier restore has raised the revision, and no member is left to report it.

@@ -561,7 +561,8 @@ fn a_new_operator_version_defers_no_template_that_a_phase_needs() {
         observed.record.rollout.wanted = Some(current);
         observed.record.rollout.operator = Some("an earlier version".into());
         observed.template = "another".into();
-        let observed = rollout::defer_operator_change(observed, "2.0.0", true);
+        let observed =
+            rollout::defer_operator_change(observed, "2.0.0", rollout::SpecState::Unchanged);
         observed.record.rollout.held.is_some()
     };
     assert!(is_deferred(&simulated));

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Pod;
 use metastore_crd::MetaStoreBackup;
 use metastore_plan::backup::change_archive::{archive_condition, needs_new_job};
 use metastore_plan::backup::job::{AfterFailure, RESULTS_ANNOTATION};
-use metastore_plan::backup::{conditions, is_restorable, status_for_spec};
+use metastore_plan::backup::{Verification, conditions, is_restorable, status_for_spec};
 use metastore_plan::build::backup_jobs::{
     change_archive_job, copy_job, migration_objects, needs_member_resources, remove, restore, save,
     with_member_resources,
@@ -244,7 +244,7 @@ fn every_job_that_cannot_start_is_replaced_when_the_cluster_is_corrected() {
 #[test]
 fn a_waiting_backup_names_the_cause_and_starts_again_when_it_is_corrected() {
     let job = save_job();
-    let waiting = &conditions(&blocked(&job), false)[0];
+    let waiting = &conditions(&blocked(&job), Verification::Skipped)[0];
     assert_eq!((waiting.status, waiting.reason), (None, Reason::JobBlocked));
     expect![[r#"the Job backup-6f1c2a3b cannot start: persistentvolumeclaim "backups" not found. Provide what is missing, or correct the spec"#]]
         .assert_eq(&waiting.message);

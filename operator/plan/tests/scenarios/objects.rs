@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use metastore_plan::build::{
-    Certificate, certificate_objects, certificates, desired_objects, monitoring_objects,
+    CaKind, Certificate, certificate_objects, certificates, desired_objects, monitoring_objects,
     obsolete_objects, stateful_set, template_hash,
 };
 use metastore_plan::{ClusterObject, ObservedCluster};
@@ -264,7 +264,12 @@ fn members_verify_the_names_of_peers_if_the_issuer_also_signs_for_clients() {
     let allowed = flag(&shared).unwrap();
     for certificate in certificates(&shared) {
         let is_allowed = certificate.common_name == allowed;
-        assert_eq!(is_allowed, certificate.peer, "{}", certificate.secret);
+        assert_eq!(
+            is_allowed,
+            certificate.ca_kind == CaKind::Peer,
+            "{}",
+            certificate.secret
+        );
     }
 }
 

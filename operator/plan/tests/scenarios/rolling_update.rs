@@ -4,7 +4,7 @@ use expect_test::{Expect, expect};
 use metastore_crd::ConditionType;
 use metastore_plan::rollout::approval::used_approvals;
 use metastore_plan::rollout::{
-    TemplateSource, defer_operator_change, retained_status, template_source,
+    SpecState, TemplateSource, defer_operator_change, retained_status, template_source,
 };
 use metastore_plan::{Alarm, AlarmKind, ObservedCluster, Reason, conditions, plan, reason_details};
 
@@ -325,18 +325,23 @@ fn observe_next(
     previous: &ObservedCluster,
     version: &str,
     template: &str,
-    same_spec: bool,
+    spec: SpecState,
 ) -> ObservedCluster {
     let mut next = observed(STABLE);
     next.record.rollout.clone_from(&previous.record.rollout);
     next.template = template.into();
-    defer_operator_change(next, version, same_spec)
+    defer_operator_change(next, version, spec)
 }
 
 #[test]
 fn a_new_operator_version_defers_template_changes_until_the_next_change() {
-    let first = observe_next(&observed("replicas 3 bootstrapped"), "1.0.0", "new", false);
-    let next = observe_next(&first, "1.1.0", "other", true);
+    let first = observe_next(
+        &observed("replicas 3 bootstrapped"),
+        "1.0.0",
+        "new",
+        SpecState::Changed,
+    );
+    let next = observe_next(&first, "1.1.0", "other", SpecState::Unchanged);
     check_observed(&next, expect!["(AsWanted)"]);
     let condition = find_condition(&next, ConditionType::UpToDate);
     assert_eq!(condition.status, Some(true));
@@ -344,55 +349,71 @@ fn a_new_operator_version_defers_template_changes_until_the_next_change() {
     .assert_eq(&condition.message);
     // Another part of the spec has changed, and the operator was upgraded once more.
     check_observed(
-        &observe_next(&next, "1.1.0", "other", false),
+        &observe_next(&next, "1.1.0", "other", SpecState::Changed),
         expect!["(AsWanted)"],
     );
     check_observed(
-        &observe_next(&next, "1.2.0", "third", true),
+        &observe_next(&next, "1.2.0", "third", SpecState::Unchanged),
         expect!["(AsWanted)"],
     );
     check_observed(
-        &observe_next(&next, "1.1.0", "third", false),
+        &observe_next(&next, "1.1.0", "third", SpecState::Changed),
         expect![[r#"Retemplate { template: "third" } (Updating)"#]],
     );
 }
 
 #[test]
 fn changes_of_the_spec_and_repairs_are_not_deferred() {
-    let first = observe_next(&observed("replicas 3 bootstrapped"), "1.0.0", "new", false);
+    let first = observe_next(
+        &observed("replicas 3 bootstrapped"),
+        "1.0.0",
+        "new",
+        SpecState::Changed,
+    );
     let other = || expect![[r#"Retemplate { template: "other" } (Updating)"#]];
     // The operator version is the same, so the change has another cause.
-    check_observed(&observe_next(&first, "1.0.0", "other", true), other());
+    check_observed(
+        &observe_next(&first, "1.0.0", "other", SpecState::Unchanged),
+        other(),
+    );
     // A change of the spec had not reached the members when the operator was upgraded.
-    let pending = observe_next(&first, "1.0.0", "second", false);
-    check_observed(&observe_next(&pending, "1.1.0", "other", true), other());
+    let pending = observe_next(&first, "1.0.0", "second", SpecState::Changed);
+    check_observed(
+        &observe_next(&pending, "1.1.0", "other", SpecState::Unchanged),
+        other(),
+    );
 
     let text = "replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable failing; 2 voter";
     let mut failing = observed(text);
     failing.record.rollout.clone_from(&first.record.rollout);
     failing.template = "other".into();
     check_observed(
-        &defer_operator_change(failing.clone(), "1.1.0", true),
+        &defer_operator_change(failing.clone(), "1.1.0", SpecState::Unchanged),
         other(),
     );
     // This member will be replaced, which needs no other template.
     failing.pods.get_mut(&1).unwrap().has_corrupt_data = true;
     assert_eq!(
-        defer_operator_change(failing, "1.1.0", true).template,
+        defer_operator_change(failing, "1.1.0", SpecState::Unchanged).template,
         "new"
     );
 }
 
 #[test]
 fn the_source_of_a_changed_template_is_known_if_it_can_be_restored() {
-    let first = observe_next(&observed("replicas 3 bootstrapped"), "1.0.0", "new", false);
+    let first = observe_next(
+        &observed("replicas 3 bootstrapped"),
+        "1.0.0",
+        "new",
+        SpecState::Changed,
+    );
     assert_eq!(template_source(&first), Some(TemplateSource::Spec));
     // The rollout must not include the deferred template of a new operator version.
-    let deferred = observe_next(&first, "1.1.0", "other", true);
+    let deferred = observe_next(&first, "1.1.0", "other", SpecState::Unchanged);
     assert_eq!(template_source(&deferred), Some(TemplateSource::Record));
     let unknown = observed(&CHANGED.replace("changed", "changed unrecorded"));
     assert_eq!(
-        template_source(&defer_operator_change(unknown, "1.0.0", false)),
+        template_source(&defer_operator_change(unknown, "1.0.0", SpecState::Changed)),
         None
     );
 }

@@ -3,7 +3,7 @@
 use expect_test::expect;
 use metastore_crd::{FailedTemplate, RolloutStatus};
 use metastore_plan::build::template_hash;
-use metastore_plan::rollout::{defer_operator_change, template_revision};
+use metastore_plan::rollout::{SpecState, defer_operator_change, template_revision};
 use metastore_plan::{ClusterObject, TemplateRevision, TlsRollout};
 
 use crate::common::cluster;
@@ -160,7 +160,7 @@ fn clusters_of_the_released_operator_keep_their_template_until_their_spec_change
         let spec = format!("{{version: 1.0.0, scheduling: {{{scheduling}}}{more}}}");
         cluster(&spec)
     };
-    let next_pass = |cluster: ClusterObject, same_spec: bool, rollout: Option<RolloutStatus>| {
+    let next_pass = |cluster: ClusterObject, state: SpecState, rollout: Option<RolloutStatus>| {
         let mut observed = observed(STABLE);
         observed.template = template_hash(&cluster);
         observed.cluster = cluster;
@@ -175,16 +175,16 @@ fn clusters_of_the_released_operator_keep_their_template_until_their_spec_change
             ..RolloutStatus::default()
         });
         // The new operator may have the same version and image.
-        defer_operator_change(observed, "0.1.0", same_spec)
+        defer_operator_change(observed, "0.1.0", state)
     };
-    let first = next_pass(spec(""), true, None);
+    let first = next_pass(spec(""), SpecState::Unchanged, None);
     assert_eq!(first.template, released);
-    let next = next_pass(spec(""), true, Some(first.record.rollout));
+    let next = next_pass(spec(""), SpecState::Unchanged, Some(first.record.rollout));
     assert_eq!(next.template, released);
 
     let changed = spec(", extraArgs: {log-level: debug}");
     let desired = template_hash(&changed);
-    let next = next_pass(changed, false, Some(next.record.rollout));
+    let next = next_pass(changed, SpecState::Changed, Some(next.record.rollout));
     assert_eq!(next.template, desired);
 }
 

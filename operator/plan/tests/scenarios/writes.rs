@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use metastore_plan::build::{ca_secret, certificates};
+use metastore_plan::build::{CaKind, ca_secret, certificates};
 use metastore_plan::certificates::ca_rotation::{CaState, RotationPhase};
 use metastore_plan::rollout::TemplateSource;
 use metastore_plan::writes::{ObservedCa, ObservedObjects, WRITE_RULES, Write, writes};
@@ -22,8 +22,8 @@ fn with_conflict(mut observed: ObservedCluster, kind: &str) -> ObservedCluster {
 
 /// Returns objects of which none has to be written, except for those that every pass applies.
 fn without_pending_writes(observed: &ObservedCluster) -> ObservedObjects {
-    let ca = |peer| ObservedCa {
-        peer,
+    let ca = |kind| ObservedCa {
+        kind,
         state: CaState {
             phase: RotationPhase::Stable,
             remaining_lifetime: 9 * YEAR,
@@ -36,7 +36,7 @@ fn without_pending_writes(observed: &ObservedCluster) -> ObservedObjects {
     };
     let secrets = certificates(&observed.cluster).into_iter();
     ObservedObjects {
-        cas: [false, true].map(ca).into(),
+        cas: CaKind::ALL.map(ca).into(),
         current_certificates: secrets.map(|certificate| certificate.secret).collect(),
         is_template_verified: true,
         ..ObservedObjects::default()
@@ -51,10 +51,10 @@ fn describe_writes(observed: &ObservedCluster, objects: &ObservedObjects) -> Vec
         format!("{} {}", part(kind), part(name))
     };
     let describe = |write: Write| match write {
-        Write::CreateCa { peer } => format!("create {}", ca_secret(&observed.cluster, peer)),
+        Write::CreateCa { kind } => format!("create {}", ca_secret(&observed.cluster, kind)),
         Write::IssueCertificate(certificate) => format!("issue {}", certificate.secret),
-        Write::RotateCa { peer, phase } => {
-            format!("{} {}", ca_secret(&observed.cluster, peer), phase.name())
+        Write::RotateCa { kind, phase } => {
+            format!("{} {}", ca_secret(&observed.cluster, kind), phase.name())
         }
         Write::Apply(object) => text(&object),
         Write::RestoreTemplate(source) => format!("restore the template: {source:?}"),

@@ -35,7 +35,8 @@ pub(crate) fn is_restore_job(name: &str) -> bool {
 pub fn restore_trial_job(
     observed: &ObservedCluster,
     task: &MetaStoreTask,
-    (source, archive): (&BackupSource, &BackupFile),
+    source: &BackupSource,
+    archive: &BackupFile,
     incarnation: i64,
     operator: &str,
 ) -> Value {
@@ -58,7 +59,8 @@ pub fn restore_trial_job(
 pub fn restore_job(
     observed: &ObservedCluster,
     task: &MetaStoreTask,
-    (source, archive): (&BackupSource, &BackupFile),
+    source: &BackupSource,
+    archive: &BackupFile,
     incarnation: i64,
     operator: &str,
 ) -> Value {
@@ -73,7 +75,8 @@ pub fn restore_job(
 /// the current data. The Job has no certificate, and knows no address of the original cluster.
 pub fn detach_job(
     observed: &ObservedCluster,
-    (task, request): (&MetaStoreTask, &DetachCopy),
+    task: &MetaStoreTask,
+    request: &DetachCopy,
     incarnation: i64,
     operator: &str,
 ) -> Value {
