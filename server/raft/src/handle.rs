@@ -22,14 +22,14 @@ use tokio::runtime::Handle;
 
 use crate::damage::file_check::FileCheck;
 use crate::error::{DataState, Failure, ProposeError, ReadError};
+use crate::leadership_io::transfer;
 use crate::lease_requests::{self, Renewal};
 use crate::membership::{progress, removal};
+use crate::peer_check::history::has_history_of_cluster;
 use crate::proposal::queue::{Origin, ProposalFlow, Queue};
 use crate::read::batcher::{ReadIndexBatcher, RoundCost};
 use crate::read::read_index;
-use crate::replica::Replica;
-use crate::replica::progress::LogProgress;
-use crate::replica::transfer;
+use crate::replica::{LogProgress, Replica};
 use crate::rpc::grpc_service::PeerService;
 use crate::rpc::prober::PeerProber;
 use crate::rpc::request_handler::PeerRequestHandler;
@@ -186,20 +186,20 @@ impl RaftHandle {
             .shared
             .members()
             .has_published(replica.shared.member_id);
-        replica.has_history_of_cluster()
+        has_history_of_cluster(replica)
             && (!is_new || replica.log.wait_until_durable().await.is_ok())
     }
 
     /// Returns whether the cluster may have been imported from etcd, and has recorded no proposal
     /// of this member. Such a proposal proves that the member has switched to MetaStore.
     pub fn lacks_own_switch(&self) -> bool {
-        self.replica.history.recorder.lacks_own_switch()
+        self.replica.recorder.lacks_own_switch()
     }
 
     /// Returns the members that are known to have run MetaStore since an import from etcd,
     /// including removed ones.
     pub fn switched_members(&self) -> Vec<u64> {
-        self.replica.history.recorder.switched_members()
+        self.replica.recorder.switched_members()
     }
 
     /// Returns whether the state of this member certainly includes everything that a client of any

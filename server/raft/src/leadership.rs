@@ -3,7 +3,7 @@
 //! (docs/decisions/0057-slow-is-not-dead.md).
 //!
 //! The machine does no I/O and reads no clock: each call gets the time. Other tasks record events
-//! in it. The task in `replica/leadership_task.rs` ticks it, and executes the actions that a tick
+//! in it. The task in `leadership_io/task.rs` ticks it, and executes the actions that a tick
 //! returns.
 
 mod check_timer;

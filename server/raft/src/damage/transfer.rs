@@ -12,6 +12,7 @@ use metastore_proto::peerpb::HelloResponse;
 
 use crate::error::DataState;
 use crate::leadership::Event;
+use crate::peer_check::hello::find_voters;
 use crate::replica::Replica;
 use crate::wire;
 
@@ -53,7 +54,7 @@ pub(crate) async fn transfer_leadership_when_damaged(replica: Arc<Replica>) {
                 && (hello.has_room || is_halted)
                 && hello.last.map(wire::from_log_id) >= committed
         };
-        let candidates = replica.find_voters(is_better).await;
+        let candidates = find_voters(&replica, is_better).await;
         if let Some(target) = replica.most_up_to_date_voter(|id| candidates.contains(&id)) {
             let member = format!("{target:x}");
             tracing::warn!(member, "data files are damaged; transferring leadership");

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use metastore_proto::Severity;
 
 use crate::leadership::Event;
+use crate::peer_check::hello::find_voters;
 use crate::replica::Replica;
 
 /// Interval between two checks while the disk is full.
@@ -56,8 +57,9 @@ pub(crate) async fn transfer_leadership_when_full(replica: Arc<Replica>) {
 
 /// Returns the voter with the longest log, of those that have free disk space and are not halted.
 async fn voter_with_disk_space(replica: &Replica) -> Option<u64> {
-    let candidates = replica
-        .find_voters(|hello| hello.has_room && hello.damage < Severity::Halted as u32)
-        .await;
+    let candidates = find_voters(replica, |hello| {
+        hello.has_room && hello.damage < Severity::Halted as u32
+    })
+    .await;
     replica.most_up_to_date_voter(|id| candidates.contains(&id))
 }

@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use crate::leadership::Event;
+use crate::peer_check::hello::find_voters;
 use crate::replica::Replica;
 use crate::timeouts::{MAX_PEER_SYNC_TIME, SYNC_STALL_TIMEOUT};
 
@@ -84,9 +85,10 @@ async fn quorum_that_keeps_up(replica: &Replica) -> Option<BTreeSet<u64>> {
     }
 
     let is_quick = |millis| Duration::from_millis(millis) < MAX_PEER_SYNC_TIME;
-    let voters = replica
-        .find_voters(|hello| hello.has_room && is_quick(hello.sync_millis))
-        .await;
+    let voters = find_voters(replica, |hello| {
+        hello.has_room && is_quick(hello.sync_millis)
+    })
+    .await;
     if !replica.view().is_quorum(|id| voters.contains(&id)) {
         return None;
     }

@@ -11,6 +11,7 @@ use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 
 use super::RaftHandle;
+use crate::peer_check::admission::admit;
 
 impl RaftHandle {
     fn peer_header_check(&self) -> PeerHeaderCheck {
@@ -38,7 +39,7 @@ impl RaftHandle {
         let Some(upgrade) = upgrade else {
             return response;
         };
-        if let Err(status) = self.replica.admit(upgrade.from).await {
+        if let Err(status) = admit(&self.replica, upgrade.from).await {
             return upgrade.refuse(status.message());
         }
 

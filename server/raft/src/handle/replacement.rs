@@ -14,10 +14,11 @@ use metastore_proto::peerpb::HistoryReport;
 use metastore_proto::requests::command;
 
 use super::RaftHandle;
+use crate::peer_check::hello::call_hello;
+use crate::peer_check::history::{check_report, is_restored_without};
 use crate::proposal::append::append;
 use crate::read::read_index::wait_all_applied;
-use crate::replica::Replica;
-use crate::replica::progress::PeerView;
+use crate::replica::{PeerView, Replica};
 use crate::rpc::prober::PeerProber;
 use crate::types::Proposal;
 
@@ -61,7 +62,7 @@ impl Replacer {
 
     /// Returns the history of this member, as it reports it to others.
     pub fn history(&self) -> HistoryReport {
-        self.replica.history.recorder.report()
+        self.replica.recorder.report()
     }
 
     /// Returns whether this member has stopped because its history is not that of its cluster.
@@ -82,7 +83,7 @@ impl Replacer {
         let local = self.replica.shared.member_id;
         let leadership = replica.shared.leadership();
         let others = replica.other_members();
-        let responses = join_all(others.iter().map(|id| replica.call_hello(*id))).await;
+        let responses = join_all(others.iter().map(|id| call_hello(replica, *id))).await;
 
         let leads = leadership.leader == local
             && wait_all_applied(replica).await.is_ok()
@@ -133,11 +134,11 @@ impl Replacer {
     /// An administrator may have restored this member on purpose. If that is known, or possible
     /// because it is the sole voter, the comparison of the histories decides whether it stops.
     pub fn report_replaced(&self, sender: u64, mut history: HistoryReport) {
-        if self.replica.is_sole_voter() || self.replica.is_restored_without(&history) {
+        if self.replica.is_sole_voter() || is_restored_without(&self.replica, &history) {
             // The comparison only stops a member that the sender lists.
             history.members.push(self.replica.shared.member_id);
             // The check itself stops the member.
-            let _ = self.replica.check_report(sender, None, history);
+            let _ = check_report(&self.replica, sender, None, history);
         } else {
             self.replica.shared.set_removed();
         }

@@ -26,20 +26,22 @@ use crate::error::{DataState, Failure, StartError};
 use crate::feature_level::LevelTracker;
 use crate::handle::bootstrap;
 use crate::handle::force_new::Survivor;
+use crate::history::check::HistoryCheck;
 use crate::history::marker::{self, StartMode};
+use crate::history::restore_check::RestoreCheck;
 use crate::leadership;
+use crate::leadership_io;
 use crate::log::continuity;
 use crate::log::store::LogStore;
 use crate::membership::sync;
+use crate::peer_check::twin_search::TwinSearch;
 use crate::process::copy_marker;
+use crate::process::own::OwnProcess;
 use crate::proposal::proposer::Proposer;
 use crate::proposal::queue::Queue;
 use crate::read::batcher::ReadIndexBatcher;
 use crate::replica::disk_space::DiskSpace;
-use crate::replica::history_check::HistoryCheck;
-use crate::replica::own_process::OwnProcess;
-use crate::replica::twin_search::TwinSearch;
-use crate::replica::{OpenRaft, Replica, ReplicaParts, leadership_task};
+use crate::replica::{OpenRaft, Replica, ReplicaParts};
 use crate::replication::watch_replication;
 use crate::rpc::grpc_service::PeerService;
 use crate::rpc::network::NetworkFactory;
@@ -132,7 +134,7 @@ impl RaftHandle {
             options.configured_urls,
         );
         this.runtime.spawn(search.run());
-        leadership_task::start(this.replica.clone()).await;
+        leadership_io::task::start(this.replica.clone()).await;
         Ok(this)
     }
 }
@@ -166,7 +168,7 @@ async fn open_replica(
     let visible = Arc::new(VisibleState::new(store.clone(), applied));
     let process = OwnProcess::new(options.peer_urls.clone(), &log, applied);
     let peers = Arc::new(peers(options, &process, times, runtime));
-    let history = HistoryRecorder::load(&machine, &log, &shared).map_err(|error| {
+    let recorder = HistoryRecorder::load(&machine, &log, &shared).map_err(|error| {
         StartError::Storage(Failure {
             reason: error.to_string(),
             data: DataState::of_storage_error(error.is_corruption()),
@@ -180,7 +182,7 @@ async fn open_replica(
         store: store.clone(),
         shared: shared.clone(),
         visible: visible.clone(),
-        history: history.clone(),
+        history: recorder.clone(),
         directory: directory.clone(),
         slow_apply: options.settings.slow_apply,
         is_slow_command: options.is_slow_command,
@@ -190,18 +192,20 @@ async fn open_replica(
     let network = NetworkFactory::new(
         peers.clone(),
         shared.clone(),
-        history.clone(),
+        recorder.clone(),
         snapshot_cache.clone(),
         times,
     );
 
     let has_published = options.identity.has_published(shared.member_id);
-    let history = HistoryCheck::new(history, &log, has_published, directory.path(), times);
+    let restore = RestoreCheck::new(log.vote(), log.purged(), has_published);
+    let history = HistoryCheck::new(restore, log.length(), directory.path(), times);
     let raft = start_raft(options, times, network, &log, adapter).await?;
 
     let replica = Arc::new(Replica::new(ReplicaParts {
         raft,
         log,
+        recorder,
         history,
         process,
         peers,

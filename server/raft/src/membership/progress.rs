@@ -8,8 +8,7 @@ use tokio::time::Instant;
 
 use crate::error::ReadError;
 use crate::read::read_index::read_index;
-use crate::replica::Replica;
-use crate::replica::progress::LogProgress;
+use crate::replica::{LogProgress, Replica};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 

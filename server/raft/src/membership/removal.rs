@@ -12,6 +12,7 @@ use futures::future::join_all;
 use metastore_proto::peerpb::HelloResponse;
 use tokio::time::Instant;
 
+use crate::peer_check::hello::call_hello;
 use crate::replica::Replica;
 
 /// How often a removed member asks the others.
@@ -37,7 +38,7 @@ pub(crate) async fn wait_vote_removed(replica: &Replica, id: u64) -> bool {
 
     let query_members = move || async move {
         let peers = replica.other_members();
-        let calls = peers.iter().map(|id| replica.call_hello(*id));
+        let calls = peers.iter().map(|id| call_hello(replica, *id));
         join_all(calls).await
     };
     // The timeout is computed again for each round, because another voter can be removed meanwhile.

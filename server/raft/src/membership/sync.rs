@@ -22,11 +22,10 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use openraft::{ChangeMembers, EntryPayload};
 
+use crate::leadership_io::transfer::transfer_leadership;
 use crate::membership::log_growth::LogGrowth;
 use crate::read::read_index::read_index;
-use crate::replica::Replica;
-use crate::replica::progress::PeerView;
-use crate::replica::transfer::transfer_leadership;
+use crate::replica::{PeerView, Replica};
 use crate::types::{CommittedLeaderId, Membership, PeerNode, TypeConfig};
 
 /// Interval between two checks of whether a member has caught up.

@@ -17,8 +17,7 @@ use metastore_wal::{LogSpace, SpaceCallback};
 use prost::Message;
 use tokio::sync::watch;
 
-use crate::Failure;
-use crate::error::DataState;
+use crate::error::{DataState, Failure};
 use crate::shared_state::SharedState;
 use crate::types::Proposal;
 

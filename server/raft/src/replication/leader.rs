@@ -11,8 +11,7 @@ use futures::future::join_all;
 use super::handover::Handovers;
 use super::progress::{Answer, Followers, healthy_groups};
 use super::report;
-use crate::replica::Replica;
-use crate::replica::progress::PeerView;
+use crate::replica::{PeerView, Replica};
 use crate::shared_state::replication::Path;
 
 pub(super) struct LeaderCheck {

@@ -12,9 +12,12 @@ use openraft::raft::{TransferLeaderRequest, VoteResponse};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::membership::progress::confirmed_progress;
+use crate::peer_check::admission::{admit, record_progress};
+use crate::peer_check::hello::may_follow;
+use crate::peer_check::history::{Evidence, check_candidate, check_report, has_history_of_cluster};
+use crate::peer_check::own_process::{check_stand_in, describe_process, report_calling_twin};
 use crate::read::read_index::run_read_index;
 use crate::replica::Replica;
-use crate::replica::history_check::Evidence;
 use crate::rpc::prober::PeerProber;
 use crate::rpc::query;
 use crate::rpc::request_handler::{
@@ -51,7 +54,7 @@ impl PeerService {
     /// Rejects a call unless its process counts as the member that it names.
     async fn admit(&self, sender: Option<Sender>) -> Result<(), Status> {
         match sender {
-            Some(sender) => self.replica.admit(sender).await,
+            Some(sender) => admit(&self.replica, sender).await,
             None => Ok(()),
         }
     }
@@ -65,18 +68,18 @@ impl PeerService {
         };
         // A difference does not fail the call, because the response lets the caller find the same
         // difference.
-        if let Err(error) = self.replica.check_report(id, None, *report) {
+        if let Err(error) = check_report(&self.replica, id, None, *report) {
             self.prober.report_other_cluster(id, &error);
             return;
         }
 
         if let Some(sender) = sender {
             let process = request.process.unwrap_or_default();
-            self.replica.record_progress(sender, process);
+            record_progress(&self.replica, sender, process);
         }
         if let Some(stand_in) = &request.stand_in {
             // The result is not needed: the response tells the caller if this member stops.
-            let _ = self.replica.check_stand_in(id, stand_in);
+            let _ = check_stand_in(&self.replica, id, stand_in);
         }
     }
 }
@@ -102,10 +105,10 @@ impl Peer for PeerService {
 
         let peer_id = request.member_id;
         self.prober.peer_contacted(&request);
-        self.replica.report_calling_twin(&request);
+        report_calling_twin(&self.replica, &request);
         self.check_caller(sender, request);
 
-        let history = self.replica.history.recorder.report();
+        let history = self.replica.recorder.report();
         // The log is asked rather than openraft, which waits while a vote is synced.
         let last = self.replica.log.last();
         let syncs = self.replica.log.metrics();
@@ -127,7 +130,7 @@ impl Peer for PeerService {
             last: last.map(wire::log_id),
             origin: history.origin,
             history: Some(history.into()),
-            process: Some(self.replica.describe_process()),
+            process: Some(describe_process(&self.replica)),
             stand_in: self.replica.admissions.stand_in(peer_id),
             sync_millis: u64::try_from(sync_time.as_millis()).unwrap_or(u64::MAX),
             ..peerpb::HelloResponse::with_levels(self.prober.levels.refresh())
@@ -152,12 +155,10 @@ impl Peer for PeerService {
         if replica.is_removed(candidate) {
             return Err(Status::failed_precondition(MEMBER_REMOVED_MESSAGE));
         }
-        if !replica.clear(candidate).await {
+        if !may_follow(replica, candidate).await {
             return Err(Status::failed_precondition(JUST_RESTORED_MESSAGE));
         }
-        replica
-            .check_candidate(candidate, evidence)
-            .map_err(Status::failed_precondition)?;
+        check_candidate(replica, candidate, evidence).map_err(Status::failed_precondition)?;
 
         // A member that still has a leader grants no vote, unless that leader transfers leadership.
         let is_free = is_transfer || replica.is_without_leader();
@@ -185,7 +186,7 @@ impl Peer for PeerService {
         let response = query::hash_kv_response(self.store.clone(), revision).await?;
         // If the histories differ, this member is the one to stop. Its hash would raise an alarm on
         // the others, or keep them from starting.
-        if self.replica.has_always_been_alone() || !self.replica.has_history_of_cluster() {
+        if self.replica.has_always_been_alone() || !has_history_of_cluster(&self.replica) {
             return Err(Status::failed_precondition(
                 "the member has another history",
             ));
@@ -219,7 +220,7 @@ impl Peer for PeerService {
 
         let sender = sender.map(|sender| sender.member);
         if let Some(sender) = sender
-            && !self.replica.clear(sender).await
+            && !may_follow(&self.replica, sender).await
         {
             return Err(Status::failed_precondition(JUST_RESTORED_MESSAGE));
         }

@@ -17,6 +17,9 @@ use tokio::time::timeout_at;
 use tonic::Code;
 
 use crate::feature_level::LevelTracker;
+use crate::peer_check::admission::record_responder;
+use crate::peer_check::hello::{check_hello, hello_request, is_removed_by};
+use crate::peer_check::own_process::check_rejection;
 use crate::replica::Replica;
 use crate::rpc::connection_log::{ConnectionLog, Standing};
 use crate::rpc::grpc_service::LocalMemberInfo;
@@ -135,7 +138,7 @@ impl PeerProber {
             return Standing::Unknown;
         };
 
-        let request = self.replica.hello_request();
+        let request = hello_request(&self.replica);
         let since = Instant::now();
         let deadline = tokio::time::Instant::now() + self.replica.timeouts.call_timeout;
         let result = timeout_at(deadline, links.calls.hello(request)).await;
@@ -158,16 +161,16 @@ impl PeerProber {
                 peer_metrics.record_round_trip(since.elapsed());
                 self.log_active(id);
                 let response = response.into_inner();
-                if self.replica.is_removed_by(&response) {
+                if is_removed_by(&self.replica, &response) {
                     self.accept_removal(id, &response);
                 } else {
                     self.check_compatibility(id, &response);
                 }
                 self.levels.record_response(id, &response);
-                self.replica.record_responder(id, &response);
+                record_responder(&self.replica, id, &response);
             }
             Ok(Err(status)) if status.code() == Code::AlreadyExists => {
-                self.replica.check_rejection(&status);
+                check_rejection(&self.replica, &status);
                 self.log_inactive(id, status.message());
             }
             // The failure has already been counted by the client.
@@ -190,7 +193,7 @@ impl PeerProber {
     /// forced to be a new cluster and lacks entries: as in etcd, it ends the old cluster, because
     /// otherwise both would accept writes.
     fn accept_removal(&self, id: u64, response: &HelloResponse) {
-        if let Err(error) = self.replica.check_hello(id, response)
+        if let Err(error) = check_hello(&self.replica, id, response)
             && !self.replica.shared.is_removed()
         {
             tracing::error!(
@@ -242,7 +245,7 @@ impl PeerProber {
 
     /// Logs why a member that responds cannot take part in this cluster, if there is a reason.
     fn check_compatibility(&self, id: u64, response: &HelloResponse) {
-        let history = self.replica.check_hello(id, response);
+        let history = check_hello(&self.replica, id, response);
         let local_engine = self.identity.engine();
         let peer_engine = &response.engine;
 

@@ -15,11 +15,14 @@ use openraft::{EntryPayload, LogIdOptionExt};
 use prost::Message;
 
 use crate::leadership::Event;
+use crate::leadership_io::lost_leader::connection_ended;
 use crate::lease_requests::{Leases, PrimaryLessor};
+use crate::peer_check::hello::{call_hello, needs_hello};
+use crate::peer_check::history::{Evidence, check_acknowledged, check_entries, check_leader};
+use crate::peer_check::own_process::describe_process;
 use crate::proposal::append::{AppendOutcome, append};
 use crate::read::read_index::read_index;
 use crate::replica::Replica;
-use crate::replica::history_check::Evidence;
 use crate::replication::report;
 use crate::rpc::heartbeat;
 use crate::types::{Entry, Proposal, TypeConfig};
@@ -118,26 +121,22 @@ impl PeerRequestHandler {
             if replica.is_removed(leader) {
                 return Err(rejection(Reason::Unavailable, MEMBER_REMOVED_MESSAGE));
             }
-            if replica.needs_hello(leader) {
+            if needs_hello(&replica, leader) {
                 // The request loses its place in the order during this call, so the leader must
                 // send it again.
-                Box::pin(replica.call_hello(leader)).await;
+                Box::pin(call_hello(&replica, leader)).await;
                 return Err(rejection(Reason::Unavailable, JUST_RESTORED_MESSAGE));
             }
 
             let version = evidence.sender_version();
             let unavailable = |reason| rejection(Reason::Unavailable, reason);
-            replica
-                .check_leader(request.vote, evidence)
-                .map_err(unavailable)?;
-            replica
-                .check_entries(&request, version)
-                .map_err(unavailable)?;
+            check_leader(&replica, request.vote, evidence).map_err(unavailable)?;
+            check_entries(&replica, &request, version).map_err(unavailable)?;
 
             // A question only asks whether this member has an entry. Any other heartbeat names an
             // entry that this member has acknowledged.
             if is_heartbeat && !is_question {
-                replica.check_acknowledged(&request).map_err(unavailable)?;
+                check_acknowledged(&replica, &request).map_err(unavailable)?;
                 replica.shared.record(Event::QuorumReported {
                     vote: request.vote,
                     lacks_quorum,
@@ -209,7 +208,7 @@ impl PeerRequestHandler {
 
     /// Tells which process is at this end of the connection.
     fn identify(&self) -> Result<peerpb::ReadIndexResponse, Refusal> {
-        let process = self.replica.describe_process();
+        let process = describe_process(&self.replica);
         if process.is_stopping {
             return Err(rejection(Reason::Unavailable, "the member stops"));
         }
@@ -294,7 +293,7 @@ impl RequestHandler for PeerRequestHandler {
 
     fn connection_ended(&self, member: u64) -> BoxFuture<'static, ()> {
         let replica = self.replica.clone();
-        Box::pin(async move { replica.connection_ended(member).await })
+        Box::pin(async move { connection_ended(&replica, member).await })
     }
 }
 

@@ -17,8 +17,8 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use crate::leadership::Event;
+use crate::peer_check::history::{Evidence, check_leader};
 use crate::replica::Replica;
-use crate::replica::history_check::Evidence;
 use crate::rpc::request_handler::MEMBER_REMOVED_MESSAGE;
 use crate::snapshot::{FORMAT, SnapshotData, split_first_row};
 use crate::state_directory::{StagedEngine, StateDirectory};
@@ -135,9 +135,7 @@ impl SnapshotReceiver {
             return Err(Status::failed_precondition(MEMBER_REMOVED_MESSAGE));
         }
         let evidence = Evidence::new(header.history.clone(), None);
-        replica
-            .check_leader(vote, evidence)
-            .map_err(Status::failed_precondition)?;
+        check_leader(replica, vote, evidence).map_err(Status::failed_precondition)?;
 
         let remote_snapshot_sender_id = format!("{:x}", vote.leader_id.voted_for);
         let incoming_snapshot_index = header.last.map_or(0, |id| id.index.saturating_add(1));

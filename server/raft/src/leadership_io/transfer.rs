@@ -4,8 +4,7 @@
 use std::time::{Duration, Instant};
 
 use crate::leadership::Event;
-use crate::replica::Replica;
-use crate::replica::progress::PeerView;
+use crate::replica::{PeerView, Replica};
 
 /// Interval between two checks of whether a member has become a voter.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

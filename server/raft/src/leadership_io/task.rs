@@ -11,6 +11,8 @@ use openraft::raft::VoteRequest;
 use openraft::{Instant as _, LogIdOptionExt};
 
 use crate::leadership::{Action, Answer, Event, Observation, RaftView};
+use crate::peer_check::hello::call_hello;
+use crate::peer_check::history::check_own_candidacy;
 use crate::replica::Replica;
 use crate::types::Vote;
 use crate::wire;
@@ -111,7 +113,7 @@ async fn execute(replica: &Arc<Replica>, action: Action, now: Instant) {
         Action::SendHeartbeats => drop(trigger.heartbeat().await),
         Action::Poll(id) => drop(tokio::spawn(poll(replica.clone(), id, now))),
         Action::Elect => {
-            if let Err(reason) = replica.check_own_candidacy() {
+            if let Err(reason) = check_own_candidacy(replica) {
                 tracing::warn!(reason, "this member does not campaign");
                 return;
             }
@@ -141,7 +143,7 @@ async fn execute(replica: &Arc<Replica>, action: Action, now: Instant) {
 fn publish(replica: &Replica, leader: u64, term: u64, now: Instant) {
     let id = replica.shared.member_id;
     if leader == id && !replica.is_leader() {
-        *replica.elected.lock() = Some(now);
+        replica.set_elected_at(now);
         tracing::info!("{id:x} became leader at term {term}");
     }
     replica.shared.set_leadership(leader, term);
@@ -153,7 +155,7 @@ async fn poll(replica: Arc<Replica>, id: u64, asked: Instant) {
     // read first, so it is never too high: two members rather wait for each other than campaign at
     // the same time.
     let own_last = replica.log.last();
-    let response = replica.call_hello(id).await;
+    let response = call_hello(&replica, id).await;
     let answer = response.map(|response| Answer {
         knows_leader: response.knows_leader,
         log: response.last.map(wire::from_log_id).cmp(&own_last),

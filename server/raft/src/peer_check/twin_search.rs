@@ -13,10 +13,11 @@ use metastore_proto::peerpb::{HelloRequest, HelloResponse, MembersRequest, Origi
 
 use crate::error::DataState;
 use crate::history::difference;
+use crate::peer_check::admission::ANSWER_TIMEOUT;
+use crate::peer_check::hello::hello_request;
+use crate::peer_check::own_process::{RESTORED_TWINS, check_original, report_twin};
 use crate::process::table::has_moved;
 use crate::replica::Replica;
-use crate::replica::admission::ANSWER_TIMEOUT;
-use crate::replica::own_process::RESTORED_TWINS;
 
 /// The pause between two searches, which doubles.
 const MIN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -98,7 +99,7 @@ impl TwinSearch {
             replica.shared.wait_applied(last_index).await;
         }
         if self.has_served() {
-            replica.report_twin(&twin.url);
+            report_twin(replica, &twin.url);
         } else {
             let reason = format!("at {}, {RESTORED_TWINS}", twin.url);
             // The result only repeats that the process stops.
@@ -124,11 +125,14 @@ impl TwinSearch {
             if self.is_registered_here().await {
                 return Search::Ended;
             }
-            replica.check_original(&Original {
-                peer_urls: urls,
-                last: twin.response.last,
-                history: twin.response.history.as_deref().cloned(),
-            });
+            check_original(
+                &replica,
+                &Original {
+                    peer_urls: urls,
+                    last: twin.response.last,
+                    history: twin.response.history.as_deref().cloned(),
+                },
+            );
             return Search::Continues;
         }
 
@@ -198,7 +202,7 @@ impl TwinSearch {
         let Some(history) = &twin.response.history else {
             return false;
         };
-        difference::find(&self.replica.history.recorder.report(), history).is_none()
+        difference::find(&self.replica.recorder.report(), history).is_none()
     }
 
     async fn call_all(&self, urls: &[String]) -> Vec<Found> {
@@ -213,7 +217,7 @@ impl TwinSearch {
         // Without a history, the request cannot stop the process that gets it.
         let request = HelloRequest {
             history: None,
-            ..self.replica.hello_request()
+            ..hello_request(&self.replica)
         };
         let mut client = client_without_identity(
             self.connect.clone(),
