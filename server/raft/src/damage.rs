@@ -8,5 +8,5 @@
 
 pub(crate) mod file_check;
 mod findings;
-mod scrub;
+pub(crate) mod scrub;
 pub(crate) mod transfer;

@@ -57,7 +57,7 @@ pub use proposal::proposer::MAX_COMMAND_BYTES;
 pub use proposal::queue::ProposalFlow;
 pub use replica::LogProgress;
 pub use replica::disk_space::NeedsSpace;
-pub use rpc::grpc_service::LocalMemberInfo;
+pub use rpc::local_member::LocalMemberInfo;
 pub use rpc::query::{HashError, PeerQuery};
 pub use shared_state::Leadership;
 pub use state_directory::{StateDirectory, StateError};

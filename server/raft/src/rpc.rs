@@ -4,6 +4,7 @@ mod connection_log;
 pub(crate) mod grpc_service;
 mod heartbeat;
 mod known_entries;
+pub(crate) mod local_member;
 pub(crate) mod network;
 pub(crate) mod prober;
 pub(crate) mod query;

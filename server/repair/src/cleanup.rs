@@ -8,7 +8,7 @@ use std::time::Duration;
 use metastore_data_dir::{Location, replacement};
 use metastore_node::Node;
 
-use crate::is_recent;
+use crate::limit_period::is_recent;
 use crate::service::Service;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -17,6 +17,7 @@ mod cleanup;
 mod consent;
 mod id;
 mod initial_peers;
+mod limit_period;
 mod obstacle;
 mod offers;
 mod repairer;
@@ -25,18 +26,3 @@ mod service;
 pub use adoption::Flags;
 pub use cause::Cause;
 pub use repairer::{Options, Outcome, Repairer};
-
-use std::time::{Duration, UNIX_EPOCH};
-
-/// The time in which repairs are counted for their limits.
-const LIMIT_PERIOD: Duration = Duration::from_secs(24 * 3600);
-
-/// Returns whether a repair still counts for the daily limit.
-fn is_recent(repair: &metastore_data_dir::replacement::Repair) -> bool {
-    unix_time().abs_diff(repair.unix_time) < LIMIT_PERIOD.as_secs()
-}
-
-/// Returns the current Unix time in seconds.
-fn unix_time() -> u64 {
-    UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
-}

@@ -12,8 +12,9 @@ use metastore_proto::peerpb::OfferRequest;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
+use crate::id;
+use crate::limit_period::LIMIT_PERIOD;
 use crate::obstacle::{Situation, has_started};
-use crate::{LIMIT_PERIOD, id};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A replaced member that has not responded within this time no longer delays other repairs.

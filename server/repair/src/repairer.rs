@@ -19,8 +19,9 @@ use crate::adoption::Flags;
 use crate::cause::Cause;
 use crate::cleanup::Start;
 use crate::consent::{Ids, MAX_REPAIRS, OldMember, too_often};
+use crate::limit_period::unix_time;
 use crate::service::{Phase, Service, describe};
-use crate::{auth_record, cleanup, id, initial_peers, offers, unix_time};
+use crate::{auth_record, cleanup, id, initial_peers, offers};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long an empty member waits for a call of its former cluster before it founds a cluster.

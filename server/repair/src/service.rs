@@ -18,8 +18,9 @@ use tonic::{Request, Response, Status};
 
 use crate::adoption::{self, Adoption, Flags};
 use crate::consent::{Answer, Ids, OldMember, Receiver};
+use crate::id;
 use crate::initial_peers::InitialPeers;
-use crate::{id, is_recent};
+use crate::limit_period::is_recent;
 
 /// The same reason is logged at most once in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use super::Entry;
+use super::entry::Entry;
 
 /// The cache keeps this many entries, and more only up to the size below. Readers that are further
 /// behind read many entries at once from the files, which is cheap.

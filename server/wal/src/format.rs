@@ -12,7 +12,7 @@
 
 use std::path::Path;
 
-use super::Error;
+use super::error::Error;
 
 /// The unit that a disk writes completely or not at all.
 pub(super) const SECTOR: usize = 512;

@@ -19,6 +19,7 @@
 
 mod blocks;
 mod disk;
+mod entry;
 mod entry_cache;
 mod error;
 mod format;
@@ -28,6 +29,7 @@ mod invariants;
 mod log_summary;
 mod metrics;
 mod ops;
+mod options;
 mod reader;
 mod recovery;
 mod scrub;
@@ -39,21 +41,21 @@ mod writer;
 
 use std::fmt;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
-use bytes::Bytes;
 use metastore_blocking::{Condvar, JoinHandle, spawn_thread};
 use parking_lot::{Mutex, RwLock};
 
+pub use entry::Entry;
 pub use error::Error;
 pub use log_summary::{LogSummary, Position, Vote};
 pub use metrics::Metrics;
+pub use options::{LogSpace, Options, SpaceCallback, SyncCallback};
 pub use recovery::{SalvagedLog, is_blank, log_id};
 pub use scrub::ScrubPosition;
-pub use segment_manager::LogSpace;
+pub use shared::DurableCallback;
 
 use disk::{Directory, FillStep};
 use entry_cache::EntryCache;
@@ -64,77 +66,10 @@ use shared::{LogView, Op, Queue, Segment, SegmentStatus, WalInner};
 use sparse_index::SparseIndex;
 use writer::{Cursor, Writer};
 
-/// Called once, when an operation is durable or has failed. It runs on the log's thread, so it must
-/// not block.
-pub type DurableCallback = Box<dyn FnOnce(Result<(), Error>) + Send>;
-/// Receives the duration of each sync of a record; must not block.
-pub type SyncCallback = Arc<dyn Fn(Duration) + Send + Sync>;
-/// Called when the log runs out of disk space, and when it has space again; must not block.
-pub type SpaceCallback = Arc<dyn Fn(LogSpace) + Send + Sync>;
-
-/// An entry of the log. Cloning must be cheap, because the newest entries are kept in memory.
-pub trait Entry: Clone + Send + Sync + 'static {
-    fn position(&self) -> Position;
-    /// Returns the exact number of bytes that [`Self::encode`] appends.
-    fn byte_len(&self) -> usize;
-    /// Appends the entry's bytes, without its position.
-    fn encode(&self, out: &mut Vec<u8>);
-    /// Decodes what `encode` wrote. The error is part of messages for users.
-    ///
-    /// # Errors
-    /// The bytes are not an entry.
-    fn decode(position: Position, bytes: Bytes) -> Result<Self, String>;
-}
-
 /// The shortest segment has space for a few records.
 const MIN_SEGMENT_BYTES: u64 = 1 << 10;
 /// The length of a segment is limited, because offsets in it have 32 bits.
 const MAX_SEGMENT_BYTES: u64 = 1 << 30;
-
-/// Settings of a log.
-#[derive(Clone)]
-pub struct Options {
-    /// Directory of the segments; created if it is missing, locked while the log is open.
-    pub directory: PathBuf,
-    /// Length of a segment, at most 1 GiB. The first segment is shorter, and each next one is
-    /// longer, up to this length.
-    pub segment_bytes: u64,
-    /// Length of the first segment of a new log; short, so that the first start is quick.
-    pub first_segment_bytes: u64,
-    /// Maximum size of the cache of the newest entries.
-    pub cache_bytes: usize,
-    /// Maximum size of the entries in one record. It limits the duration of a sync.
-    pub record_bytes: usize,
-    /// Bytes that are left free on the file system. With fewer free bytes the log is
-    /// [`LogSpace::Full`].
-    pub reserve_bytes: u64,
-    /// Maximum delay of an operation that no caller waits for, such as a commit or a purge. Until
-    /// then the operation waits for a record that is written anyway.
-    pub lazy_delay: Duration,
-    /// Whether the disk is synced before anything counts as durable. Without it a power failure
-    /// loses acknowledged writes.
-    pub fsync: bool,
-    pub on_sync: Option<SyncCallback>,
-    pub on_space: Option<SpaceCallback>,
-}
-
-impl Options {
-    #[must_use]
-    pub fn new(directory: PathBuf) -> Self {
-        Self {
-            directory,
-            segment_bytes: 64 << 20,
-            first_segment_bytes: 1 << 20,
-            cache_bytes: 16 << 20,
-            record_bytes: 8 << 20,
-            reserve_bytes: 64 << 20,
-            lazy_delay: Duration::from_secs(1),
-            fsync: true,
-            on_sync: None,
-            on_space: None,
-        }
-    }
-}
 
 /// A handle of an open log. Clones refer to the same log, which is closed when the last one is
 /// dropped.

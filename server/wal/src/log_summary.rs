@@ -2,7 +2,7 @@
 //! and the term of each index. It is kept in memory, so these questions need no I/O, and each
 //! segment begins with a copy of it.
 
-use super::Error;
+use super::error::Error;
 
 /// A position in the log. Positions are ordered as in raft, by term first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -10,12 +10,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::disk::SegmentFile;
+use super::entry::Entry;
+use super::error::Error;
 use super::format::{self, ByteReader, HEADER_BYTES, RecordHeader, SECTOR, SectorKind};
 use super::ops::{self, ENTRY_HEADER_BYTES, Op, OpHead};
 use super::segment_reader::SegmentReader;
 use super::shared::LogView;
 use super::sparse_index::EntryLocation;
-use super::{Entry, Error};
 
 /// A planned read of entries from files.
 #[derive(Debug)]

@@ -15,7 +15,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::disk::{Directory, SegmentFile, SegmentMark};
+use super::entry::Entry;
 use super::entry_cache::EntryCache;
+use super::error::Error;
 use super::format::{
     self, ByteReader, HEADER_BYTES, RecordHeader, SECTOR, SectorKind, VerifiedRecord,
 };
@@ -25,7 +27,6 @@ use super::segment_reader::SegmentReader;
 use super::shared::{LogView, Segment, SegmentStatus};
 use super::sparse_index::{EntryLocation, SparseIndex};
 use super::writer::Cursor;
-use super::{Entry, Error};
 pub use salvage::SalvagedLog;
 
 /// A log that was read, but whose files have not been changed yet.

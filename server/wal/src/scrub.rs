@@ -4,12 +4,15 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use super::Wal;
 use super::disk::SegmentFile;
+use super::entry::Entry;
+use super::error::Error;
 use super::format::{self, SectorKind};
+use super::options::LogSpace;
 use super::reader::DiskRead;
 use super::segment_reader::SegmentReader;
 use super::shared::SegmentStatus;
-use super::{Entry, Error, LogSpace, Wal};
 
 /// The start of a record, at which a scrub continues. The default is the start of the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

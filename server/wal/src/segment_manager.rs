@@ -15,7 +15,8 @@ use metastore_blocking::Condvar;
 use parking_lot::Mutex;
 
 use super::disk::{Directory, FillStep, SegmentFile};
-use super::{Error, Options};
+use super::error::Error;
+use super::options::{LogSpace, Options};
 
 /// Interval between two checks of the disk, and between retries.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -24,16 +25,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const DESCRIPTOR_WAIT: Duration = Duration::from_secs(5);
 /// Each segment is this many times as long as the previous one, up to the configured length.
 const SEGMENT_GROWTH_FACTOR: u64 = 4;
-
-/// Whether the log can accept more entries.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LogSpace {
-    /// A segment is prepared, and the disk has free space.
-    Available,
-    /// Only the rest of the current segment is left, and the prepared segment if there is one. No
-    /// entry is lost, but new commands should be rejected.
-    Full,
-}
 
 /// The state that the log shares with the thread that manages its segments.
 pub(super) struct SegmentManager {

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use super::Error;
 use super::disk::SegmentFile;
+use super::error::Error;
 use super::format::{self, RecordHeader, SECTOR, SectorKind};
 
 /// Minimum number of bytes per read.

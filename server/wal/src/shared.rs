@@ -11,11 +11,16 @@ use parking_lot::{Mutex, RwLock};
 
 use super::disk::{Directory, SegmentFile};
 use super::entry_cache::EntryCache;
+use super::error::Error;
 use super::log_summary::{LogSummary, Position, Vote};
 use super::metrics::Metrics;
+use super::options::Options;
 use super::segment_manager::SegmentManager;
 use super::sparse_index::SparseIndex;
-use super::{DurableCallback, Error, Options};
+
+/// Called once, when an operation is durable or has failed. It runs on the log's thread, so it must
+/// not block.
+pub type DurableCallback = Box<dyn FnOnce(Result<(), Error>) + Send>;
 
 pub(super) struct WalInner<E> {
     pub(super) options: Options,

@@ -10,13 +10,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use super::blocks;
 use super::disk::{Directory, SegmentFile, SegmentMark};
+use super::entry::Entry;
+use super::error::Error;
 use super::format::{HEADER_BYTES, MAX_BODY_BYTES, RecordPlace, finish_record, record_bytes};
 use super::log_summary::LogSummary;
 use super::ops::{self, ENTRY_HEADER_BYTES, MAX_SMALL_OP_BYTES, SegmentState, SegmentSummary};
 use super::shared::{Op, Queue, QueuedOp, Segment, SegmentStatus, WalInner};
 use super::sparse_index::EntryLocation;
-use super::{Entry, Error, blocks};
 
 /// After a larger record, the buffer is shrunk to this size.
 const MAX_IDLE_BUFFER_BYTES: usize = 16 << 20;

@@ -6,15 +6,17 @@ use std::sync::Arc;
 
 use metastore_mvcc::{Health, Store};
 use metastore_proto::Severity;
+use metastore_wal::ScrubPosition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::findings::{Findings, Place};
-use super::scrub;
-use crate::replica::Replica;
+use crate::log::store::LogStore;
+use crate::shared_state::SharedState;
 
+/// The files of a running member, and what the tasks that watch them tell each other.
 pub(crate) struct FileCheck {
-    pub(super) replica: Arc<Replica>,
+    pub(super) shared: Arc<SharedState>,
+    pub(super) log: LogStore,
     pub(super) store: Store,
     pub(super) state_directory: PathBuf,
     log_directory: PathBuf,
@@ -24,6 +26,13 @@ pub(crate) struct FileCheck {
     pub(super) read_failed: Notify,
     /// The repair that the task that purges the log should carry out next.
     pub(crate) repair: Mutex<Option<Repair>>,
+}
+
+/// A position in the engine or in the log, at which a read begins.
+#[derive(Debug, Clone)]
+pub(super) enum Place {
+    State(Vec<u8>),
+    Log(ScrubPosition),
 }
 
 /// How the member gets rid of a damaged file whose content it has elsewhere.
@@ -36,41 +45,41 @@ pub(crate) enum Repair {
 }
 
 impl FileCheck {
-    /// Confirms the damage that the previous run of the member has recorded, and starts the scrub
-    /// task. From now on, the member is halted if its store reports corruption.
-    pub(crate) fn start(
-        replica: &Arc<Replica>,
+    /// Begins to watch the files. From now on, the member is halted if its store reports
+    /// corruption.
+    pub(crate) fn new(
+        shared: &Arc<SharedState>,
+        log: &LogStore,
         store: &Store,
         state_directory: &Path,
         log_directory: &Path,
     ) -> Arc<Self> {
-        let shared = replica.shared.clone();
+        let state = shared.clone();
         let halt_if_corrupt = move |health: &Health| {
             if let Health::Corrupt(cause) = health {
-                shared.damage.set(Severity::Halted, cause);
+                state.damage.set(Severity::Halted, cause);
             }
         };
         store.on_health(Arc::new(halt_if_corrupt.clone()));
         halt_if_corrupt(&store.health());
 
-        let this = Arc::new(Self {
-            replica: replica.clone(),
+        Arc::new(Self {
+            shared: shared.clone(),
+            log: log.clone(),
             store: store.clone(),
             state_directory: state_directory.to_owned(),
             log_directory: log_directory.to_owned(),
             corrupt_reads: Mutex::default(),
             read_failed: Notify::new(),
             repair: Mutex::default(),
-        });
-        tokio::spawn(scrub::run(this.clone(), Findings::load(this.clone())));
-        this
+        })
     }
 
     /// Returns whether the member has lost its files, which is final. The caller must check this
     /// before it writes anything under their paths, because these may belong to a restore by now.
     pub(crate) fn is_gone(&self) -> bool {
-        let damage = &self.replica.shared.damage;
-        let log = self.replica.log.wal();
+        let damage = &self.shared.damage;
+        let log = self.log.wal();
         if damage.severity() == Severity::Gone {
             return true;
         }
@@ -99,7 +108,7 @@ impl FileCheck {
     /// Passes the corrupt reads of the engine and of the log on to the scrub task.
     pub(crate) fn collect_corrupt_reads(&self) {
         let state = self.store.engine().take_corrupt_read().map(Place::State);
-        let log = self.replica.log.wal().take_corrupt_read().map(Place::Log);
+        let log = self.log.wal().take_corrupt_read().map(Place::Log);
         if state.is_some() || log.is_some() {
             *self.corrupt_reads.lock() = state.into_iter().chain(log).collect();
             self.read_failed.notify_one();

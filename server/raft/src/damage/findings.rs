@@ -13,7 +13,7 @@ use metastore_engine::{Kind, replace_file};
 use metastore_proto::Severity;
 use metastore_wal::ScrubPosition;
 
-use super::file_check::{FileCheck, Repair};
+use super::file_check::{FileCheck, Place, Repair};
 
 /// The name of the marker file. It contains the number of a damaged segment of the log (u64,
 /// big-endian; 0 for none), followed by a damaged position in the engine, if there is one.
@@ -23,13 +23,6 @@ const MARKER: &str = "DAMAGED";
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of bytes that one step of a scrub reads.
 pub(super) const STEP_BYTES: u64 = 1 << 20;
-
-/// A position in the engine or in the log, at which a read begins.
-#[derive(Debug, Clone)]
-pub(super) enum Place {
-    State(Vec<u8>),
-    Log(ScrubPosition),
-}
 
 /// The result of a read that has begun at a [`Place`].
 pub(super) enum Verdict {
@@ -93,7 +86,7 @@ impl Findings {
 
     /// Returns whether [`Self::update`] must be called regularly.
     pub(super) fn is_pending(&self) -> bool {
-        !self.list.is_empty() || self.files.replica.shared.damage.is_halted()
+        !self.list.is_empty() || self.files.shared.damage.is_halted()
     }
 
     /// Reads about `max_bytes` from `place` on, and advances `place`, at most up to the damage.
@@ -112,7 +105,7 @@ impl Findings {
                     Err(error) => Verdict::of_error(error.is_bad_block(), error.to_string()),
                 }
             }
-            Place::Log(position) => match self.files.replica.log.wal().scrub(position, max_bytes) {
+            Place::Log(position) => match self.files.log.wal().scrub(position, max_bytes) {
                 Ok(is_end) => Verdict::Intact { is_end },
                 Err(error) => Verdict::of_error(error.is_bad_block(), error.to_string()),
             },
@@ -129,7 +122,7 @@ impl Findings {
         }
 
         if let Verdict::Corrupt(cause) = self.verify(&mut place, max_bytes) {
-            let metrics = &self.files.replica.shared.group_metrics;
+            let metrics = &self.files.shared.group_metrics;
             metrics.damage_findings.inc();
             let since = Instant::now();
             self.list.push(Finding {
@@ -176,7 +169,7 @@ impl Findings {
             }
         };
 
-        let damage = &self.files.replica.shared.damage;
+        let damage = &self.files.shared.damage;
         for severity in [Severity::Corrupt, Severity::Repairing] {
             let mut findings = self.list.iter();
             match findings.find(|finding| severity_of(finding) == severity) {
@@ -191,14 +184,14 @@ impl Findings {
     fn next_repair(&self) -> Option<Repair> {
         let is_in_state = |finding: &&Finding| matches!(finding.place, Place::State(_));
         let finding = self.list.iter().find(is_in_state).or(self.list.first())?;
-        if !self.is_repairable(finding) || self.files.replica.shared.damage.is_halted() {
+        if !self.is_repairable(finding) || self.files.shared.damage.is_halted() {
             return None;
         }
 
         match finding.place {
             Place::State(_) => Some(Repair::Flush),
             Place::Log(position) => {
-                let log = self.files.replica.log.wal();
+                let log = self.files.log.wal();
                 let last = log.retire_segment(position.segment())?;
                 Some(Repair::Purge(last + 1))
             }

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use metastore_proto::Severity;
 use metastore_wal::ScrubPosition;
 
-use super::file_check::FileCheck;
-use super::findings::{Findings, Place, STEP_BYTES, Verdict};
+use super::file_check::{FileCheck, Place};
+use super::findings::{Findings, STEP_BYTES, Verdict};
 
 /// The pause between two steps of a pass.
 const STEP_INTERVAL: Duration = Duration::from_millis(250);
@@ -31,9 +31,15 @@ struct Scrub {
     last_segment: u64,
 }
 
+/// Confirms the damage that the previous run of the member has recorded, and starts the task.
+pub(crate) fn start(files: &Arc<FileCheck>) {
+    let findings = Findings::load(files.clone());
+    tokio::spawn(run(files.clone(), findings));
+}
+
 /// Runs until the group is stopped.
-pub(super) async fn run(files: Arc<FileCheck>, findings: Findings) {
-    let shared = &files.replica.shared;
+async fn run(files: Arc<FileCheck>, findings: Findings) {
+    let shared = &files.shared;
     let engine = files.store.engine();
     // This fails only when the runtime is shut down.
     let _ = metastore_blocking::spawn_blocking(move || engine.open_files()).await;
@@ -117,13 +123,12 @@ impl Scrub {
 
         // The pass is done with the state or with the log, because it has reached the end or cannot
         // read on.
-        let replica = &self.files.replica;
         if let Place::State(_) = place {
-            self.last_segment = replica.log.wal().current_segment();
+            self.last_segment = self.files.log.wal().current_segment();
             return Some(Place::Log(ScrubPosition::default()));
         }
 
-        replica.shared.group_metrics.scrubs.inc();
+        self.files.shared.group_metrics.scrubs.inc();
         self.start =
             Instant::now() + (self.start.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE);
         None

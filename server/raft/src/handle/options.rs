@@ -11,7 +11,7 @@ use metastore_proto::commandpb::RevisionBump;
 use crate::apply::adapter::IsSlowCommand;
 use crate::lease_requests::PrimaryLessor;
 use crate::replica::disk_space::NeedsSpace;
-use crate::rpc::grpc_service::LocalMemberInfo;
+use crate::rpc::local_member::LocalMemberInfo;
 use crate::types::PeerNode;
 
 /// The settings that come from flags. The configuration and the node embed this struct.

@@ -18,6 +18,7 @@ use crate::apply::flush::StateFlusher;
 use crate::apply::history_recorder::HistoryRecorder;
 use crate::apply::visible_state::VisibleState;
 use crate::damage::file_check::FileCheck;
+use crate::damage::scrub;
 use crate::damage::transfer::transfer_leadership_when_damaged;
 use crate::disk::full_disk_transfer;
 use crate::disk::log_retention::LogRetention;
@@ -90,7 +91,14 @@ impl RaftHandle {
         let prober = start_prober(&runtime, &replica, &options, &directory);
         spawn_background_tasks(&runtime, &replica);
 
-        let files = FileCheck::start(&replica, &store, directory.path(), &options.log_directory);
+        let files = FileCheck::new(
+            &replica.shared,
+            &replica.log,
+            &store,
+            directory.path(),
+            &options.log_directory,
+        );
+        scrub::start(&files);
         let shares_disk = is_same_file_system(directory.path(), &options.log_directory);
         let receiver = Arc::new(SnapshotReceiver::new(directory, store.clone()));
         let retention = LogRetention {

@@ -18,6 +18,7 @@ use crate::peer_check::history::{Evidence, check_candidate, check_report, has_hi
 use crate::peer_check::own_process::{check_stand_in, describe_process, report_calling_twin};
 use crate::read::read_index::run_read_index;
 use crate::replica::Replica;
+use crate::rpc::local_member::LocalMemberInfo;
 use crate::rpc::prober::PeerProber;
 use crate::rpc::query;
 use crate::rpc::request_handler::{
@@ -30,17 +31,6 @@ use crate::wire;
 /// Maximum time for which a joining member waits until this member has the latest list of members.
 /// It is half of the joining member's timeout.
 const MAX_CATCH_UP_TIME: Duration = Duration::from_secs(5);
-
-/// Information about this member for its peers.
-pub trait LocalMemberInfo: Send + Sync + 'static {
-    /// Returns the engine's name, `rocksdb` or `memory`.
-    fn engine(&self) -> &str;
-    fn version(&self) -> &str;
-    /// Returns whether the member has already been part of the running cluster, which means that it
-    /// has published its client URLs (etcd: isMemberBootstrapped of
-    /// server/etcdserver/cluster_util.go).
-    fn has_published(&self, member_id: u64) -> bool;
-}
 
 pub(crate) struct PeerService {
     pub(crate) replica: Arc<Replica>,

@@ -22,7 +22,7 @@ use crate::peer_check::hello::{check_hello, hello_request, is_removed_by};
 use crate::peer_check::own_process::check_rejection;
 use crate::replica::Replica;
 use crate::rpc::connection_log::{ConnectionLog, Standing};
-use crate::rpc::grpc_service::LocalMemberInfo;
+use crate::rpc::local_member::LocalMemberInfo;
 
 /// Interval between two calls of a member.
 const INTERVAL: Duration = Duration::from_secs(5);

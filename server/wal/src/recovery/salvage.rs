@@ -10,10 +10,13 @@ use std::sync::Arc;
 
 use super::{SegmentScan, check_mark, log_id, to_u32};
 use crate::disk::{Directory, SegmentFile};
+use crate::entry::Entry;
+use crate::error::Error;
 use crate::format::{ByteReader, HEADER_BYTES, SECTOR, SectorKind, VerifiedRecord};
+use crate::log_summary::{LogSummary, Position};
 use crate::ops::{self, Op};
+use crate::reader;
 use crate::segment_reader::SegmentReader;
-use crate::{Entry, Error, LogSummary, Position, reader};
 
 /// The readable entries of a log. Only their locations are in memory.
 #[derive(Default)]
