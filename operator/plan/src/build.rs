@@ -11,6 +11,7 @@ pub mod backup_jobs;
 mod cert_manager;
 mod certificate;
 mod claim_annotations;
+mod container;
 mod dashboard;
 mod extra_metadata;
 mod isolation;
@@ -23,13 +24,13 @@ mod quota_flags;
 mod security_context;
 mod service;
 mod stateful_set;
+mod template;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use metastore_crd::{Engine, GROUP, MetaStoreClusterSpec, VERSION, VolumeRetention};
 use serde_json::{Value, json};
 
 use crate::budget::budget;
-use crate::hash::hash_of;
 use crate::names::{CLUSTER_LABEL, peer_domain};
 use crate::{ClusterObject, ObservedCluster, Ordinal, PlanInput};
 
@@ -53,11 +54,12 @@ pub use password_port::PASSWORD_PORT_LABEL;
 pub use pod::{
     ASSIGNED_VOLUME_ANNOTATION, HALTED_ANNOTATION, INCARNATION_ANNOTATION,
     INITIAL_CLUSTER_ANNOTATION, INITIAL_CLUSTER_STATE_ANNOTATION, TEMPLATE_ANNOTATION,
-    VERSION_LABEL, initial_cluster, template as pod_template,
+    VERSION_LABEL, initial_cluster,
 };
 pub use pod_patch::patch_error;
 pub use security_context::USER_ID;
 pub use stateful_set::{STORAGE_CLASS_ANNOTATION, set_halted_pod, set_incarnation, stateful_set};
+pub use template::{pod_template, template_hash};
 
 /// Client port. While some clients do not use TLS yet, it accepts both TLS and plaintext.
 const CLIENT_PORT: u16 = 2379;
@@ -145,12 +147,6 @@ pub fn claim_owner_patches(observed: &ObservedCluster) -> Vec<(Ordinal, Value)> 
             (*ordinal, patch)
         })
         .collect()
-}
-
-/// Returns the hash of the pod template for a cluster's spec, 16 hexadecimal digits. A changed hash
-/// restarts the members.
-pub fn template_hash(cluster: &ClusterObject) -> String {
-    hash_of(&pod::template(cluster))
 }
 
 /// Returns metadata for an object that the cluster owns.

@@ -19,9 +19,13 @@ use metastore_crd::{BackupSource, Destination, MetaStoreBackup, RecoveryTarget};
 use resources::small_resources;
 use serde_json::{Value, json};
 
-use super::pod::{VOLUME_MOUNT, image, template, volume_container};
+use super::container::image;
+use super::pod::{VOLUME_MOUNT, volume_container};
 use super::security_context::restricted_security_context;
-use super::{NAME_LABEL, client_url, cluster_object, engine, peer_url, stateful_set, trust_secret};
+use super::{
+    NAME_LABEL, client_url, cluster_object, engine, peer_url, pod_template, stateful_set,
+    trust_secret,
+};
 use crate::backup::change_archive::ChangeArchive;
 use crate::backup::job::{REQUEST_ANNOTATION, SETTINGS_ANNOTATION};
 use crate::backup::{
@@ -388,7 +392,7 @@ fn pod(
     main_container: &Value,
     access: &BackupAccess,
 ) -> Value {
-    let mut spec = template(cluster)["spec"].take();
+    let mut spec = pod_template(cluster)["spec"].take();
     spec["restartPolicy"] = json!("Never");
     spec["topologySpreadConstraints"] = json!([]);
     if let Some(affinity) = spec["affinity"].as_object_mut() {

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::backup_jobs::{APPARMOR_PREFIX, SERVES_CONDITION};
 use super::password_port::PROXY_CONTAINER;
-use super::{NAME_LABEL, cluster_object, pod};
+use super::{NAME_LABEL, cluster_object, pod, pod_template};
 use crate::{ClusterObject, Ordinal};
 
 pub fn isolation_pod_name(cluster: &ClusterObject) -> String {
@@ -27,7 +27,7 @@ pub fn isolation_pod(
     revision_bump: Option<i64>,
 ) -> Value {
     let member = cluster.name_of(survivor);
-    let mut template = last.unwrap_or_else(|| pod::template(cluster));
+    let mut template = last.unwrap_or_else(|| pod_template(cluster));
     let mut spec = template["spec"].take();
 
     spec["schedulingGates"] = json!([{ "name": "metastore.io/alone" }]);
@@ -67,7 +67,7 @@ pub fn isolation_pod(
 /// during the outage. The operator's own labels are left out, because they would make the pod count
 /// as a member.
 fn with_metadata(cluster: &ClusterObject, mut spec: Value) -> Value {
-    let metadata = &pod::template(cluster)["metadata"];
+    let metadata = &pod_template(cluster)["metadata"];
     let mut labels = user_entries(&metadata["labels"]);
     let mut annotations = user_entries(&metadata["annotations"]);
     // Kubernetes rejects an AppArmor annotation for a container that the pod does not have.

@@ -8,7 +8,7 @@
 
 use serde_json::{Value, json};
 
-use super::pod::{image, port, pre_stop_delay, resources};
+use super::container::{image, port, pre_stop_delay, resources};
 use super::security_context::restricted_security_context;
 use crate::{ClusterObject, TemplateRevision};
 

@@ -1,5 +1,5 @@
-//! Builds the template of a member's pod, for the StatefulSet. Any difference in the result
-//! restarts the members of a cluster, because the operator compares the hash of the template.
+//! Builds the operator's own template of a member's pod. `template.rs` adds the user's patch to it.
+//! Any difference in the result restarts the members of a cluster.
 //!
 //! The main container needs only the metastore binary. It gets its flags from the spec and, on an
 //! empty volume, the initial cluster from two annotations of the pod.
@@ -14,13 +14,13 @@ use metastore_crd::{CompactionMode, Jwt, Spread};
 use serde_json::{Value, json};
 
 use super::certificate::trust_secret;
+use super::container::{image, port, pre_stop_delay, resources};
 use super::password_port::{LOOPBACK_URL, PASSWORD_PORT_LABEL, proxy_container};
-use super::pod_patch::patched;
 use super::quota_flags::quota_flags;
 use super::security_context::{pod_security_context, restricted_security_context};
 use super::{
     CLIENT_PORT, ClusterObject, METRICS_PORT, PEER_PORT, PLAINTEXT_PORT, client_url, engine,
-    labels, peer_url, selector, template_hash, token_secret, url,
+    labels, peer_url, selector, token_secret, url,
 };
 use crate::names::{MEMBER_CONTAINER, VOLUME_CONTAINER, ZONE_LABEL, peer_service, secrets};
 use crate::{ObservedCluster, Ordinal, PeerScheme, TemplateRevision};
@@ -49,10 +49,6 @@ const DATA_DIR: &str = "/var/lib/metastore/data";
 const IDENTITY_MOUNT: &str = "/etc/metastore/identity";
 const ASSIGNED_FILE: &str = "/etc/metastore/identity/volume";
 const TOKEN_KEY_MOUNT: &str = "/etc/metastore/tokens";
-/// Seconds for which a member continues to serve after its pod's deletion was requested. Meanwhile
-/// all nodes stop routing clients to it, and the operator transfers its leadership. Only then does
-/// it receive SIGTERM.
-const PRE_STOP_DELAY_SECONDS: u32 = 5;
 
 /// Returns the value of `--initial-cluster` for these members. Each URL must be the one that the
 /// other members have, or they reject the new member.
@@ -67,27 +63,6 @@ pub fn initial_cluster(observed: &ObservedCluster, members: &[Ordinal]) -> Strin
         format!("{name}={}", url(cluster, &name, is_secure, PEER_PORT))
     };
     members.iter().map(member).collect::<Vec<_>>().join(",")
-}
-
-/// Returns the template with its hash as an annotation.
-pub(super) fn template_with_hash(cluster: &ClusterObject) -> Value {
-    let mut template = template(cluster);
-    let annotations = &mut template["metadata"]["annotations"];
-    annotations[TEMPLATE_ANNOTATION] = json!(template_hash(cluster));
-    // The kubelet may start the member's container with the annotations from before the operator
-    // assigned a volume. With this value such a member finds no cluster to join and exits instead
-    // of bootstrapping a new cluster, and the restarted container reads the new annotations.
-    annotations[INITIAL_CLUSTER_STATE_ANNOTATION] = json!("existing");
-    template
-}
-
-/// Returns the template with the user's patch from `pod.template`. An invalid patch is left out. In
-/// that case no step applies the template (see [`super::patch_error`]).
-pub fn template(cluster: &ClusterObject) -> Value {
-    let base = base_template(cluster);
-    let patch = cluster.spec.pod.template.as_ref();
-    let patched = patch.and_then(|patch| patched(cluster, &base, patch).ok());
-    patched.unwrap_or(base)
 }
 
 /// Returns the template without the user's patch.
@@ -210,10 +185,6 @@ pub(super) fn volume_container(
     })
 }
 
-pub(super) fn resources(cluster: &ClusterObject) -> Value {
-    json!(cluster.spec.resources.clone().unwrap_or_default())
-}
-
 /// Returns the resources of an init container. It has the member's resources, so that every quota
 /// and LimitRange that admits the member also admits the init container. That costs nothing:
 /// Kubernetes counts the larger of the two, not their sum.
@@ -223,10 +194,6 @@ fn init_resources(cluster: &ClusterObject) -> Value {
     } else {
         resources(cluster)
     }
-}
-
-pub(super) fn pre_stop_delay() -> Value {
-    json!({ "preStop": { "sleep": { "seconds": PRE_STOP_DELAY_SECONDS } } })
 }
 
 fn member_container(cluster: &ClusterObject) -> Value {
@@ -280,26 +247,6 @@ fn member_container(cluster: &ClusterObject) -> Value {
         "securityContext": restricted_security_context(),
         "volumeMounts": mounts,
     })
-}
-
-/// Returns the members' image. The version in the spec is its tag, unless the image has a tag or a
-/// digest already.
-pub(super) fn image(cluster: &ClusterObject) -> String {
-    let image = cluster
-        .spec
-        .image
-        .as_deref()
-        .unwrap_or(&cluster.default_image);
-    let name = image.rsplit('/').next().unwrap_or(image);
-    if name.contains([':', '@']) {
-        image.to_owned()
-    } else {
-        format!("{image}:{}", cluster.spec.version)
-    }
-}
-
-pub(super) fn port(name: &str, port: u16) -> Value {
-    json!({ "name": name, "containerPort": port, "protocol": "TCP" })
 }
 
 /// Returns an environment variable whose value is the field of the pod at `path`.

@@ -1,6 +1,6 @@
 //! Applies the user's patch in `pod.template` to the members' pod template, like a strategic merge
-//! patch, and checks the result (docs/decisions/0061-one-patch-of-the-pod-template.md). `pod.rs`
-//! calls this whenever it builds the template.
+//! patch, and checks the result (docs/decisions/0061-one-patch-of-the-pod-template.md).
+//! `template.rs` calls this whenever it builds the template.
 //!
 //! `DeepMerge` of k8s-openapi cannot do that: it removes nothing, and it resets each required field
 //! that a patch leaves out, such as `whenUnsatisfiable` of a constraint whose `maxSkew` is changed.

@@ -5,8 +5,9 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
 
+use super::template::template_with_hash;
 use super::{
-    HALTED_ANNOTATION, INCARNATION_ANNOTATION, add_extra_metadata, cluster_object, pod, selector,
+    HALTED_ANNOTATION, INCARNATION_ANNOTATION, add_extra_metadata, cluster_object, selector,
 };
 use crate::ClusterObject;
 use crate::names::{CLUSTER_LABEL, peer_service};
@@ -70,7 +71,7 @@ pub fn stateful_set(cluster: &ClusterObject, replicas: i32) -> Value {
         // must survive that.
         "persistentVolumeClaimRetentionPolicy": { "whenDeleted": "Retain", "whenScaled": "Retain" },
         "selector": { "matchLabels": selector(cluster) },
-        "template": pod::template_with_hash(cluster),
+        "template": template_with_hash(cluster),
         "volumeClaimTemplates": [claim],
     }});
     cluster_object(cluster, "apps/v1", "StatefulSet", &cluster.name, body)

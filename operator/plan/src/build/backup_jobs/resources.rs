@@ -7,7 +7,7 @@
 use serde_json::{Value, json};
 
 use crate::ClusterObject;
-use crate::build::pod::template;
+use crate::build::pod_template;
 use crate::names::MEMBER_CONTAINER;
 use crate::volumes::parse_quantity;
 
@@ -38,7 +38,7 @@ pub(super) fn small_resources(cluster: &ClusterObject) -> Value {
 
 /// Returns the resources of the member's container, which `pod.template` may have changed.
 fn member_resources(cluster: &ClusterObject) -> Value {
-    let template = template(cluster);
+    let template = pod_template(cluster);
     let mut containers = template["spec"]["containers"]
         .as_array()
         .into_iter()
