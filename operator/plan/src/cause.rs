@@ -2,10 +2,12 @@
 //! the user can do about it. The cause appears in the cluster's conditions. It also replaces the
 //! reason of a plan that waits for members, but it never changes a step.
 
+use crate::members::commands::{delete_command, replace_command};
+use crate::members::departure;
 use crate::members::needed::held_restart;
 use crate::members::recovery::{is_quorum_lost, is_quorum_possibly_lost};
 use crate::members::serving::{are_voters_starting, is_starting, serving_members};
-use crate::members::stranded::{Stranded, delete_command, replace_command, stranded_members};
+use crate::members::stranded::stranded_members;
 use crate::rollout::was_removed;
 use crate::volumes::terminating::terminating_volume_message;
 use crate::{ObservedCluster, Ordinal, Plan, Pod, PodProblem, Reason, Step};
@@ -98,7 +100,7 @@ pub(crate) fn first_cause(observed: &ObservedCluster) -> Option<(Reason, String)
     let mut stranded = stranded_members(observed).filter(|stranded| !stranded.is_misplaced());
     let (reason, message) = wrong_domain(observed)
         .or_else(|| held_restart(observed))
-        .or_else(|| stranded.next().map(Stranded::describe))
+        .or_else(|| stranded.next().map(departure::describe))
         .or_else(|| pods.find_map(describe))?;
     Some((reason, format!("{}{message}", quorum_advice(observed))))
 }

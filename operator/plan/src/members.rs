@@ -3,8 +3,10 @@
 //! the safety rules and the conditions all build on these answers.
 
 pub(crate) mod alarm;
+pub(crate) mod commands;
 pub mod countdown;
 pub(crate) mod damage;
+pub(crate) mod departure;
 pub(crate) mod full_stop;
 pub(crate) mod halted_member;
 pub mod history_retention;

@@ -3,7 +3,7 @@
 //! Otherwise the task would stop a cluster that it cannot start again. Each check returns its
 //! problem as a message, or `None`.
 
-use crate::members::stranded::delete_command;
+use crate::members::commands::delete_command;
 use crate::observed::has_no_serving_member;
 use crate::{Health, ObservedCluster, Ordinal, Pod, PodProblem, VolumeContent};
 

@@ -5,9 +5,9 @@
 
 use crate::certificates::{issuer_change, tls_rollout};
 use crate::members::alarm::{CorruptionVerdict, resolve_corruption};
+use crate::members::departure::is_abandoned;
 use crate::members::halted_member;
 use crate::members::history_retention::max_compact_revision;
-use crate::members::stranded::is_abandoned;
 use crate::observed::is_data_being_replaced;
 use crate::rules::Rule;
 use crate::volumes::copied::is_copy;

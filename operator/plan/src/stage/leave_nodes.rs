@@ -2,9 +2,10 @@
 //! them. A stranded member is removed, and its volume is deleted. A new member then joins in the
 //! same way as after the loss of a volume (`stage/replace.rs`).
 
+use crate::members::departure::{can_leave, is_abandoned};
 use crate::members::placement::is_displaced_by;
 use crate::members::recovery::is_blank;
-use crate::members::stranded::{Stranded, is_abandoned, stranded_members};
+use crate::members::stranded::{Stranded, stranded_members};
 use crate::members::zones::{is_on_leaving_node, leader_zone_rank};
 use crate::observed::is_stable_member;
 use crate::proposals::remove;
@@ -15,7 +16,7 @@ const REASON: Reason = Reason::MovingMembers;
 /// Gives up stranded members and their volumes, the leader last.
 pub(super) fn replace_stranded_members(observed: &ObservedCluster) -> Vec<Plan> {
     let mut leaving: Vec<_> = stranded_members(observed)
-        .filter(|stranded| stranded.ordinal < observed.desired_members() && stranded.can_leave())
+        .filter(|stranded| stranded.ordinal < observed.desired_members() && can_leave(*stranded))
         .filter(|stranded| observed.cluster.spec.halted_member != Some(stranded.ordinal))
         .collect();
     leaving.sort_by_key(|stranded| stranded.member().map(|member| member.is_leader));

@@ -9,6 +9,7 @@ mod volume_protection;
 use metastore_crd::ConditionType;
 
 use crate::cause::{append_cause, first_cause};
+use crate::members::commands::delete_command;
 use crate::members::damage::damage_message;
 use crate::members::recovery::{
     is_quorum_lost, is_quorum_possibly_lost, lost_members, members_with_unknown_volume,
@@ -17,7 +18,7 @@ use crate::members::recovery::{
 use crate::members::serving::{
     are_voters_starting, serving_members, stalled_newcomers, stalled_voters,
 };
-use crate::members::stranded::{delete_command, ineffective_delay_message};
+use crate::members::stranded::ineffective_delay_message;
 use crate::members::unreachable_node::append_unreachable_node;
 use crate::members::zones;
 use crate::quorum::quorum_size;

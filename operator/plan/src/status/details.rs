@@ -9,11 +9,11 @@ use crate::build::patch_error;
 use crate::cause::first_cause;
 use crate::certificates::tls_rollout;
 use crate::members::damage::damage_message;
-use crate::members::halted_member;
 use crate::members::needed::held_restart;
 use crate::members::placement::unplaceable_message;
 use crate::members::stranded::stranded_members;
 use crate::members::unreachable_node::unreachable_node_message;
+use crate::members::{departure, halted_member};
 use crate::restore::{blocked_message, migration, retry_message, skipped_files_note};
 use crate::rollout::approval::{approval, short_template_hash};
 use crate::rollout::blockers::{
@@ -76,7 +76,8 @@ fn stranded_volume_message(observed: &ObservedCluster) -> Option<String> {
     }
 
     let stranded = stranded_members(observed).min_by_key(|stranded| stranded.is_misplaced())?;
-    Some(stranded.describe().1)
+    let (_, message) = departure::describe(stranded);
+    Some(message)
 }
 
 fn selected_backup_message(observed: &ObservedCluster) -> Option<String> {

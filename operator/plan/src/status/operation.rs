@@ -5,8 +5,9 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use metastore_crd::Operation;
 
+use crate::members::departure::will_leave;
 use crate::members::recovery::is_quorum_lost;
-use crate::members::stranded::{Stranded, stranded_members};
+use crate::members::stranded::stranded_members;
 use crate::{ObservedCluster, Plan, Pod, Reason, Step};
 
 /// Returns the operation that a plan belongs to; `None` if nothing is in progress. `former` is the
@@ -94,7 +95,7 @@ pub(crate) fn is_in_progress(observed: &ObservedCluster, plan: &Plan) -> bool {
         | Reason::PodNotStarted
         | Reason::OutOfMemory
         | Reason::MemberCrashing => observed.record.had_operation && resolves_itself(),
-        Reason::NodeDown | Reason::VolumeStranded => stranded_members(observed).any(Stranded::will_leave),
+        Reason::NodeDown | Reason::VolumeStranded => stranded_members(observed).any(will_leave),
         Reason::DataUnreadable => observed.record.had_operation && resolves_itself(),
         // A single member stays on such a volume until a user acts.
         Reason::VolumeLeaving => observed.desired_members() > 1 && resolves_itself(),
