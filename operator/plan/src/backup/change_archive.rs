@@ -7,10 +7,13 @@
 //! All times are Unix times, and all durations are seconds.
 
 use k8s_openapi::jiff::Timestamp;
-use metastore_crd::{ConditionType, MetaStoreBackup};
+use metastore_crd::ConditionType;
 
-use crate::backup::{ScheduledBackup, backup_condition, has_succeeded, successful_backups};
+use super::health::backup_condition;
+use super::scheduled::{ScheduledBackup, successful_backups};
 use crate::{BackupJob, ConditionUpdate, Reason};
+
+pub use super::archive_state::ChangeArchive;
 
 /// Name of the container that archives changes.
 pub const ARCHIVE_CONTAINER: &str = "follow";
@@ -34,63 +37,6 @@ const FIRST_BACKUP_RETRY: i64 = 3600;
 const RECOVERABLE_BACKOFF: i64 = 24 * 3600;
 /// Time without a replacement after which the pause starts from [`REPLACEMENT_BACKOFF`] again.
 const BACKOFF_RESET: i64 = 2 * RECOVERABLE_BACKOFF;
-
-/// State of a backup's change archive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ChangeArchive {
-    /// The backup has no change archive.
-    Disabled,
-    /// Changes are archived continuously.
-    Running,
-    /// Archiving is interrupted, or has not started yet.
-    Pending {
-        /// Time of the interruption.
-        since: i64,
-    },
-    /// No more changes will be archived.
-    Ended,
-}
-
-impl ChangeArchive {
-    /// Returns the state of a backup's change archive according to its status.
-    pub fn for_backup(backup: &MetaStoreBackup) -> Self {
-        if backup.spec.continuous.is_none() {
-            return Self::Disabled;
-        }
-
-        let status = backup.status.as_ref();
-        let conditions = status.iter().flat_map(|status| &status.conditions);
-        let condition = ConditionType::Continuous.find_in(conditions);
-        let created_at = backup.metadata.creation_timestamp.as_ref();
-        let since = condition
-            .map(|condition| &condition.last_transition_time)
-            .or(created_at);
-
-        match condition.map(|condition| condition.status.as_str()) {
-            Some("True") => Self::Running,
-            Some("False") => Self::Ended,
-            // The backup itself failed.
-            _ if has_succeeded(status) == Some(false) => Self::Ended,
-            _ => Self::Pending {
-                since: since.map_or(0, |since| since.0.as_second()),
-            },
-        }
-    }
-
-    /// Returns whether a backup may have a change archive. A copy has one if its original had one,
-    /// which is assumed unless the copy's status denies it.
-    pub fn may_have_changes(backup: &MetaStoreBackup) -> bool {
-        let status = backup.status.as_ref();
-        let recorded = status.and_then(|status| status.may_have_changes);
-        let is_copy = backup.spec.copy_of.is_some();
-        backup.spec.continuous.is_some() || (is_copy && recorded != Some(false))
-    }
-
-    /// Returns whether more changes may be archived.
-    pub fn may_continue(self) -> bool {
-        matches!(self, Self::Running | Self::Pending { .. })
-    }
-}
 
 /// Returns the condition of a backup from the state of the Job that archives its changes.
 pub fn archive_condition(job: &BackupJob) -> ConditionUpdate {

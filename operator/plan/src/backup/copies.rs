@@ -1,7 +1,8 @@
 //! Selects the backup that a schedule copies to its second location next. The operator's controller
 //! for schedules asks in each reconcile pass, and creates a MetaStoreBackup for the copy.
 
-use crate::backup::{BackupPhase, COPY_SUFFIX, ScheduledBackup, successful_backups};
+use super::COPY_SUFFIX;
+use super::scheduled::{BackupPhase, ScheduledBackup, successful_backups};
 
 /// Returns the name of the copy of the backup with this name.
 pub fn copy_name(backup: &str) -> String {

@@ -6,7 +6,9 @@
 
 use metastore_crd::BackupRetention;
 
-use super::{COPY_SUFFIX, DAY, ScheduledBackup, expired, successful_backups};
+use super::COPY_SUFFIX;
+use super::retention::{DAY, expired};
+use super::scheduled::{ScheduledBackup, successful_backups};
 
 /// Seconds after the creation of a cluster in which its backups displace no backup of a former
 /// cluster with the same name.
