@@ -12,7 +12,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::{IDENTITY, VOLUME_ID_FILE, with_path, write_volume_id};
+use crate::files::{IDENTITY, VOLUME_ID_FILE, with_path, write_durably};
 
 const HOST_FILE: &str = "HOST";
 /// Environment variable with which tests replace the path `/etc/hosts`.
@@ -45,7 +45,7 @@ pub(crate) fn record_host(volume: &Path) -> io::Result<()> {
         None => {}
     }
     let path = volume.join(HOST_FILE);
-    write_volume_id(volume, &path, &own).map_err(|error| with_path(&path, &error))
+    write_durably(volume, &path, &own).map_err(|error| with_path(&path, &error))
 }
 
 /// Deletes the recorded host of a volume whose data has been replaced.

@@ -16,8 +16,8 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use super::address::forget_host;
-use super::{with_path, write_volume_id};
+use crate::address::forget_host;
+use crate::files::{with_path, write_durably};
 
 const INCARNATION_FILE: &str = "INCARNATION";
 const DATA: &str = "data";
@@ -37,7 +37,7 @@ pub(crate) fn switch_data(volume: &Path, incarnation: i64) -> io::Result<()> {
             )?;
         }
         forget_host(volume)?;
-        write_volume_id(
+        write_durably(
             volume,
             &volume.join(INCARNATION_FILE),
             &incarnation.to_string(),

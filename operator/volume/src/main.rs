@@ -29,10 +29,11 @@
 //! annotation of the pod into ASSIGNED.
 
 mod address;
+mod files;
 mod incarnation;
 
 use std::fs::{self, File};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _};
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -43,10 +44,8 @@ use std::time::Duration;
 use signal_hook::consts::SIGTERM;
 use signal_hook::flag::register_conditional_shutdown;
 
-/// File that a member creates on its volume at its first start (see
-/// `server/src/serve/identity.rs`).
-const IDENTITY: &str = "data/member/IDENTITY";
-const VOLUME_ID_FILE: &str = "VOLUME";
+use files::{IDENTITY, VOLUME_ID_FILE, with_path, write_durably};
+
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Exit code of a process that SIGTERM has terminated, as a shell reports it.
 const EXIT_SIGTERM: i32 = 143;
@@ -192,20 +191,6 @@ fn id(volume: &Path) -> io::Result<String> {
     let mut random = [0; 8];
     File::open("/dev/urandom")?.read_exact(&mut random)?;
     let id = format!("{:016x}", u64::from_le_bytes(random));
-    write_volume_id(volume, &path, &id).map_err(|error| with_path(&path, &error))?;
+    write_durably(volume, &path, &id).map_err(|error| with_path(&path, &error))?;
     Ok(id)
-}
-
-/// Writes the ID atomically, and makes it durable before it is reported.
-fn write_volume_id(volume: &Path, path: &Path, id: &str) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    let mut file = File::create(&temporary)?;
-    file.write_all(id.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    File::open(volume)?.sync_all()
-}
-
-fn with_path(path: &Path, error: &io::Error) -> io::Error {
-    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
