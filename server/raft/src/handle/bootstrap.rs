@@ -73,9 +73,12 @@ async fn is_cluster_running(options: &Options) -> Result<bool, StartError> {
         check_peer(id, &response, options)?;
         // A member that is initialized but finds no leader may never get one. Then this member
         // bootstraps in its turn, with the same first entry.
-        is_running |= response.cluster_id == options.cluster_id
+        if response.cluster_id == options.cluster_id
             && response.initialized
-            && response.knows_leader;
+            && response.knows_leader
+        {
+            is_running = true;
+        }
     }
     Ok(is_running)
 }

@@ -40,7 +40,9 @@ impl RestoreCheck {
     pub(crate) fn clear(&self, id: u64, response: &HelloResponse) {
         let mut cleared = self.cleared.lock();
         cleared.ids.insert(id);
-        cleared.has_leader |= response.knows_leader;
+        if response.knows_leader {
+            cleared.has_leader = true;
+        }
     }
 
     /// Returns whether member `id`, or a member with a leader, has said that it did not know this
