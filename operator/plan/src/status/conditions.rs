@@ -152,6 +152,7 @@ fn progressing(input: PlanInput<'_>, plan: &Plan) -> ConditionUpdate {
     if let Some(warning) = waiting_rescue_message(input.observed) {
         message = format!("{}; {warning}", message.trim_end_matches('.'));
     }
+
     ConditionUpdate::new(
         ConditionType::Progressing,
         is_in_progress(input.observed, plan),
