@@ -1,4 +1,5 @@
-//! Builds a data directory from an existing state.
+//! Builds a data directory from an existing state, for a restore, a migration or the import of
+//! etcd's data.
 //!
 //! Guarantees that the directory is created completely or not at all:
 //! 1. The state is built in `<data-dir>/restoring/member`, and a log with a separate directory in
@@ -39,8 +40,8 @@ use crate::owner::{Owner, missing_directories};
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// Builds the data directory of a member of a new cluster. `fill` writes keys, leases and the like
-/// to the empty engine, and can use the given directory for temporary files. `bytes` is the
-/// approximate disk space that must be free; 0 if `fill` checks it.
+/// to the empty engine, and can use the directory that it gets for temporary files. `bytes` is the
+/// approximate disk space that must be free; it is 0 if `fill` checks the space itself.
 ///
 /// # Errors
 /// The directory is in use, the disk is too small, or `fill` has failed. Then no files remain.
@@ -56,6 +57,7 @@ pub fn build_data_dir<T>(
         write_origin(engine, initial_log::INITIAL_LOG_POSITION)?;
         Ok(result)
     };
+
     let first = identity.members.iter().map(|member| member.id).min();
     build_with_log(location, identity, bytes, fill, |data_directory| {
         let log = data_directory.log().to_owned();
@@ -66,8 +68,8 @@ pub fn build_data_dir<T>(
     })
 }
 
-/// As [`build_data_dir`], but `fill` also writes the cluster to the engine, and `create_log`
-/// creates the log.
+/// Builds a data directory as [`build_data_dir`] does, but `fill` also writes the members of the
+/// cluster to the engine, and `create_log` creates the log.
 pub(crate) fn build_with_log<T>(
     location: &Location,
     identity: &Identity,
@@ -77,9 +79,12 @@ pub(crate) fn build_with_log<T>(
 ) -> anyhow::Result<T> {
     let staged = StagedDataDir::begin(location)?;
     check_free_space(&location.directory, bytes)?;
+
     let staged_location = staged.location();
     let data_directory = DataDirectory::open(&staged_location)?;
     identity.save(&staged_location.directory)?;
+
+    // The engine is closed at the end of this block.
     let result = {
         let options = metastore_engine::Options::default();
         let (_state, engine) = StateDirectory::open(
@@ -93,9 +98,11 @@ pub(crate) fn build_with_log<T>(
         engine.flush()?;
         result
     };
+
     create_log(&data_directory)?;
     data_directory.record_log_id()?;
     drop(data_directory);
+
     if let Err(error) = staged.change_owner() {
         tracing::warn!(%error, "failed to give the files to the owner of the data directory; use chown");
     }
@@ -103,13 +110,15 @@ pub(crate) fn build_with_log<T>(
     Ok(result)
 }
 
-/// Returns an error if the member could not load its users and roles, which can come from a file.
+/// Returns an error if a member could not load the users and roles in the engine. They can come
+/// from a file, and so may be invalid.
 fn check_users(engine: &Arc<dyn Engine>) -> anyhow::Result<()> {
     AuthState::of(&state_of(engine)?)?;
     Ok(())
 }
 
-/// Adds its origin to a restored state, whose log begins after `position`.
+/// Computes the origin of a restored state, and writes it to the engine. The log of that state
+/// begins after `position`.
 pub(crate) fn write_origin(engine: &Arc<dyn Engine>, position: LogPosition) -> anyhow::Result<()> {
     let state = state_of(engine)?;
     let mut batch = Batch::new();
@@ -118,8 +127,9 @@ pub(crate) fn write_origin(engine: &Arc<dyn Engine>, position: LogPosition) -> a
     Ok(engine.write(&batch)?)
 }
 
-/// Adds the checksum of all restored data to a directory that an earlier version has restored, and
-/// on which no member has run yet. Otherwise its member would agree with members of any restore.
+/// Adds the second part of the origin, the checksum of all restored data, to a directory that an
+/// earlier version has restored and on which no member has run yet. Without that part, the member
+/// would agree with the members of any restore that has the same first part.
 ///
 /// # Errors
 /// The state cannot be opened or written.
@@ -127,6 +137,7 @@ pub fn complete_origin(directory: &DataDirectory, kind: Kind) -> anyhow::Result<
     if !directory.is_newly_built() {
         return Ok(());
     }
+
     let options = metastore_engine::Options::default();
     let (_state, engine) = StateDirectory::open(directory.state(), directory.log(), kind, options)?;
 
@@ -151,6 +162,7 @@ pub fn state_of(engine: &Arc<dyn Engine>) -> anyhow::Result<Snapshot> {
     Ok(state)
 }
 
+/// Returns the rows that describe the new cluster: its ID, its members, and raft's voters.
 fn initial_cluster_rows(identity: &Identity) -> anyhow::Result<Batch> {
     let initial_members = &identity.members;
     let nodes = initial_members.iter().map(|member| {
@@ -173,6 +185,7 @@ fn initial_cluster_rows(identity: &Identity) -> anyhow::Result<Batch> {
             .map_err(anyhow::Error::msg)?,
         ..InitialCluster::default()
     };
+
     let mut batch = Batch::new();
     put_initial_cluster(
         &mut batch,
@@ -182,7 +195,7 @@ fn initial_cluster_rows(identity: &Identity) -> anyhow::Result<Batch> {
     Ok(batch)
 }
 
-/// Returns an error if the file system of a directory has fewer free bytes.
+/// Returns an error if the file system of a directory has fewer than `bytes` free.
 pub fn check_free_space(directory: &Path, bytes: u64) -> anyhow::Result<()> {
     let free = Space::of_path(directory).context("free space")?.free_bytes;
     if free < bytes {
@@ -194,25 +207,29 @@ pub fn check_free_space(directory: &Path, bytes: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A data directory that is being built; deleted unless it is finished.
+/// A data directory that is being built. It is deleted when this value is dropped, unless it is
+/// finished.
 #[derive(Debug)]
 struct StagedDataDir {
     /// The final directories.
     target: Location,
+    /// The staging directory, in which `member` is built.
     path: PathBuf,
     finished: bool,
-    /// The user who gets the files, unless that is the user of this process.
+    /// The user who gets the files; none if that is the user of this process.
     owner: Option<Owner>,
     /// The final directories and their parents, as far as they did not exist before.
     new_directories: Vec<PathBuf>,
-    /// The directory in which a log is built that has a separate one.
+    /// The staging directory of the log, if the log has a separate directory.
     log: Option<DirectoryClaim>,
-    /// Released last, after the files in it have been deleted.
+    /// The lock of the data directory. It is the last field, so that it is released after the files
+    /// in the directory have been deleted.
     _directory: DirectoryClaim,
 }
 
 impl StagedDataDir {
-    /// The data directory must be empty, and so must a separate directory for the log.
+    /// Locks the directories, and deletes what an interrupted build has left. The data directory
+    /// must be empty, and so must a separate directory for the log.
     fn begin(location: &Location) -> anyhow::Result<Self> {
         let owner = Owner::of_directory(&location.directory);
         let targets = location.log_directory.iter().chain([&location.directory]);
@@ -220,20 +237,23 @@ impl StagedDataDir {
 
         let directory = DirectoryClaim::take(&location.directory)?;
         reject_non_empty(location)?;
-        let log = location.log_directory.as_ref().map(|log| {
-            reject_used_log(log, &location.directory)?;
-            let mut claim = DirectoryClaim::take(&staged_log_path(log))?;
-            // An existing directory was created by an interrupted run.
+        let mut log = None;
+        if let Some(log_directory) = &location.log_directory {
+            reject_used_log(log_directory, &location.directory)?;
+            let mut claim = DirectoryClaim::take(&staged_log_path(log_directory))?;
+            // If the staging directory existed, an interrupted run has created it. So it is removed
+            // in either case.
             claim.is_created = true;
-            anyhow::Ok(claim)
-        });
+            log = Some(claim);
+        }
+
         let staged = Self {
             target: location.clone(),
             path: location.directory.join(STAGING_DIR),
             finished: false,
             owner,
             new_directories,
-            log: log.transpose()?,
+            log,
             _directory: directory,
         };
         staged.clear()?;
@@ -260,7 +280,8 @@ impl StagedDataDir {
         Ok(())
     }
 
-    /// Lets the owner of the data directory use what root has built.
+    /// Gives the files that root has built to the owner of the data directory, so that the member
+    /// can use them.
     fn change_owner(&self) -> io::Result<()> {
         let Some(owner) = self.owner else {
             return Ok(());
@@ -271,7 +292,8 @@ impl StagedDataDir {
             owner.take_tree(&log.directory)?;
         }
 
-        // An existing directory for the log is empty, and root may just have created or mounted it.
+        // An existing directory for the log changes its owner, too. It is empty, and root may just
+        // have created or mounted it.
         let directories = self
             .new_directories
             .iter()
@@ -282,11 +304,14 @@ impl StagedDataDir {
         Ok(())
     }
 
+    /// Moves the built files to their final places.
     fn finish(mut self) -> io::Result<()> {
         let directory = &self.target.directory;
         fs::rename(self.path.join("member"), directory.join("member"))?;
         self.finished = true;
-        // Earlier versions refuse a member beside the fence of an import.
+
+        // The fence of an earlier import is removed, because earlier versions refuse a member
+        // beside it.
         Layout::of(directory).remove_leftovers()?;
         finish_interrupted_rename(&self.target)
     }
@@ -302,9 +327,9 @@ impl Drop for StagedDataDir {
     }
 }
 
-/// Rejects a data directory with files that a member would use, or that are unknown. These may
-/// stay: the remains of a killed build or of a deleted import, backups, generated certificates, the
-/// files of repairs, and the directory of the log, which is checked by itself.
+/// Rejects a data directory that has files which a member would use, or unknown files. The
+/// following may stay: the remains of a killed build or of a deleted import, backups, generated
+/// certificates, the files of repairs, and the directory of the log, which is checked separately.
 fn reject_non_empty(location: &Location) -> anyhow::Result<()> {
     const IGNORED: [&str; 5] = [
         STAGING_DIR,
@@ -334,7 +359,8 @@ fn reject_non_empty(location: &Location) -> anyhow::Result<()> {
     let mut names = directory::names(directory).context(message.clone())?;
     names.retain(|name| !may_stay(name));
 
-    // A user who deletes the whole directory instead would lose the backups in it.
+    // The message names the folder, because a user who deletes the whole directory would lose the
+    // backups in it.
     if names.iter().any(|name| name == "member") {
         bail!(
             "{message}: stop the member, and move only its folder `member` out of that directory"
@@ -347,7 +373,8 @@ fn reject_non_empty(location: &Location) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Rejects a directory for the log that has files of a member. An empty one can be a mount point.
+/// Rejects a directory for the log that has files in it. An empty one is accepted, because it can
+/// be a mount point.
 fn reject_used_log(log: &Path, data_dir: &Path) -> anyhow::Result<()> {
     const IGNORED: [&str; 4] = [
         STAGING_DIR,
@@ -355,6 +382,7 @@ fn reject_used_log(log: &Path, data_dir: &Path) -> anyhow::Result<()> {
         directory::WRITE_TEST_FILE,
         LOST_AND_FOUND,
     ];
+
     let data_dir = resolve_links(data_dir);
     let resolved = resolve_links(log);
     ensure!(
@@ -375,10 +403,12 @@ fn reject_used_log(log: &Path, data_dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A directory in which no other process builds a data directory at the same time.
+/// A locked directory, in which no other process builds a data directory at the same time.
 #[derive(Debug)]
 struct DirectoryClaim {
     directory: PathBuf,
+    /// Whether the directory is removed again when this value is dropped, provided that it is
+    /// empty.
     is_created: bool,
     _lock: FileLock,
 }
@@ -390,6 +420,7 @@ impl DirectoryClaim {
         if is_created {
             directory::create_private_dir(directory)?;
         }
+
         let file =
             File::open(directory).with_context(|| format!("open {}", directory.display()))?;
         match FileLock::exclusive(file) {
@@ -411,7 +442,7 @@ impl DirectoryClaim {
 impl Drop for DirectoryClaim {
     fn drop(&mut self) {
         if self.is_created {
-            // Fails if the directory is not empty; then it stays.
+            // This fails if the directory is not empty, and then the directory stays.
             let _ = fs::remove_dir(&self.directory);
         }
     }

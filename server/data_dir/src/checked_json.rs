@@ -1,5 +1,6 @@
-//! JSON objects whose last field, `checksum`, is the CRC-32C of the bytes before it. The field is
-//! optional, because earlier versions neither write nor preserve it.
+//! Reads and writes the small JSON files of a data directory, such as `METASTORE` and `IDENTITY`,
+//! with a checksum. The last field of such an object, `checksum`, is the CRC-32C of the bytes
+//! before it. The field is optional, because earlier versions neither write nor preserve it.
 
 use std::io;
 use std::path::Path;
@@ -15,7 +16,8 @@ pub(crate) fn encode(value: &impl Serialize) -> io::Result<String> {
     Ok(with_checksum(&serde_json::to_string(value)?))
 }
 
-/// Reads a file; none if it does not exist. Corruption is [`io::ErrorKind::InvalidData`].
+/// Reads a file, or returns none if it does not exist. A corrupt file gives an error of the kind
+/// [`io::ErrorKind::InvalidData`].
 pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     match metastore_files::read_to_string(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -1,4 +1,5 @@
-//! Temporary files from which a snapshot is written, such as copies of a member's files.
+//! A temporary directory beside a snapshot file that is being written. It holds what the snapshot
+//! is made from, such as copies of a stopped member's files, so that the originals are not changed.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -17,7 +18,8 @@ const PAGE_BYTES: usize = 4096;
 pub(crate) struct Copies(PathBuf);
 
 impl Copies {
-    /// Creates the directory for a snapshot file. Replaces that of a process that was killed.
+    /// Creates the temporary directory for a snapshot file. One that a killed process has left is
+    /// deleted first.
     pub(crate) fn create(snapshot: &Path) -> anyhow::Result<Self> {
         let directory = snapshot.with_added_extension("metastore-copy");
         if directory.exists() {
@@ -28,7 +30,7 @@ impl Copies {
         Ok(Self(directory))
     }
 
-    /// Returns an empty directory, which replaces any with this name.
+    /// Creates an empty subdirectory, which replaces any that has this name, and returns its path.
     pub(crate) fn empty(&self, name: &str) -> anyhow::Result<PathBuf> {
         let path = self.0.join(name);
         if path.exists() {
@@ -38,8 +40,9 @@ impl Copies {
         Ok(path)
     }
 
-    /// Copies a directory. Returns the copy, and the files in which zeros replace what the disk
-    /// cannot read.
+    /// Copies the directory `from` to the subdirectory `name`. Returns the path of the copy, and
+    /// the original files that the disk could not read completely. Their copies have zeros in those
+    /// places.
     pub(crate) fn copy(&self, from: &Path, name: &str) -> anyhow::Result<(PathBuf, Vec<PathBuf>)> {
         let to = self.empty(name)?;
         let mut unreadable = Vec::new();
@@ -68,7 +71,8 @@ impl Drop for Copies {
     }
 }
 
-/// RocksDB never changes its tables, so they are only linked if the file system allows it.
+/// Copies a directory with its subdirectories, and adds the files with bad sectors to `unreadable`.
+/// RocksDB never changes its tables, so they are only linked, if the file system allows it.
 fn copy_directory(from: &Path, to: &Path, unreadable: &mut Vec<PathBuf>) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let name = entry?.file_name();
@@ -77,7 +81,7 @@ fn copy_directory(from: &Path, to: &Path, unreadable: &mut Vec<PathBuf>) -> io::
         let is_table = from.extension().is_some_and(|extension| extension == "sst");
         if from.is_file() {
             let is_linked = is_table && fs::hard_link(&from, &to).is_ok();
-            if !is_linked && !copy_file(&from, &to)? {
+            if !is_linked && copy_file(&from, &to)? == Copied::WithGaps {
                 unreadable.push(from);
             }
         } else if from.is_dir() && name != "lost+found" {
@@ -88,21 +92,31 @@ fn copy_directory(from: &Path, to: &Path, unreadable: &mut Vec<PathBuf>) -> io::
     Ok(())
 }
 
-/// Returns whether the whole file was readable.
-fn copy_file(from: &Path, to: &Path) -> io::Result<bool> {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Copied {
+    Completely,
+    /// Zeros replace the pages that the disk could not read.
+    WithGaps,
+}
+
+fn copy_file(from: &Path, to: &Path) -> io::Result<Copied> {
     let mut source = File::open(from)?;
     // `fs::copy` would also copy the permissions of a read-only file.
     match io::copy(&mut source, &mut File::create(to)?) {
         Err(error) if error.raw_os_error() == Some(EIO) => {}
-        copied => return copied.map(|_| true),
+        result => return result.map(|_| Copied::Completely),
     }
+
+    // The file has a bad sector, so it is copied again, one page at a time.
     let mut target = File::create(to)?;
     let bytes = source.metadata()?.len();
-    let mut is_whole = true;
+    let mut copied = Copied::Completely;
     for offset in (0..bytes).step_by(PAGE_BYTES) {
         let page = &mut [0; PAGE_BYTES][..(bytes - offset).min(PAGE_BYTES as u64) as usize];
-        is_whole &= source.read_exact_at(page, offset).is_ok();
+        if source.read_exact_at(page, offset).is_err() {
+            copied = Copied::WithGaps;
+        }
         target.write_all(page)?;
     }
-    Ok(is_whole)
+    Ok(copied)
 }

@@ -1,8 +1,9 @@
-//! The data directory: its owner and its layout.
+//! Opens and locks the data directory of a member, at its start and for commands that read a
+//! stopped member.
 //!
 //! ```text
-//! <data-dir>/member/METASTORE   identifies the directory: {"format":1,"engine":"rocksdb","log":"log"}
-//! <data-dir>/member/LOCK        held while a member runs on it
+//! <data-dir>/member/METASTORE   the marker file: the format, the engine, and where the log is
+//! <data-dir>/member/LOCK        locked while a member runs on the directory
 //! <data-dir>/member/log         raft's log, unless --wal-dir puts it elsewhere
 //! <data-dir>/member/state       the engine
 //! <data-dir>/fixtures           certificates of --auto-tls and --peer-auto-tls
@@ -33,6 +34,7 @@ pub use backups::BACKUPS_MARKER;
 pub(crate) use backups::{has_backups, resolve_links};
 pub use error::Error;
 use import_layout::Layout;
+use log_path::LogChoice;
 pub(crate) use log_path::has_segment;
 use marker::{MARKER, Marker, read_marker, read_matching};
 
@@ -62,9 +64,10 @@ pub struct DataDirectory {
     state: PathBuf,
     fixtures: PathBuf,
     member: PathBuf,
-    /// The marker file at the start.
+    /// The content of the marker file when the directory was opened.
     marker: Marker,
-    /// The directory whose log `log` is, if this one is a copy of it.
+    /// If this directory is a copy whose marker file still names the separate log of its original,
+    /// the path of that original.
     original: Option<PathBuf>,
     _lock: Option<FileLock>,
 }
@@ -76,6 +79,7 @@ impl DataDirectory {
     /// The directory belongs to another program, is in use or not writable, or the log is not at
     /// its expected path.
     pub fn open(location: &Location) -> Result<Self, Error> {
+        // Reject what must not be opened, before anything is changed.
         let member = location.directory.join("member");
         reject_etcd_data(location, &member)?;
         let is_new = read_matching(&member, location.engine)?.is_none();
@@ -84,6 +88,7 @@ impl DataDirectory {
             return Err(Error::Unfinished(unfinished));
         }
         warn_unexpected_files(&location.directory);
+
         for directory in [&location.directory, &member] {
             create_private_dir(directory)?;
         }
@@ -92,6 +97,7 @@ impl DataDirectory {
             staging::finish_interrupted_rename(location)
                 .map_err(failure("settle", &location.directory))?;
         }
+
         // Another process may have changed the directory before it was locked.
         let existing = read_matching(&member, location.engine)?;
         let log = location
@@ -103,10 +109,16 @@ impl DataDirectory {
             Some(marker) => marker,
             None => Marker::create(&member, location.engine)?,
         };
-        // Checked before a directory is created for the log.
-        log_path::check_log_path(&log, location.log_directory.is_some(), &member, &marker)?;
+
+        // The path is checked before a directory is created there.
+        let choice = match location.log_directory {
+            Some(_) => LogChoice::Given,
+            None => LogChoice::Default,
+        };
+        log_path::check_log_path(&log, choice, &member, &marker)?;
         create_private_dir(&log)?;
         create_private_dir(&state)?;
+
         let data_dir = location.directory.display().to_string();
         let (dir_type, message) = if is_new {
             ("empty", "initializing the data directory")
@@ -114,6 +126,7 @@ impl DataDirectory {
             ("member", "server has already been initialized")
         };
         tracing::info!(data_dir, dir_type, "{message}");
+
         Ok(Self {
             log,
             state,
@@ -140,10 +153,17 @@ impl DataDirectory {
                 path: member.join(MARKER),
                 reason,
             })?;
-        // A running member has created it.
-        let has_lock_file = member.join(LOCK).exists();
+
+        // A running member has created the lock file, so without that file there is nothing to
+        // lock.
+        let held_lock = if member.join(LOCK).exists() {
+            Some(lock(&member)?)
+        } else {
+            None
+        };
+
         let data_directory = Self {
-            _lock: has_lock_file.then(|| lock(&member)).transpose()?,
+            _lock: held_lock,
             log: marker.log(&member).unwrap_or_else(|| member.join("log")),
             original: marker.find_original(&member),
             state: member.join("state"),
@@ -184,7 +204,8 @@ impl DataDirectory {
         Some(&self.log)
     }
 
-    /// Uses another directory for the log than the one that the member has last used.
+    /// Uses the log in another directory than the one that the member has last used. `directory` is
+    /// the value of `--wal-dir`.
     pub fn set_log(&mut self, directory: &Path) -> Result<(), Error> {
         let is_imported = self.member.join(import_layout::FINGERPRINT_FILE).exists();
         self.log = if is_imported {
@@ -196,7 +217,8 @@ impl DataDirectory {
         Ok(())
     }
 
-    /// Returns an error unless the member's log is in its directory.
+    /// Returns an error unless the directory [`Self::log`] has a log, and that log belongs to this
+    /// member.
     pub(crate) fn check_log(&self) -> Result<(), Error> {
         if !log_path::has_segment(&self.log)? {
             return Err(Error::LogMissing(self.log.clone()));
@@ -205,7 +227,7 @@ impl DataDirectory {
             let log = self.log.clone();
             return Err(Error::LogOfOriginal { original, log });
         }
-        log_path::check_log_path(&self.log, true, &self.member, &self.marker)
+        log_path::check_log_path(&self.log, LogChoice::Given, &self.member, &self.marker)
     }
 
     /// Returns whether the marker file is corrupt, so that the log may be in another directory.
@@ -213,7 +235,8 @@ impl DataDirectory {
         self.marker.is_guessed
     }
 
-    /// Returns an error if the member has data but no identity. Its flags could give it other ids.
+    /// Returns an error if the member has data but no identity. Such a member must not start,
+    /// because its flags could give it other IDs than it has had.
     pub fn check_identity(&self) -> Result<(), Error> {
         let path = self.member.join(identity::FILE);
         let exists = path.try_exists().map_err(failure("stat", &path))?;
@@ -223,8 +246,8 @@ impl DataDirectory {
         Ok(())
     }
 
-    /// Adds checksums to the files of an earlier version. To be called after the member has started
-    /// with them.
+    /// Adds checksums to the marker file and the identity, if an earlier version has written them.
+    /// The caller must wait until the member has started with these files.
     pub fn add_checksums(&self) {
         for file in [MARKER, identity::FILE] {
             if let Err(error) = checked_json::add_checksum(&self.member.join(file)) {
@@ -233,8 +256,9 @@ impl DataDirectory {
         }
     }
 
-    /// Removes the fence of an import that was deleted or replaced, which earlier versions refuse.
-    /// To be called after the member has started: until then etcd must not take its place.
+    /// Removes the fence that a deleted or replaced import has left, because earlier versions
+    /// refuse a directory with that fence. The caller must wait until the member has started: until
+    /// then the fence keeps etcd from taking the member's place.
     pub fn remove_stale_fence(&self) {
         let layout = Layout::of(parent_directory(&self.member));
         if layout.has_repair_fence() {
@@ -245,13 +269,13 @@ impl DataDirectory {
         }
     }
 
-    /// Records which log belongs to a member that has not run yet, and whose log may still be
-    /// moved.
+    /// Records the ID of the log, but not its path. This is for a member that has not run yet, and
+    /// whose log may still be moved.
     pub(crate) fn record_log_id(&self) -> Result<(), Error> {
         self.marker.update_log_id(&self.member, &self.log)
     }
 
-    /// Records the path of the log in the marker file. To be called after the log has been opened.
+    /// Records the path of the log in the marker file. The caller must have opened the log.
     ///
     /// # Errors
     /// The log has moved out of this directory, and that cannot be recorded.
@@ -277,6 +301,7 @@ pub(crate) fn recorded_log(directory: &Path) -> Result<Option<PathBuf>, Error> {
     Ok(read_marker(&member)?.and_then(|marker| marker.log(&member)))
 }
 
+/// Returns a function that adds the operation and the path to an I/O error.
 fn failure(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
     let path = path.to_owned();
     move |error| Error::Io {
@@ -286,7 +311,7 @@ fn failure(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Er
     }
 }
 
-/// Returns the names in a directory; none if it does not exist.
+/// Returns the sorted names in a directory. The list is empty if the directory does not exist.
 pub(crate) fn names(directory: &Path) -> Result<Vec<String>, Error> {
     let entries = match fs::read_dir(directory) {
         Ok(entries) => entries,
@@ -302,9 +327,9 @@ pub(crate) fn names(directory: &Path) -> Result<Vec<String>, Error> {
     Ok(names)
 }
 
-/// Rejects the data of etcd: it uses `member/snap` and `member/wal`, its v2 proxy `proxy`, and a
-/// separate log directory contains `<sequence>-<index>.wal`. The segments of MetaStore's log have
-/// only one number.
+/// Returns an error if the directories have files of etcd. etcd uses `member/snap` and
+/// `member/wal`, its v2 proxy uses `proxy`, and the segments in a separate log directory are named
+/// `<sequence>-<index>.wal`. The segments of MetaStore's log have only one number.
 fn reject_etcd_data(location: &Location, member: &Path) -> Result<(), Error> {
     let mut found = Vec::new();
     let mut collect = |directory: &Path, is_of_etcd: fn(&str) -> bool| {
@@ -314,6 +339,7 @@ fn reject_etcd_data(location: &Location, member: &Path) -> Result<(), Error> {
         found.extend(names.map(|name| directory.join(name)));
         Ok::<_, Error>(())
     };
+
     collect(member, |name| name == "snap" || name == "wal")?;
     if !Layout::of(&location.directory).has_fence() {
         collect(&location.directory, |name| name == "proxy")?;
@@ -321,6 +347,7 @@ fn reject_etcd_data(location: &Location, member: &Path) -> Result<(), Error> {
     if let Some(log) = &location.log_directory {
         collect(log, |name| name.ends_with(".wal") && name.contains('-'))?;
     }
+
     match found.first() {
         None => Ok(()),
         Some(first) if first.starts_with(member) && DataDirectory::exists(&location.directory) => {
@@ -336,9 +363,9 @@ fn sync_parent(directory: &Path) -> Result<(), Error> {
     metastore_engine::sync_parent(directory).map_err(failure("sync", parent_directory(directory)))
 }
 
-/// Makes the path of an empty directory durable, because the process that created it may have been
-/// killed before. Errors are ignored: the parents of a directory that another user has created need
-/// not be readable.
+/// Makes the path of an empty directory durable, because the process that created the directory may
+/// have been killed before it did that. Errors are ignored: the parents of a directory that another
+/// user has created need not be readable.
 fn sync_parents_if_empty(directory: &Path) {
     if fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none()) {
         for named in directory
@@ -352,8 +379,9 @@ fn sync_parents_if_empty(directory: &Path) {
     }
 }
 
-/// Creates the directory, accessible only to this user. An existing one keeps its permissions, with
-/// a warning, and must be writable (`TouchDirAll` in `client/pkg/fileutil/fileutil.go`).
+/// Creates a directory that only this user can access. An existing directory keeps its permissions,
+/// with a warning if they are others, and must be writable (`TouchDirAll` in
+/// `client/pkg/fileutil/fileutil.go`).
 pub(crate) fn create_private_dir(directory: &Path) -> Result<(), Error> {
     if let Ok(metadata) = fs::metadata(directory) {
         let mode = metadata.permissions().mode() & 0o777;
@@ -378,6 +406,7 @@ pub(crate) fn create_private_dir(directory: &Path) -> Result<(), Error> {
         // After a power failure the directory must still exist if files in it do.
         new.into_iter().try_for_each(sync_parent)?;
     }
+
     let probe = directory.join(WRITE_TEST_FILE);
     fs::write(&probe, "")
         .and_then(|()| fs::remove_file(&probe))
@@ -390,6 +419,7 @@ pub(crate) fn create_member(member: &Path, engine: Kind) -> Result<(), Error> {
     Marker::create(member, engine).map(drop)
 }
 
+/// Locks the directory `member` for this process, or fails at once if another process has the lock.
 pub(crate) fn lock(member: &Path) -> Result<FileLock, Error> {
     let path = member.join(LOCK);
     let file = OpenOptions::new()
@@ -398,9 +428,11 @@ pub(crate) fn lock(member: &Path) -> Result<FileLock, Error> {
         .truncate(false)
         .mode(0o600)
         .open(&path)
-        // A command that only reads can use a read-only volume.
+        // On a read-only volume the file is only opened for reading, so that commands which only
+        // read work there.
         .or_else(|error| File::open(&path).map_err(|_| error))
         .map_err(failure("open", &path))?;
+
     match FileLock::exclusive(file) {
         Ok(lock) => Ok(lock),
         Err(TryLockError::WouldBlock) => Err(Error::InUse(member.to_owned())),

@@ -1,17 +1,20 @@
 //! Imports the data directory of a stopped etcd, so that the same member continues with MetaStore.
+//! Each start of a member opens an [`EtcdDirectory`], imports it if that has not happened yet,
+//! waits for a majority if it must, and then calls [`EtcdDirectory::start`].
 //!
 //! ```text
-//! <data-dir>/member/snap/db                etcd's database
-//! <data-dir>/member/wal                    etcd's log, unless --wal-dir puts it elsewhere
-//! <data-dir>/member/metastore              the data directory of MetaStore; see `import_layout`
-//! <data-dir>/member/metastore/member/ETCD  the state of etcd's files when they were imported
-//! <data-dir>/member/metastore/member/WAITING  while the member waits for a majority; see `waiting`
-//! <wal-dir>/metastore                      the log of MetaStore, with --wal-dir
+//! <data-dir>/member/snap/db                   etcd's database
+//! <data-dir>/member/wal                       etcd's log, unless --wal-dir puts it elsewhere
+//! <data-dir>/member/metastore                 the import; see `import_layout`
+//! <data-dir>/member/metastore/member/ETCD     the state of etcd's files when they were imported
+//! <data-dir>/member/metastore/member/WAITING  exists while the member waits; see `waiting`
+//! <wal-dir>/metastore                         the log of MetaStore, with --wal-dir
 //! ```
 //!
-//! Guarantees: etcd's files are not changed. MetaStore's data directory is created completely or
-//! not at all. Only one of the two stores is in use, and `state` decides which: once the import has
-//! taken part in raft, etcd does not start until it is reverted.
+//! Guarantees: etcd's files are not changed. The import, which is MetaStore's data directory, is
+//! created completely or not at all. Only one of the two stores is in use, and the module `state`
+//! decides which. Once the import has taken part in raft, etcd does not start until the import is
+//! reverted.
 
 mod cleanup;
 mod fingerprint;
@@ -43,21 +46,25 @@ use state::{EtcdData, State};
 use stores::Stores;
 pub use stores::{current_data_dir, database_warning};
 
-/// The data directory of an etcd. etcd cannot start while this exists.
+/// The data directory of an etcd. While this value exists, it locks etcd's database, so that etcd
+/// cannot start.
 #[derive(Debug)]
 pub struct EtcdDirectory {
     files: EtcdFiles,
     layout: Layout,
+    /// The location of the import.
     location: Location,
     is_imported: bool,
-    /// Whether an earlier start has marked the import.
+    /// Whether an earlier start has run on the import, and has left its mark.
     was_marked: bool,
-    /// None unless the member waits for a majority.
+    /// What the member knows about its cluster while it waits for a majority; none if it does not
+    /// wait.
     wait_record: Option<WaitRecord>,
-    /// None if etcd's files have been deleted after the import.
+    /// The lock of etcd's database; none if etcd's files have been deleted after the import.
     lock: Option<FileLock>,
 }
 
+/// The directories of etcd's own files.
 #[derive(Debug, Clone)]
 struct EtcdFiles {
     snapshots: PathBuf,
@@ -65,8 +72,8 @@ struct EtcdFiles {
 }
 
 impl EtcdDirectory {
-    /// Opens a data directory that contains, or contained, data of etcd; returns none for any other
-    /// one. `location` is what the flags name.
+    /// Opens a data directory that contains, or has contained, data of etcd. Returns none for any
+    /// other directory. `location` is what the flags name.
     ///
     /// # Errors
     /// etcd is running, or neither store is known to be the current one.
@@ -76,6 +83,7 @@ impl EtcdDirectory {
         let lock = files.lock()?;
         let stores = Stores::read(&location.directory, Some(&files.wal))?;
         let state = stores.state();
+
         let mut directory = layout.inside.clone();
         let mut wait_record = None;
         match state {
@@ -87,7 +95,7 @@ impl EtcdDirectory {
             State::Etcd => {}
             State::Waiting => wait_record = Some(waiting::load_record(&layout)?),
             State::Abandoned => {
-                // Fails while a member waits on the data.
+                // This fails while a member waits on the data.
                 let _stopped = DataDirectory::open_existing(&stores.import)?;
                 tracing::info!(
                     "etcd has run since the import, which was never used; importing again"
@@ -95,7 +103,8 @@ impl EtcdDirectory {
                 if stores.facts.etcd == EtcdData::Newer {
                     waiting::discard_import(&layout, &files)?;
                 } else {
-                    // The import may have log entries that these files lack.
+                    // The import is kept, because it may have log entries that etcd's current files
+                    // lack.
                     cleanup::set_import_aside(&stores)?;
                 }
             }
@@ -107,7 +116,7 @@ impl EtcdDirectory {
                     tracing::warn!(%error, "failed to record the time of etcd's log");
                 }
                 if directory == layout.inside {
-                    // `start` reports an error.
+                    // If this fails, `start` tries again and reports the error.
                     let _ = layout.create_placeholder();
                 }
             }
@@ -115,6 +124,7 @@ impl EtcdDirectory {
                 return Err(stores.refusal());
             }
         }
+
         let log = location.log_directory.as_deref();
         Ok(Some(Self {
             location: Location {
@@ -134,15 +144,22 @@ impl EtcdDirectory {
 
     /// Returns etcd's database if it still exists. After the import it is outdated.
     pub fn database(&self) -> Option<PathBuf> {
-        self.lock.as_ref().map(|_| self.files.database())
+        if self.lock.is_some() {
+            Some(self.files.database())
+        } else {
+            None
+        }
     }
 
-    /// Returns the directory of the generated certificates of a port: that of etcd, unless an
-    /// earlier version has generated others.
+    /// Returns the directory of the generated certificates of a port. That is etcd's directory,
+    /// unless an earlier version has generated other certificates in the import.
     pub fn fixtures(&self, port: &str) -> PathBuf {
         let of = |directory: &Path| directory.join("fixtures").join(port);
-        let own = Some(of(&self.location.directory)).filter(|own| own.exists());
-        own.unwrap_or_else(|| of(&self.layout.data_dir))
+        let own = of(&self.location.directory);
+        if own.exists() {
+            return own;
+        }
+        of(&self.layout.data_dir)
     }
 
     /// Returns the location of MetaStore's data directory.
@@ -167,6 +184,7 @@ impl EtcdDirectory {
         observe: &mut dyn FnMut(ImportProgress) -> ControlFlow<()>,
     ) -> anyhow::Result<ImportedEtcd> {
         let state = EtcdState::read(&self.files, min_lease_ttl)?;
+
         let log = self.location.log_directory.as_deref();
         if let Some(log) = log.filter(|log| *log != self.files.wal && log.exists()) {
             bail!(
@@ -176,13 +194,16 @@ impl EtcdDirectory {
                 self.layout.member.display()
             );
         }
+
         DataDirectory::remove_if_unused(&self.layout.data_dir)?;
         let removed = waiting::remove_discarded(&self.layout).and(self.layout.remove_leftovers());
         removed.context("delete what an earlier import has left")?;
-        // `start` reports an error.
+
+        // If this fails, `start` tries again and reports the error.
         let _ = self.layout.create_placeholder();
         let imported = state.import(&self.location, observe);
         let imported = imported.inspect_err(|_| drop(self.layout.remove_leftovers()))?;
+
         if waiting::has_record(&self.layout) {
             self.wait_record = Some(waiting::load_record(&self.layout)?);
         }
@@ -195,7 +216,7 @@ impl EtcdDirectory {
         self.wait_record.as_ref()
     }
 
-    /// Replaces that record, durably.
+    /// Replaces the record of the waiting member, durably.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -206,24 +227,28 @@ impl EtcdDirectory {
     }
 
     /// Makes the import the current store, durably: the wait ends, and etcd refuses the directory.
-    /// To be called before each start of raft.
+    /// The caller must call this before each start of raft.
     ///
     /// # Errors
     /// The files cannot be changed. The member must not take part in raft.
     pub fn start(&mut self) -> anyhow::Result<()> {
+        // The order matters: after a crash between these steps, `state` infers from the remaining
+        // files whether the import has started.
         let fence = || {
             self.files.create_fence()?;
             waiting::delete_record(&self.layout)?;
             anyhow::Ok(self.layout.create_fence()?)
         };
         match fence() {
-            // A member that has run without the fences must survive an upgrade on a full disk.
+            // A member that has already run without the fences, under an earlier version, must
+            // survive an upgrade on a full disk.
             Err(error) if self.was_marked => tracing::error!(
                 error = format_args!("{error:#}"),
                 "failed to make etcd refuse this data directory; starting etcd on it can lose writes"
             ),
             fenced => fenced?,
         }
+
         if self.location.directory == self.layout.inside {
             self.layout.complete();
         }
@@ -240,6 +265,7 @@ impl EtcdFiles {
         }
     }
 
+    /// Returns whether etcd's database directory or a segment of its log exists.
     fn exist(&self) -> anyhow::Result<bool> {
         let is_segment = |name: &String| name.ends_with(".wal") && name.contains('-');
         Ok(self.snapshots.is_dir()
@@ -255,7 +281,8 @@ impl EtcdFiles {
         self.snapshots.join(format!("{index:016x}.snap.db"))
     }
 
-    /// Locks the database as etcd does, but shared. Returns none if there is no database.
+    /// Locks the database as etcd does, but with a shared lock. Returns none if there is no
+    /// database.
     fn lock(&self) -> anyhow::Result<Option<FileLock>> {
         let path = self.database();
         let file = match File::open(&path) {
@@ -264,6 +291,7 @@ impl EtcdFiles {
             }
             file => file.with_context(|| format!("open {}", path.display()))?,
         };
+
         match FileLock::shared(file) {
             Ok(lock) => Ok(Some(lock)),
             Err(TryLockError::WouldBlock) => {

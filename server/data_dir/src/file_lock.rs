@@ -1,4 +1,5 @@
-//! An advisory lock on a file or directory.
+//! An advisory lock on a file or directory. It keeps two processes from using one data directory at
+//! the same time.
 
 use std::fs::{File, TryLockError};
 
@@ -20,8 +21,8 @@ impl FileLock {
 
 impl Drop for FileLock {
     fn drop(&mut self) {
-        // A child process that another thread is starting has a copy of the file, and would keep
-        // the lock.
+        // Closing the file is not enough. A child process that another thread is starting has a
+        // copy of the descriptor, and would keep the lock.
         let _ = self.0.unlock();
     }
 }

@@ -1,4 +1,4 @@
-//! The decoder of the small files in a data directory, for mutated input.
+//! Lets the fuzz tests run the decoders of the small files in a data directory on mutated input.
 
 use std::fs;
 use std::path::Path;
@@ -26,7 +26,7 @@ const FILES: [&str; 2] = ["METASTORE", "IDENTITY"];
 fn location(directory: &Path) -> Location {
     Location {
         directory: directory.to_owned(),
-        // With a given path, the recorded one is not opened.
+        // If the path of the log is given, the path in the mutated marker file is never opened.
         log_directory: Some(directory.join("member/log")),
         engine: Kind::Memory,
     }
@@ -35,12 +35,13 @@ fn location(directory: &Path) -> Location {
 fn open(parts: &[&[u8]]) -> Result<(), Box<dyn std::error::Error>> {
     let files = directory();
     let member = files.path().join("member");
-    // A member without a log is rejected.
+    // The directory gets a log, because a member without one is rejected.
     fs::create_dir_all(member.join("log"))?;
     fs::write(member.join("log/0000000000000001.wal"), "")?;
     for (name, content) in FILES.iter().zip(parts) {
         fs::write(member.join(name), content)?;
     }
+
     DataDirectory::open(&location(files.path()))?;
     Identity::load(files.path())?;
     if let Some(fingerprint) = parts.get(FILES.len()) {
@@ -52,11 +53,13 @@ fn open(parts: &[&[u8]]) -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
+/// Returns a valid input.
 fn write_files() -> Vec<u8> {
     let files = directory();
     let data_directory = DataDirectory::open(&location(files.path())).expect("a data directory");
     data_directory.record_log_path().expect("written");
     Identity::example(8).save(files.path()).expect("written");
+
     let member = files.path().join("member");
     let read = |name: &str| fs::read(member.join(name)).expect("the file exists");
     let [marker, identity] = FILES.map(read);

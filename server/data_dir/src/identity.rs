@@ -1,10 +1,10 @@
 //! The identity of a member, which is stored with its data, so that a restart does not depend on
-//! the flags of a new cluster.
+//! the flags for a new cluster.
 //!
-//! `<data-dir>/member/IDENTITY`:
-//! `{"cluster_id":"<hex>","member_id":"<hex>","joins":false,"founders":[...]}`. The initial members
-//! are stored too. A process that exits before it has bootstrapped or joined its cluster does so at
-//! its next start.
+//! The file is `<data-dir>/member/IDENTITY`, and has the form
+//! `{"cluster_id":"<hex>","member_id":"<hex>","joins":false,"founders":[...]}`. It also has the
+//! initial members. If a process exits before it has founded or joined its cluster, it can
+//! therefore do that at its next start.
 
 use std::fs;
 use std::io;
@@ -24,7 +24,7 @@ pub(crate) const FILE: &str = "IDENTITY";
 pub struct Identity {
     pub cluster_id: u64,
     pub member_id: u64,
-    /// The initial members; unused once the member has a log.
+    /// The initial members. They are not used any more once the member has a log.
     pub members: Vec<InitialMember>,
     /// Whether the member joins an existing cluster.
     pub joins: bool,
@@ -84,7 +84,8 @@ impl Identity {
         write(&path, self).map_err(|error| IdentityError { path, error })
     }
 
-    /// Deletes the identity of a member without data. It may get another id.
+    /// Deletes the identity of a member without data, so that it can get another ID at its next
+    /// start.
     pub fn remove(data_dir: &Path) {
         if let Err(error) = fs::remove_file(path_in(data_dir)) {
             tracing::warn!(%error, "failed to remove the identity of a rejected member");
@@ -118,6 +119,7 @@ fn read(path: &Path) -> io::Result<Option<Identity>> {
     let Some(stored) = checked_json::read::<StoredIdentity>(path)? else {
         return Ok(None);
     };
+
     let id = |hex: &str| u64::from_str_radix(hex, 16).map_err(corrupt_file);
     let member = |member: StoredMember| {
         io::Result::Ok(InitialMember {
@@ -126,6 +128,7 @@ fn read(path: &Path) -> io::Result<Option<Identity>> {
             peer_urls: member.peer_urls,
         })
     };
+
     Ok(Some(Identity {
         cluster_id: id(&stored.cluster_id)?,
         member_id: id(&stored.member_id)?,
@@ -149,12 +152,14 @@ fn write(path: &Path, identity: &Identity) -> io::Result<()> {
         name: member.name.clone(),
         peer_urls: member.peer_urls.clone(),
     };
+
     let stored = StoredIdentity {
         cluster_id: hex(identity.cluster_id),
         member_id: hex(identity.member_id),
         joins: identity.joins,
         members: identity.members.iter().map(member).collect(),
     };
+
     let text = checked_json::encode(&stored)?;
     replace_file(path, &path.with_extension("new"), text.as_bytes())
 }

@@ -1,5 +1,6 @@
-//! The data directory of a member: its layout, how one is built from an existing state, and the
-//! data directory of a stopped etcd.
+//! The data directory of a member. This crate opens one (`directory`), builds one from an existing
+//! state (`builder`), imports that of a stopped etcd (`etcd`), replaces its files in a repair
+//! (`replacement`), and saves a snapshot from it (`stopped_member`).
 //!
 //! Guarantees that a data directory is created completely or not at all, and that data of other
 //! programs is not changed. Does not depend on flags, nor on how progress is shown.

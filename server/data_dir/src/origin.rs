@@ -1,5 +1,5 @@
-//! Computes the origin of a restored state, by which members recognize whether they were restored
-//! together.
+//! Computes the origin of a restored state. A restore stores it with the state, and members compare
+//! it to recognize whether they were restored together.
 //!
 //! The origin consists of two checksums. [`origin_of`] covers only the newest revisions. Released
 //! versions compute and compare it, so it must not change. [`content_of`] covers all data.
@@ -16,13 +16,14 @@ use metastore_mvcc::{KeyValue, Revision, Snapshot, is_deletion};
 use metastore_state_machine::LogPosition;
 use metastore_state_machine::exported_state::{AuthState, ClusterState, for_each_lease};
 
-/// Number of the newest revisions whose records are included.
+/// The number of the newest revisions whose records [`origin_of`] includes.
 const REVISIONS: i64 = 1_000;
 
-/// Returns the origin, which is not 0. `position` is where the log begins: members cannot share a
-/// log otherwise.
+/// Returns the first checksum of the origin, which is never 0. It includes the `position` at which
+/// the log begins, because members with different positions cannot share a log.
 pub(crate) fn origin_of(state: &Snapshot, position: LogPosition) -> anyhow::Result<u64> {
-    // A compaction may be in progress, so the records up to its revision can differ.
+    // The records up to the compact revision are left out. A compaction may be in progress, so they
+    // can differ between two copies of a state.
     let compacted = state.compactions()?.scheduled.max(0);
     let after = |revision: i64| Revision::start_of(revision.saturating_add(1)).to_key();
     let mut newest = compacted;
@@ -32,11 +33,13 @@ pub(crate) fn origin_of(state: &Snapshot, position: LogPosition) -> anyhow::Resu
             newest = Revision::from_key(key).map_or(newest, |revision| revision.main);
             ControlFlow::Continue(())
         })?;
+
     let mut checksum = 0;
     let mut add = |bytes: &[u8]| {
         checksum = crc32c::crc32c_append(checksum, bytes);
         ControlFlow::Continue(())
     };
+
     let auth = AuthState::of(state)?;
     let numbers = [position.index, auth.revision, compacted.cast_unsigned()];
     let _ = add(&numbers.map(u64::to_be_bytes).concat());
@@ -48,15 +51,20 @@ pub(crate) fn origin_of(state: &Snapshot, position: LogPosition) -> anyhow::Resu
             add(record)
         })?;
     for_each_lease(state, &mut |lease| add(&lease.id.to_be_bytes()))?;
+
+    // The bit above the checksum keeps the result from being 0, which means that there was no
+    // restore.
     Ok(1 << 32 | u64::from(checksum))
 }
 
-/// Returns the checksum of everything that a client can read in a state, or that decides the
-/// outcome of a request: keys with their history, leases, alarms, users and roles.
+/// Returns the second checksum of the origin. It covers everything that a client can read in a
+/// state, or that decides the outcome of a request: keys with their old revisions, leases, alarms,
+/// users and roles.
 pub(crate) fn content_of(state: &Snapshot) -> anyhow::Result<u64> {
     let mut sum = sum_of_records(state)?;
 
-    // The TTL is left out. A change archive may lack it, and versions differ in what they assume.
+    // The TTL is left out. A change archive may lack it, and versions differ in what they assume
+    // then.
     for_each_lease(state, &mut |lease| {
         sum.add(checksum(&[b"lease", &lease.id.to_be_bytes()]));
         ControlFlow::Continue(())
@@ -82,25 +90,28 @@ pub(crate) fn content_of(state: &Snapshot) -> anyhow::Result<u64> {
     Ok(sum.0)
 }
 
-/// Adds up the records that remain when the scheduled compaction has finished.
+/// Adds up the checksums of the records that remain when the scheduled compaction has finished.
 fn sum_of_records(state: &Snapshot) -> anyhow::Result<Sum> {
     let compactions = state.compactions()?;
     let is_compacting = compactions.finished < compactions.scheduled;
     let mut sum = Sum::default();
 
-    // An unfinished compaction leaves superseded records. To take them out of the sum again, this
-    // map has the last checksum of each key. It is smaller than the member's index of these keys.
+    // An unfinished compaction has left records that a later one of the same key supersedes. To
+    // take them out of the sum again, this map has the last checksum for the hash of each key. It
+    // is smaller than the member's index of these keys.
     let mut last_checksums = BTreeMap::new();
     let hasher = RandomState::new();
 
     state.records(&mut |revision, record| {
-        // A raised revision has a record without a key.
+        // A revision that was raised without a change has a record without a key, which does not
+        // count.
         let Some(decoded) = KeyValue::decode(record).filter(|decoded| !decoded.key.is_empty())
         else {
             return ControlFlow::Continue(());
         };
 
         let is_compacted = revision.main <= compactions.scheduled;
+        // The compaction also removes deletions.
         let own = if is_compacted && is_deletion(record) {
             0
         } else {
@@ -117,7 +128,7 @@ fn sum_of_records(state: &Snapshot) -> anyhow::Result<Sum> {
     Ok(sum)
 }
 
-/// A sum of checksums. Their order does not matter, and each can be taken out again.
+/// A sum of checksums. Their order does not matter, and each checksum can be taken out again.
 #[derive(Default)]
 struct Sum(u64);
 

@@ -1,5 +1,6 @@
-//! Gives a data directory that root builds to the user of the directory in which it lies. That user
-//! runs the member, and could not open files of root.
+//! If root builds a data directory, for example in a restore, this module gives the new files to
+//! the user who owns the directory in which they lie. That user runs the member, and could not open
+//! files of root.
 
 use std::os::unix::fs::{MetadataExt, chown, lchown};
 use std::path::{Path, PathBuf, absolute};
@@ -20,6 +21,7 @@ impl Owner {
         if !rustix::process::geteuid().is_root() {
             return None;
         }
+
         let directory = absolute(directory).ok()?;
         let metadata = directory
             .ancestors()
@@ -38,8 +40,8 @@ impl Owner {
         lchown(path, Some(self.user), Some(self.group))
     }
 
-    /// Changes the owner of a directory that a flag names. Follows a link only if it belongs to
-    /// root, because with a link of its own the user could obtain any directory.
+    /// Changes the owner of a directory that a flag names. A link is followed only if it belongs to
+    /// root, because the user could otherwise obtain any directory by creating a link to it.
     pub(crate) fn take_named(self, directory: &Path) -> io::Result<()> {
         if directory.symlink_metadata()?.uid() == ROOT {
             chown(directory, Some(self.user), Some(self.group))
@@ -48,7 +50,7 @@ impl Owner {
         }
     }
 
-    /// Changes the owner of a directory, after that of everything in it.
+    /// Changes the owner of everything in a directory, and then of the directory itself.
     pub(crate) fn take_tree(self, path: &Path) -> io::Result<()> {
         if path.symlink_metadata()?.is_dir() {
             for entry in fs::read_dir(path)? {

@@ -1,13 +1,19 @@
-//! Gives a data directory a new, empty member, and keeps the files of the old one.
+//! The files of `--auto-repair`: gives a data directory a new, empty member, and keeps the files of
+//! the old one. The process that has consented to a repair calls [`stage`] and restarts. The new
+//! process calls [`finish`] before it opens the directory.
 //!
 //! ```text
 //! <data-dir>/restoring/repair/member       the new member, until the next start moves it
-//! <data-dir>/damaged/<number>-<Unix time>  the old `member`; an empty directory still counts a recent repair
+//! <data-dir>/damaged/<number>-<Unix time>  the old `member`
 //! <wal-dir>/damaged/<number>-<Unix time>   the old log, with --wal-dir
 //! ```
 //!
+//! The directories in `damaged` also count the repairs, so that of a recent repair stays when its
+//! files are deleted.
+//!
 //! Guarantees: after a crash the directory has the old member, or the next start completes the new
-//! one. Meanwhile it looks like an interrupted restore, so no version takes it for empty.
+//! one. Meanwhile the directory looks like an interrupted restore, so no version takes it for
+//! empty.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -24,13 +30,15 @@ use crate::directory::{DAMAGED_DIR, create_member, create_private_dir, has_segme
 use crate::{Identity, Location};
 
 const STAGED: &str = "repair";
-/// The file beside the new member with the name of its repair, and the inode of the old one.
+/// The file beside the new member. It has the name of the repair, and the inode of the old
+/// `member`.
 const NAME_FILE: &str = "NAME";
 /// The empty file in `member` that exists while authentication is enabled.
 const AUTH_FILE: &str = "AUTH_ENABLED";
 /// The disk space that a new member needs beside its state.
 const RESERVE_BYTES: u64 = 256 << 20;
 
+/// One repair of this data directory. It names the directories with the old files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Repair {
     /// Counts the repairs of this directory from 1.
@@ -49,7 +57,11 @@ impl Repair {
             number: number.parse().ok()?,
             unix_time: time.parse().ok()?,
         };
-        (repair.name() == name).then_some(repair)
+        // A name with a sign or with leading zeros is not one that a repair has written.
+        if repair.name() != name {
+            return None;
+        }
+        Some(repair)
     }
 
     fn directories(self, location: &Location) -> impl Iterator<Item = PathBuf> {
@@ -57,21 +69,30 @@ impl Repair {
         parents.map(move |parent| parent.join(DAMAGED_DIR).join(self.name()))
     }
 
+    /// Returns whether old files of this repair still exist.
     pub fn has_files(self, location: &Location) -> bool {
         self.directories(location)
             .any(|path| names(&path).is_ok_and(|names| !names.is_empty()))
     }
 
-    /// Deletes the old files. If the repair `is_recent`, it stays in the list.
-    pub fn delete_files(self, location: &Location, is_recent: bool) -> anyhow::Result<()> {
+    /// Deletes the old files.
+    pub fn delete_files(self, location: &Location, record: RepairRecord) -> anyhow::Result<()> {
         for path in self.directories(location).filter(|path| path.exists()) {
             fs::remove_dir_all(&path).with_context(|| format!("delete {}", path.display()))?;
-            if is_recent {
+            if record == RepairRecord::Keep {
                 create_private_dir(&path)?;
             }
         }
         Ok(())
     }
+}
+
+/// Says whether a repair is still counted after its files are deleted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RepairRecord {
+    /// An empty directory stays, so [`list_repairs`] still returns the repair.
+    Keep,
+    Delete,
 }
 
 /// Returns the recorded repairs, the oldest first.
@@ -85,12 +106,20 @@ pub fn list_repairs(location: &Location) -> Vec<Repair> {
     repairs
 }
 
-/// Identifies the directories of a member. It changes when one of them is replaced or mounted.
+/// Identifies the directories of a member. The value changes when one of them is replaced, or when
+/// a volume is mounted there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Placement {
-    member: Option<(u64, u64)>,
-    /// The directory of `--wal-dir` counts only while it has a log, because a repair creates it.
-    separate_log: Option<(u64, u64)>,
+    member: Option<Inode>,
+    /// The directory of `--wal-dir` counts only while it has a log, because a repair itself creates
+    /// that directory.
+    separate_log: Option<Inode>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Inode {
+    device: u64,
+    number: u64,
 }
 
 impl Placement {
@@ -111,14 +140,17 @@ fn separate_log(location: &Location) -> Option<PathBuf> {
     log_directory(location.log_directory.as_deref()?).ok()
 }
 
-fn member_inode(location: &Location) -> Option<(u64, u64)> {
+fn member_inode(location: &Location) -> Option<Inode> {
     inode(&location.directory.join("member"))
 }
 
-/// Returns the numbers of the device and of the inode; none if the path does not exist.
-fn inode(path: &Path) -> Option<(u64, u64)> {
+/// Returns none if the path does not exist.
+fn inode(path: &Path) -> Option<Inode> {
     let metadata = fs::metadata(path).ok()?;
-    Some((metadata.dev(), metadata.ino()))
+    Some(Inode {
+        device: metadata.dev(),
+        number: metadata.ino(),
+    })
 }
 
 /// Returns whether etcd refuses the data directory.
@@ -126,8 +158,8 @@ pub fn has_fence(location: &Location) -> bool {
     Layout::of(&location.directory).has_fence()
 }
 
-/// Makes etcd refuse the data directory also after the repair. It would take the directory for
-/// empty, and found a cluster.
+/// Creates a fence that stays after the repair. Without it, etcd would take the repaired directory
+/// for empty, and found a new cluster.
 pub fn keep_etcd_out(location: &Location) -> anyhow::Result<()> {
     create_private_dir(&location.directory)?;
     let created = Layout::of(&location.directory).create_repair_fence();
@@ -142,23 +174,28 @@ pub fn is_blank(location: &Location) -> bool {
         && matches!(layout.find(), Ok(None))
 }
 
-/// Reads what is left of a member that does not run. Changes nothing.
+/// Reads what is left of the identity and the history of a member that does not run. Changes
+/// nothing.
 pub fn inspect(location: &Location) -> (Option<Identity>, KnownHistory) {
     let layout = Layout::of(&location.directory);
     let directory = layout.find().ok().flatten().unwrap_or(&location.directory);
     let member = directory.join("member");
     let log = separate_log(location).unwrap_or_else(|| member.join("log"));
+
     let mut history = StateDirectory::read_history(&member.join("state"), &log, location.engine);
-    history.is_auth_enabled |= member.join(AUTH_FILE).exists();
+    if member.join(AUTH_FILE).exists() {
+        history.is_auth_enabled = true;
+    }
     (Identity::load(directory).ok().flatten(), history)
 }
 
-/// Records whether authentication is enabled, so that [`inspect`] knows it without the state.
+/// Records whether authentication is enabled, so that [`inspect`] knows it even if the state cannot
+/// be read.
 pub fn record_auth(location: &Location, is_enabled: bool) -> anyhow::Result<()> {
     let layout = Layout::of(&location.directory);
     let directory = layout.find()?.unwrap_or(&location.directory);
     let file = directory.join("member").join(AUTH_FILE);
-    // A directory that was emptied must stay empty.
+    // Nothing is written without an identity, because a directory that was emptied must stay empty.
     if file.exists() == is_enabled || !Identity::exists(directory) {
         return Ok(());
     }
@@ -171,8 +208,8 @@ pub fn record_auth(location: &Location, is_enabled: bool) -> anyhow::Result<()> 
     Ok(sync_parent(&file)?)
 }
 
-/// Returns an error if the old member cannot be moved, or a state of this size does not fit beside
-/// it.
+/// Checks before a repair that it can succeed. Returns an error if the old member cannot be moved,
+/// or if a state of `state_bytes` does not fit beside it.
 pub fn check(location: &Location, state_bytes: u64) -> anyhow::Result<()> {
     let directory = &location.directory;
     let log = location.log_directory.iter().map(|log| (log, 0));
@@ -190,6 +227,7 @@ pub fn check(location: &Location, state_bytes: u64) -> anyhow::Result<()> {
         );
         create_private_dir(&path.join(DAMAGED_DIR))?;
     }
+
     if let Ok(member) = directory.join("member").symlink_metadata() {
         let is_movable = !member.is_symlink() && member.dev() == directory.metadata()?.dev();
         ensure!(
@@ -198,6 +236,7 @@ pub fn check(location: &Location, state_bytes: u64) -> anyhow::Result<()> {
             directory.display()
         );
     }
+
     ensure!(
         !directory.join(STAGING_DIR).exists(),
         "a restore has begun in {}",
@@ -206,37 +245,46 @@ pub fn check(location: &Location, state_bytes: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Creates the new member beside the old one, whose threads may still use its paths.
+/// Creates the new member beside the old one. It does not take the old one's place yet, because
+/// threads of this process may still use those paths.
 pub fn stage(location: &Location, identity: &Identity, unix_time: u64) -> anyhow::Result<()> {
     let number = list_repairs(location).last().map_or(0, |last| last.number) + 1;
+
+    // The member is built where no start looks, and then appears with one rename.
     let building = clear_scratch(location)?;
     let staged = building.join(STAGED);
     create_member(&staged.join("member"), location.engine)?;
     identity.save(&staged)?;
+
     let file = staged.join(NAME_FILE);
     let name = Repair { number, unix_time }.name();
-    let inode = member_inode(location).map_or(0, |(_, inode)| inode);
+    let inode = member_inode(location).map_or(0, |inode| inode.number);
     replace_file(
         &file,
         &file.with_extension("new"),
         format!("{name} {inode}").as_bytes(),
     )?;
+
     rename(&building, &location.directory.join(STAGING_DIR))
 }
 
-/// Puts a staged member in the place of the old one, before the directory is opened. Returns where
-/// the old files are; none if no member is staged.
+/// Puts a staged member in the place of the old one. The caller must do this before it opens the
+/// directory. Returns where the old files are; none if no member is staged.
 pub fn finish(location: &Location) -> anyhow::Result<Option<PathBuf>> {
     let staged = location.directory.join(STAGING_DIR).join(STAGED);
     if !Identity::exists(&staged) {
         return discard(location).map(|()| None);
     }
+
     let _staged = lock(&staged.join("member"))?;
     let text = metastore_files::read_to_string(staged.join(NAME_FILE))?;
     let (name, old_inode) = text.split_once(' ').unwrap_or_default();
-    if member_inode(location).is_some_and(|(_, inode)| inode.to_string() != old_inode) {
+    // If `member` is another directory than the one that was to be replaced, it has been restored
+    // or mounted since, and must stay.
+    if member_inode(location).is_some_and(|inode| inode.number.to_string() != old_inode) {
         return discard(location).map(|()| None);
     }
+
     let repair = Repair::parse(name).context("the name of the repair is corrupt")?;
     let name = Path::new(DAMAGED_DIR).join(repair.name());
     let member = location.directory.join("member");
@@ -246,15 +294,17 @@ pub fn finish(location: &Location) -> anyhow::Result<Option<PathBuf>> {
         let _stopped = lock(&member)?;
         rename(&member, &aside.join("member"))?;
     }
+
     if let Some(log) = &location.log_directory {
         for file in names(log)? {
-            // The directory may also contain the data directory, or backups.
+            // Other subdirectories stay, because they may be the data directory, or have backups.
             if log.join(&file).is_file() || file == SUBDIRECTORY || file.ends_with(".wal") {
                 create_private_dir(&log.join(&name))?;
                 rename(&log.join(&file), &log.join(&name).join(&file))?;
             }
         }
     }
+
     rename(&staged.join("member"), &member)?;
     discard(location)?;
     clear_scratch(location)?;
@@ -266,13 +316,14 @@ pub fn finish(location: &Location) -> anyhow::Result<Option<PathBuf>> {
 pub fn discard(location: &Location) -> anyhow::Result<()> {
     let staging = location.directory.join(STAGING_DIR);
     if staging.join(STAGED).exists() && member_inode(location).is_some() {
-        // A deletion could be interrupted.
+        // The staged member is renamed, because a deletion could be interrupted halfway.
         rename(&staging, &clear_scratch(location)?)?;
     }
     Ok(())
 }
 
-/// Returns a free path, whose content no start reads.
+/// Returns a path at which nothing exists, and whose content no start reads. What an earlier call
+/// has left there is deleted.
 fn clear_scratch(location: &Location) -> anyhow::Result<PathBuf> {
     let parent = location.directory.join(DAMAGED_DIR);
     create_private_dir(&parent)?;
@@ -283,6 +334,7 @@ fn clear_scratch(location: &Location) -> anyhow::Result<PathBuf> {
     Ok(path)
 }
 
+/// Renames a file or directory durably.
 fn rename(from: &Path, to: &Path) -> anyhow::Result<()> {
     let moved = fs::rename(from, to)
         .and_then(|()| sync_parent(to))

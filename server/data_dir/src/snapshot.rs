@@ -1,4 +1,5 @@
-//! Saves the state of an engine as a snapshot file.
+//! Saves the state of an engine as a snapshot file in etcd's format, for commands that run without
+//! a member.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
@@ -24,8 +25,9 @@ pub fn save(engine: &Arc<dyn Engine>, path: &Path) -> anyhow::Result<()> {
     result
 }
 
-/// Saves the state that `fill` writes to an empty engine, whose files are beside `path` meanwhile.
-/// The file names the `storage_version` of its origin, so that the same version of etcd accepts it.
+/// Saves the state that `fill` writes to an empty engine, whose files are in a temporary directory
+/// beside `path`. The file names the `storage_version` of the data's source, so that the same
+/// version of etcd accepts it.
 ///
 /// # Errors
 /// `fill` has failed, or the file cannot be written; then no files remain.
@@ -37,6 +39,7 @@ pub fn save_built<T>(
 ) -> anyhow::Result<T> {
     let name = || format!("write {}", path.display());
     check_writable(path).with_context(name)?;
+
     let scratch = Copies::create(path)?;
     let engine = metastore_engine::open(kind, &scratch.empty("state")?, Default::default())?;
     let result = fill(&engine)?;
@@ -66,22 +69,25 @@ pub(crate) fn write_file(state: Snapshot, path: &Path) -> anyhow::Result<()> {
     write_export(&Export::new(state, &|| true)?, path)
 }
 
+/// Writes a temporary file, and gives it its final name when it is complete and durable.
 fn write_export(export: &Export, path: &Path) -> anyhow::Result<()> {
     let (file, part) = create_part(path)?;
-    let result = (|| {
+    let write = || {
         let mut file = BufWriter::new(file);
         let sum = export.write(&mut file)?;
         file.write_all(&sum)?;
         file.into_inner()
             .map_err(io::IntoInnerError::into_error)?
             .sync_all()?;
+
         fs::rename(&part, path)?;
         anyhow::Ok(sync_parent(path)?)
-    })();
-    result.inspect_err(|_| drop(fs::remove_file(&part)))
+    };
+    write().inspect_err(|_| drop(fs::remove_file(&part)))
 }
 
-/// Creates the file that becomes the snapshot. As with etcdctl, only its owner can read it.
+/// Creates the temporary file that becomes the snapshot, and returns it with its path. As with
+/// etcdctl, only its owner can read it.
 fn create_part(path: &Path) -> io::Result<(File, PathBuf)> {
     let part = path.with_added_extension("part");
     let mut options = File::options();

@@ -1,11 +1,15 @@
-//! Writes the data of a member that does not run to a snapshot file.
+//! Writes the data of a member that does not run to a snapshot file, for
+//! `metastore snapshot save --data-dir`.
 //!
 //! Guarantees that the member's files are only read: opening an engine changes it, so copies are
 //! opened. The snapshot includes every write that the member has in its log. If corruption may have
-//! cost one, there is no snapshot, unless the caller asks for a salvage; then the loss is named.
+//! cost a write, there is no snapshot, unless the caller asks for a salvage; then the loss is
+//! named.
 //!
-//! The log is applied to the first of these that works: an intact state, an empty one if the log
-//! was never purged, and the readable rows of the corrupt state.
+//! The log is applied to the first of these states that works:
+//! 1. an intact state;
+//! 2. an empty state, if the log was never purged;
+//! 3. the readable rows of the corrupt state.
 
 mod loss;
 
@@ -27,7 +31,7 @@ use crate::identity::Identity;
 use crate::snapshot::{check_writable, write_file};
 pub use loss::Loss;
 
-/// Names of the copies.
+/// The names of the temporary directories.
 const LOG: &str = "log";
 const STATE: &str = "state";
 const NEW_STATE: &str = "new";
@@ -36,14 +40,17 @@ const NEW_STATE: &str = "new";
 pub struct SavedMember {
     /// The newest revision.
     pub revision: i64,
-    /// Number of the last log entries of which the member did not know whether they are committed.
+    /// The number of entries at the end of the log of which the member did not know whether they
+    /// are committed.
     pub unconfirmed_entries: u64,
     /// The corruption that was found, even if it has cost nothing.
     pub findings: Vec<String>,
+    /// What the snapshot lacks. It is empty unless the caller has asked for a salvage.
     pub losses: Vec<Loss>,
 }
 
-/// Writes the snapshot to `path`, atomically. The copies are in a directory beside it meanwhile.
+/// Writes the snapshot to `path`, atomically. Meanwhile the copies are in a directory beside it.
+/// `salvage` accepts losses, and says whether the log is applied beyond missing entries.
 ///
 /// # Errors
 /// Data is lost and there is no `salvage`, nothing is readable, or the disk is too small. Then no
@@ -65,9 +72,11 @@ pub fn save_member(
         findings: Vec::new(),
         copies: Copies::create(path)?,
     };
+
     check_writable(path).with_context(|| format!("write {}", path.display()))?;
     saver.read_log(member)?;
     let saved = saver.save_best_state(member.state())?;
+
     let findings = saver.findings;
     if let (None, Some(loss)) = (salvage, saved.losses.first()) {
         bail!(
@@ -94,6 +103,8 @@ struct Saver<'a> {
 }
 
 impl Saver<'_> {
+    /// Reads all that is readable of the member's log. A log that is missing or belongs to another
+    /// directory is a finding, and not an error.
     fn read_log(&mut self, member: &DataDirectory) -> anyhow::Result<()> {
         let original = member.log();
         if member.has_lost_marker() {
@@ -102,6 +113,7 @@ impl Saver<'_> {
                 original.display()
             ));
         }
+
         match member.check_log() {
             Err(
                 error @ (Error::LogMissing(_) | Error::OtherLog(_) | Error::LogOfOriginal { .. }),
@@ -111,15 +123,18 @@ impl Saver<'_> {
             }
             checked => checked?,
         }
+
         let (copy, unreadable) = self.copies.copy(original, LOG)?;
         self.log = SalvagedLog::read(&copy)?;
         self.has_log_end = self.log.lost_end.is_none() && unreadable.is_empty();
+
         let length = self.log.summary.last.map_or(0, |last| last.index + 1);
         if has_lost_entries(member.state(), length) {
             self.has_log_end = false;
             self.findings
                 .push("a leader has shown that the log lacks acknowledged entries".to_owned());
         }
+
         for error in &self.log.errors {
             self.findings
                 .push(self.copies.describe(error, LOG, original));
@@ -131,6 +146,7 @@ impl Saver<'_> {
         Ok(())
     }
 
+    /// Saves the first state that works, in the order that the module's comment lists.
     fn save_best_state(&mut self, states: &Path) -> anyhow::Result<SavedMember> {
         let candidates = StateDirectory::candidates(states);
         for state in &candidates {
@@ -139,8 +155,10 @@ impl Saver<'_> {
                 Ok(saved) => return Ok(saved),
                 Err(error) => error,
             };
+
             let finding = self.copies.describe(&error.root_cause(), STATE, state);
-            // A flipped bit can look like that, so a salvage tries anyway.
+            // A flipped bit can look like the format of a later version, so a salvage continues
+            // anyway.
             let is_newer = matches!(
                 error.downcast_ref(),
                 Some(engine::Error::NotAnEngineDirectory {
@@ -154,11 +172,15 @@ impl Saver<'_> {
             );
             self.findings.push(finding);
         }
+
+        // No state is intact. The log alone is enough if it has every entry; otherwise the readable
+        // rows are needed too.
         let target = engine::open(
             self.kind,
             &self.copies.empty(NEW_STATE)?,
             Options::default(),
         )?;
+
         let is_log_enough = self.has_log_end && self.log.has_all_entries();
         let known = match candidates.first() {
             Some(state) if !is_log_enough => Some(self.copy_readable(state, &*target)?),
@@ -172,6 +194,7 @@ impl Saver<'_> {
         self.save(&target, known.filter(|known| !known.is_complete()))
     }
 
+    /// Saves a copy of a state. Fails if that state is corrupt, outdated or incomplete.
     fn save_intact(&mut self, copy: &Path) -> anyhow::Result<SavedMember> {
         let engine = engine::open(self.kind, copy, Options::default())?;
         let state = Snapshot::of(engine.snapshot()?)?;
@@ -180,7 +203,9 @@ impl Saver<'_> {
             "the state in {} is missing or older than the log",
             copy.display()
         );
-        // The position is among the last rows of a snapshot.
+
+        // A member that receives a snapshot gets the applied position among the last rows. So a
+        // state with records but without that position is incomplete.
         let mut is_partial = false;
         if state.applied.is_none() {
             state.view.scan(Keyspace::Record, &[], None, &mut |_, _| {
@@ -193,22 +218,29 @@ impl Saver<'_> {
             "the state in {} was received only in part",
             copy.display()
         );
+
         drop(state);
         self.save(&engine, None)
     }
 
     /// Returns whether the log has purged entries that a state is known to lack.
     fn is_outdated(&self, state: &Snapshot) -> bool {
-        let purged = self.log.summary.purged.map(|last| last.index);
-        let applied = AppliedState::read_from(state).map(|state| state.applied);
-        applied.is_ok_and(|applied| applied.map(|last| last.index) < purged)
+        let Some(purged) = self.log.summary.purged else {
+            return false;
+        };
+        let Ok(state) = AppliedState::read_from(state) else {
+            return false;
+        };
+        state.applied.is_none_or(|last| last.index < purged.index)
     }
 
-    /// Copies the rows of the current files of a state, and fills their gaps from all of its
-    /// tables.
+    /// Copies the readable rows of a corrupt state to `target`. It first reads the files that the
+    /// state lists as current, and then fills the gaps from all tables in the directory. Returns
+    /// what the copy is known to contain.
     fn copy_readable(&mut self, state: &Path, target: &dyn Engine) -> anyhow::Result<Completeness> {
         let (copy, _) = self.copies.copy(state, STATE)?;
         let mut known = Completeness::default();
+
         if !self.has_outdated_manifest(&copy)
             && let Some(rows) = self.accept(offline::salvage(self.kind, &copy).map(Some), state)?
         {
@@ -222,6 +254,8 @@ impl Saver<'_> {
         Ok(known)
     }
 
+    /// Returns whether RocksDB's list of its current files is older than the log allows, so that
+    /// the listed files are not the current ones.
     fn has_outdated_manifest(&self, copy: &Path) -> bool {
         self.kind == Kind::RocksDb
             && offline::salvage(self.kind, copy).is_ok_and(|listed| {
@@ -229,7 +263,8 @@ impl Saver<'_> {
             })
     }
 
-    /// Records why there are no rows. A full disk is an error, because it must not cost data.
+    /// Returns the salvaged rows, or records as a finding why there are none. A full disk stays an
+    /// error, because it must not cost data.
     fn accept(
         &mut self,
         rows: Result<Option<SalvagedRows>, engine::Error>,
@@ -246,8 +281,9 @@ impl Saver<'_> {
         })
     }
 
-    /// Applies the log to an engine, which may be `incomplete`. Writes the file if its losses are
-    /// accepted.
+    /// Applies the log to an engine, and lists what is lost. `incomplete` is set if the engine has
+    /// only the readable rows of a corrupt state. The file is written only if nothing is lost, or
+    /// if the caller has asked for a salvage.
     fn save(
         &mut self,
         engine: &Arc<dyn Engine>,
@@ -255,22 +291,34 @@ impl Saver<'_> {
     ) -> anyhow::Result<SavedMember> {
         let (store, writer) = Store::open(engine.clone(), metastore_mvcc::Options::default())?;
         let mut machine = StateMachine::open(store.clone(), writer, Default::default())?;
+
         let mut saved = SavedMember::default();
-        let mut has_end = self.has_log_end;
         let losses = &mut saved.losses;
         if let Some(known) = incomplete {
-            losses.extend((!known.has_revisions).then_some(Loss::Revisions));
-            losses.extend((!known.has_system_rows).then_some(Loss::SystemRows));
+            if !known.has_revisions {
+                losses.push(Loss::Revisions);
+            }
+            if !known.has_system_rows {
+                losses.push(Loss::SystemRows);
+            }
         }
+
+        // If the state's position in the log is unknown, entries can be applied twice. So the log
+        // is then only applied if the caller accepts gaps, too.
+        let mut has_end = self.has_log_end;
         let at_gap = self.salvage.unwrap_or(AtGap::Stop);
         let has_position = incomplete.is_none_or(|known| known.has_applied);
         if has_position || at_gap == AtGap::Continue {
             let replayed = apply_log(&self.log, &mut machine, self.member_id, at_gap)
                 .context("apply the log")?;
             saved.unconfirmed_entries = replayed.unconfirmed_entries;
-            losses.extend((!has_position).then_some(Loss::Position));
-            let lacks_beginning = replayed.gaps.first().is_some_and(|(gap, _)| gap.start == 0);
-            losses.extend(lacks_beginning.then_some(Loss::Beginning));
+
+            if !has_position {
+                losses.push(Loss::Position);
+            }
+            if replayed.gaps.first().is_some_and(|(gap, _)| gap.start == 0) {
+                losses.push(Loss::Beginning);
+            }
             let gaps = replayed.gaps.into_iter();
             losses.extend(gaps.map(|(indexes, revision)| Loss::Entries { indexes, revision }));
             if has_end && replayed.has_lost_end {
@@ -281,22 +329,29 @@ impl Saver<'_> {
         } else {
             has_end = false;
         }
+
         saved.revision = store.revision();
-        losses.extend((!has_end).then_some(Loss::LogEnd(saved.revision)));
+        if !has_end {
+            losses.push(Loss::LogEnd(saved.revision));
+        }
         ensure!(
             machine.applied().is_some()
                 || saved.revision > 1
                 || (self.salvage.is_none() && !losses.is_empty()),
             "the member has never had any data, or none of it can be read"
         );
+
         let mut state = store.snapshot()?;
         drop((machine, store));
+        // Keys whose values are lost have kept their revisions while the log was applied. Now they
+        // are removed.
         if incomplete.is_some() {
             let keys = remove_lost_values(&**engine, saved.revision)?;
             losses.extend(keys.into_iter().map(Loss::Key));
             losses.push(Loss::History(saved.revision));
             state = Snapshot::of(engine.snapshot()?)?;
         }
+
         if losses.is_empty() || self.salvage.is_some() {
             write_file(state, self.path)
                 .with_context(|| format!("write {}", self.path.display()))?;

@@ -5,7 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use metastore_data_dir::{Location, replacement};
+use metastore_data_dir::Location;
+use metastore_data_dir::replacement::{self, RepairRecord};
 use metastore_node::Node;
 
 use crate::limit_period::is_recent;
@@ -53,9 +54,14 @@ pub(crate) async fn run(node: Node, service: Arc<Service>, start: Start) -> anyh
 
     // The record of a recent repair stays without its files, because it counts for the daily limit.
     let delete = move |location: &Location| {
-        superseded
-            .iter()
-            .try_for_each(|repair| repair.delete_files(location, is_recent(repair)))
+        superseded.iter().try_for_each(|repair| {
+            let record = if is_recent(repair) {
+                RepairRecord::Keep
+            } else {
+                RepairRecord::Delete
+            };
+            repair.delete_files(location, record)
+        })
     };
     service.with_directory(delete).await??;
     tracing::info!("this member is repaired: its data has the hash of another member");

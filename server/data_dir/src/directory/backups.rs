@@ -1,4 +1,6 @@
-//! The place of `--backup-dir` beside the files of a member.
+//! Checks where `--backup-dir` may lie. Backups must survive a restore and a repair, which replace
+//! the member's files. So they may have a folder of their own directly in the data directory, or
+//! lie outside both the data directory and the directory of the log.
 
 use std::path::{Component, Path, PathBuf, absolute};
 
@@ -9,6 +11,7 @@ use super::{DAMAGED_DIR, Location};
 /// The file by which a directory of `--backup-dir` is recognized, so that it may be beside
 /// `member`.
 pub const BACKUPS_MARKER: &str = "METASTORE-BACKUPS";
+/// The names in a data directory that a member, a restore or a repair uses.
 const RESERVED_NAMES: [&str; 6] = [
     "member",
     "fixtures",
@@ -25,12 +28,13 @@ pub(crate) fn has_backups(directory: &Path) -> bool {
 
 impl Location {
     /// Rejects a path for backups that a restore or a repair would replace, or that would prevent
-    /// them. Reads no file, because the directory may hang.
+    /// those operations. It reads no file, because the file system of the backups may hang.
     pub fn check_backup_path(&self, backups: &Path) -> Result<(), &'static str> {
         self.check_backups(backups, normalize)
     }
 
-    /// Repeats that check with symbolic links resolved, as far as the paths exist.
+    /// Makes the same check as [`Self::check_backup_path`] with symbolic links resolved, as far as
+    /// the paths exist.
     pub fn check_backup_directory(&self, backups: &Path) -> Result<(), &'static str> {
         self.check_backups(backups, resolve_links)
     }
@@ -43,15 +47,18 @@ impl Location {
         let backups = resolve(backups);
         let log = self.log_directory.as_deref().map(resolve);
         let inside = backups.strip_prefix(resolve(&self.directory)).ok();
+
         let is_usable = match inside.map(Vec::from_iter).as_deref() {
+            // The backups are directly in the data directory.
             Some([name]) => {
                 RESERVED_NAMES.iter().all(|reserved| name != reserved)
                     && log.as_ref() != Some(&backups)
             }
+            // The path is the data directory itself, or lies deeper in it.
             Some(_) => false,
             None => log.is_none_or(|log| !backups.starts_with(log)),
         };
-        is_usable.then_some(()).ok_or(ADVICE)
+        if is_usable { Ok(()) } else { Err(ADVICE) }
     }
 }
 

@@ -1,4 +1,5 @@
-//! Why a data directory cannot be used.
+//! The reasons why a data directory cannot be used, each with its advice, and what each proves
+//! about the member's data.
 
 use std::io;
 use std::path::PathBuf;
@@ -112,7 +113,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Data of another program, engine or version is intact and must not be deleted.
+    /// Returns what this error proves about the member's data, which decides whether that data may
+    /// be replaced. Data of another program, engine or version is intact, and must not be deleted.
     pub fn data_state(&self) -> DataState {
         match self {
             Self::CorruptMarker { .. }

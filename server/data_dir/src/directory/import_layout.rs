@@ -1,15 +1,16 @@
-//! Where the imported data is in a data directory of etcd.
+//! The paths around an import in a data directory of etcd, and the small files that protect it.
 //!
-//! ```text
-//! <data-dir>/member/metastore           the data directory of MetaStore, complete
-//! <data-dir>/member/metastore.imported  empty; prevents a second import if that directory is deleted
-//! <data-dir>/metastore                  a placeholder for earlier versions, which have the directory here: a link, or an empty file
-//! <data-dir>/metastore.imported         the mark of earlier versions
-//! <data-dir>/proxy                      the fence that stays if `member` is replaced
-//! ```
+//! - `<data-dir>/member/metastore` is the import: a complete data directory of MetaStore.
+//! - `<data-dir>/member/metastore.imported` is the mark. This empty file prevents a second import
+//!   if the first one is deleted.
+//! - `<data-dir>/metastore` is the placeholder: a link to the import, or an empty file. Earlier
+//!   versions have the import itself at this path.
+//! - `<data-dir>/metastore.imported` is the mark of earlier versions.
+//! - `<data-dir>/proxy` is the fence that stays if `member` is replaced.
 //!
-//! Guarantees that `member` is the whole member, as in etcd: nothing outside it has an effect once
-//! it was deleted, renamed or restored. Only a copy from before the import has started is refused.
+//! Guarantees that `member` is the whole member, as in etcd: once `member` was deleted, renamed or
+//! restored, nothing outside it has an effect. The only exception is a copy of `member` from before
+//! the import has first started, which is refused.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -28,24 +29,28 @@ pub(crate) const SUBDIRECTORY: &str = "metastore";
 pub(crate) const FINGERPRINT_FILE: &str = "ETCD";
 const MARK: &str = "metastore.imported";
 const LINK_TARGET: &str = "member/metastore";
-/// etcd refuses a data directory that has this name beside `member` (`identifyDataDirOrDie` in
-/// `server/etcdmain/etcd.go`). Its v2 proxy has a directory here, and the fence is a file.
+/// The name of the fence. etcd refuses a data directory that has this name beside `member`
+/// (`identifyDataDirOrDie` in `server/etcdmain/etcd.go`). etcd's v2 proxy has a directory with this
+/// name, whereas the fence is a file.
 pub(super) const FENCE: &str = "proxy";
 const FENCE_TEXT: &str = "This file keeps etcd from starting, because its data lacks the writes since MetaStore imported it.
 Start MetaStore. To return to etcd without these writes, run `metastore import revert` on all members.
 ";
-/// A fence with this text stays beside a member that is no import.
+/// The text of the fence that a repair creates. That fence stays, although the repaired member is
+/// no import.
 const REPAIR_FENCE_TEXT: &str = "This file keeps etcd from starting, because it would take the directory of this repaired member for empty.
 Start MetaStore. To return to etcd, restore a snapshot with etcdutl into a new directory.
 ";
 
+/// The paths in one data directory. They need not exist.
 #[derive(Debug, Clone)]
 pub(crate) struct Layout {
     pub(crate) data_dir: PathBuf,
     pub(crate) member: PathBuf,
-    /// The imported data.
+    /// The path of the import, which is inside `member`.
     pub(crate) inside: PathBuf,
-    /// The placeholder, or the data that an earlier version has imported.
+    /// The path beside `member`. It has the placeholder, or the data that an earlier version has
+    /// imported.
     pub(crate) outside: PathBuf,
 }
 
@@ -75,6 +80,8 @@ impl Layout {
             || fs::read_link(&self.outside).is_ok_and(|target| target == Path::new(LINK_TARGET))
     }
 
+    /// Returns whether the path beside `member` has an import of its own, and is not only a link to
+    /// the one inside.
     fn has_data_outside(&self) -> bool {
         let is_same = self.outside.canonicalize().ok() == self.inside.canonicalize().ok();
         !is_same && DataDirectory::exists(&self.outside)
@@ -85,7 +92,7 @@ impl Layout {
         self.member.join(MARK).exists()
     }
 
-    /// As [`Self::has_mark`], for earlier versions.
+    /// Returns whether the mark of an earlier version exists.
     pub(crate) fn has_earlier_mark(&self) -> bool {
         self.data_dir.join(MARK).exists()
     }
@@ -99,10 +106,12 @@ impl Layout {
         let path = self.data_dir.join(FENCE);
         if !path.exists() {
             let mut file = File::create(&path).map_err(failure("open", &path))?;
-            // Only the name counts, and the disk may be full.
+            // Errors are ignored, because only the name of the file counts, and the disk may be
+            // full.
             let _ = file.write_all(FENCE_TEXT.as_bytes());
         }
-        // The process that created it may have been killed before this.
+        // An existing file is synced too, because the process that created it may have been killed
+        // before it did that.
         sync_parent(&path)
     }
 
@@ -129,14 +138,17 @@ impl Layout {
             || name == Path::new(MARK)
     }
 
-    /// Moves the data that an earlier version has imported into `member`, unless it is there.
-    /// Returns its directory, which stays the same if it is a mount or a link.
+    /// Moves the data that an earlier version has imported into `member`, unless it is there
+    /// already. Returns the directory of the import. That remains the one outside if it cannot be
+    /// moved, for example because it is a mount or a link.
     pub(crate) fn move_inside(&self) -> Result<&Path, Error> {
         if !self.has_data_outside() {
             return Ok(&self.inside);
         }
-        // Fails while a member runs on the data.
+
+        // This fails while a member runs on the data.
         let _stopped = DataDirectory::open_existing(&self.outside)?;
+
         let move_directory = || -> anyhow::Result<()> {
             anyhow::ensure!(!self.outside.is_symlink(), "it is a link");
             if !self.member.exists() {
@@ -152,12 +164,14 @@ impl Layout {
             );
             return Ok(&self.outside);
         }
+
         tracing::info!(directory = %self.inside.display(), "moved the imported data into member, which must not be deleted");
         Ok(&self.inside)
     }
 
-    /// Creates the link, without which an earlier version would import etcd's files again. A file
-    /// in its place stays: it makes such a version fail, and `kubeadm upgrade` can copy it.
+    /// Creates the placeholder as a link, without which an earlier version would import etcd's
+    /// files again. If a file is in its place, that file stays: it makes such a version fail, and
+    /// `kubeadm upgrade` can copy it.
     pub(crate) fn create_placeholder(&self) -> io::Result<()> {
         if self.outside.is_symlink() || self.outside.is_file() {
             return Ok(());
@@ -166,8 +180,9 @@ impl Layout {
         File::open(&self.data_dir)?.sync_all()
     }
 
-    /// Completes the layout around the imported data in `member`. A member must start even if its
-    /// disk is full.
+    /// Creates the mark and the placeholder for an import in `member`, and removes the mark of
+    /// earlier versions. Errors are only logged, because a member must start even if its disk is
+    /// full.
     pub(crate) fn complete(&self) {
         let mark = self.member.join(MARK);
         let create_mark = || replace_file(&mark, &mark.with_extension("new"), b"");
@@ -178,8 +193,8 @@ impl Layout {
         }
     }
 
-    /// Removes what is left of an import whose `member` was deleted or replaced. Data is only
-    /// renamed.
+    /// Removes what is left of an import whose `member` was deleted or replaced. Imported data is
+    /// never deleted, only renamed.
     pub(crate) fn remove_leftovers(&self) -> io::Result<()> {
         self.remove_leftovers_except_fence()?;
         self.remove_fence()
@@ -223,6 +238,7 @@ pub(crate) fn set_aside(directory: &Path) -> io::Result<PathBuf> {
     Ok(former)
 }
 
+/// Deletes a file or a link durably, if it exists.
 fn remove_file(path: &Path) -> io::Result<()> {
     if path.symlink_metadata().is_err() {
         return Ok(());
@@ -231,8 +247,9 @@ fn remove_file(path: &Path) -> io::Result<()> {
     metastore_engine::sync_parent(path)
 }
 
-/// Returns the directory of MetaStore's log for a `--wal-dir`. It is the given directory if that
-/// contains such a log, which is the case if the flag names the subdirectory itself.
+/// Returns the directory of MetaStore's log for a `--wal-dir` of etcd. That is normally a
+/// subdirectory. It is the given directory itself if that contains such a log, which is the case if
+/// the flag already names the subdirectory.
 pub(crate) fn log_directory(directory: &Path) -> Result<PathBuf, Error> {
     let is_metastore_log = |name: &String| name.ends_with(".wal") && !name.contains('-');
     Ok(if names(directory)?.iter().any(is_metastore_log) {

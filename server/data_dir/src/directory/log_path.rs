@@ -1,8 +1,8 @@
-//! Checks that the log is where the member last used it.
+//! Checks at a start that the log is where the member last used it, according to the marker file.
 //!
-//! Guarantees that a member that was started without its `--wal-dir` does not continue with another
-//! log while its own still exists, and that a log is only reported as lost if it cannot be
-//! elsewhere. A given flag is trusted.
+//! Guarantees that a member which is started without its `--wal-dir` does not continue with another
+//! log while its own still exists. A log is only reported as lost if it cannot be elsewhere. A path
+//! that the flag names is trusted.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -16,40 +16,54 @@ use super::{Error, names};
 /// The default directory of the log, in the directory `member`.
 pub(super) const DEFAULT_LOG_DIR: &str = "log";
 
+/// Where the path of a log comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LogChoice {
+    /// The path was given, as by `--wal-dir`, and is trusted.
+    Given,
+    /// The path is the default one, so the user may have forgotten the flag.
+    Default,
+}
+
 /// Rejects the log of another member, and a path without a log if the marker file of `member`
-/// records one. Without `--wal-dir`, also rejects a new path while the former one still contains a
-/// log.
+/// records one. For the default path, also rejects a change of the path while the former one still
+/// contains a log.
 pub(super) fn check_log_path(
     log: &Path,
-    has_log_flag: bool,
+    choice: LogChoice,
     member: &Path,
     marker: &Marker,
 ) -> Result<(), Error> {
     let former = marker.log(member);
-    if !has_log_flag
+    if choice == LogChoice::Default
         && let Some(former) = former.clone()
         && has_log_at_former_path(&former, log)?
     {
         let log = log.to_owned();
         return Err(Error::LogMoved { log, former });
     }
-    // An empty log is reported as missing when it is opened.
+
+    // An empty log is not rejected here, because it is reported as missing when it is opened.
     if marker.is_other_log(log) && contains_log(log)? {
         return Err(Error::OtherLog(log.to_owned()));
     }
+
     if former.is_none() || has_segment(log)? {
         return Ok(());
     }
+
+    // The member has had a log, and this path has none. That proves a loss only if the log has been
+    // a plain directory in `member`. A link or a mount may just not be available yet.
     let is_external = relative_log_path(log, member)
         .map_or(log.is_symlink(), |name| name != Path::new(DEFAULT_LOG_DIR));
-    if !has_log_flag && marker.has_log_inside() && !is_external {
+    if choice == LogChoice::Default && marker.has_log_inside() && !is_external {
         Err(Error::LogLost(log.to_owned()))
     } else {
         Err(Error::LogMissing(log.to_owned()))
     }
 }
 
-/// Returns whether the former path, if it is another one, still contains a log.
+/// Returns whether the former path of the log is another one than `log`, and still contains a log.
 fn has_log_at_former_path(former: &Path, log: &Path) -> Result<bool, Error> {
     if former.canonicalize().ok() == log.canonicalize().ok() {
         return Ok(false);
@@ -65,7 +79,7 @@ fn has_log_at_former_path(former: &Path, log: &Path) -> Result<bool, Error> {
 }
 
 /// Returns whether a directory contains a log, even a corrupt one. An empty log does not count,
-/// because earlier versions created one when the flag was missing.
+/// because earlier versions created one when `--wal-dir` was missing.
 pub(super) fn contains_log(directory: &Path) -> Result<bool, Error> {
     Ok(has_segment(directory)? && !wal::is_blank(directory).unwrap_or(false))
 }
@@ -74,8 +88,9 @@ pub(crate) fn has_segment(directory: &Path) -> Result<bool, Error> {
     Ok(names(directory)?.iter().any(|name| name.ends_with(".wal")))
 }
 
-/// Returns the path of an existing log as the marker file of `member` records it:
-/// [`DEFAULT_LOG_DIR`], or the full path if it is another one, or behind a link or a mount.
+/// Returns the path of an existing log in the form that the marker file of `member` records. That
+/// is [`DEFAULT_LOG_DIR`] for a plain directory at the default path. It is the full path for any
+/// other directory, and for one behind a link or a mount.
 pub(super) fn relative_log_path(log: &Path, member: &Path) -> io::Result<PathBuf> {
     let log = log.canonicalize()?;
     let member = member.canonicalize()?;

@@ -1,5 +1,6 @@
-//! The marker file `METASTORE`, which identifies a member's data directory. It is the first file
-//! that is written there.
+//! The marker file `METASTORE`, which identifies a member's data directory. It records the format,
+//! the engine, and which log belongs to the member. It is the first file that is written there, and
+//! each start checks it.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -28,23 +29,28 @@ pub(super) struct Marker {
     /// not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     log: Option<String>,
-    /// The random number of that log, in hexadecimal. Earlier versions did not record it.
+    /// The ID of that log, which is a random number, in hexadecimal. Earlier versions did not
+    /// record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     log_id: Option<String>,
-    /// The directory that has last used a log outside itself. Earlier versions did not record it.
+    /// If the log is not a plain directory in `member`, the directory `member` that has last used
+    /// it. Earlier versions did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     log_user: Option<LogUser>,
+    /// Whether the file is corrupt or missing, so that the other fields are only guessed.
     #[serde(skip)]
     pub(super) is_guessed: bool,
 }
 
-/// Tells the directory `member` from its copies, whose marker files name the same log.
+/// Identifies one directory `member`. It tells that directory from its copies, whose marker files
+/// name the same log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct LogUser {
     path: String,
     device: u64,
     inode: u64,
-    /// When the inode was created, if the file system records that. Its number can be used again.
+    /// When the inode was created, if the file system records that. It is needed because the number
+    /// of an inode can be used again.
     created_nanos: Option<u64>,
 }
 
@@ -63,8 +69,9 @@ impl LogUser {
         })
     }
 
-    /// Returns whether `member` is this directory, in its place or renamed. An image of a volume
-    /// has the same inodes on another device, and a reboot can give the same device another number.
+    /// Returns whether `member` is this directory, in its place or renamed. The inode alone does
+    /// not show that, because an image of a volume has the same inodes on another device. An equal
+    /// path counts in place of the device, because a reboot can give a device another number.
     fn is(&self, member: &Path) -> bool {
         let Some(actual) = Self::of(member) else {
             return false;
@@ -94,7 +101,8 @@ impl Marker {
         Ok(marker)
     }
 
-    /// As [`read_marker`], but infers the engine from its files if the marker file is corrupt.
+    /// Reads the marker file as [`read_marker`] does. If it is corrupt, the engine is inferred from
+    /// the files of the state.
     pub(super) fn read_or_guess(member: &Path) -> Result<Option<Self>, Error> {
         match read_marker(member) {
             Err(Error::CorruptMarker { .. }) => {
@@ -119,6 +127,7 @@ impl Marker {
         self.log.is_some() || self.log_id.is_some()
     }
 
+    /// Returns the recorded directory of the log.
     pub(super) fn log(&self, member: &Path) -> Option<PathBuf> {
         self.log.as_ref().map(|log| member.join(log))
     }
@@ -128,8 +137,8 @@ impl Marker {
         self.log.as_deref() == Some(DEFAULT_LOG_DIR)
     }
 
-    /// Returns the directory of which `member` is known to be a copy, if that has a log outside
-    /// itself.
+    /// Returns the directory of which `member` is known to be a copy. That is only known if the
+    /// original has its log outside itself.
     pub(super) fn find_original(&self, member: &Path) -> Option<PathBuf> {
         let user = self.log_user.as_ref()?;
         if user.is(member) {
@@ -141,8 +150,10 @@ impl Marker {
     /// Returns whether a directory contains a log that is known to be another one than this
     /// member's.
     pub(super) fn is_other_log(&self, log: &Path) -> bool {
-        let ids = self.log_id.as_ref().zip(read_log_id(log));
-        ids.is_some_and(|(recorded, found)| *recorded != found)
+        match (&self.log_id, read_log_id(log)) {
+            (Some(recorded), Some(found)) => *recorded != found,
+            _ => false,
+        }
     }
 
     /// Records which log belongs to the member, but not its path.
@@ -169,11 +180,14 @@ impl Marker {
             log_id: read_log_id(log),
             ..self.clone()
         };
+
         if updated == *self {
             return Ok(());
         }
+
         match write_marker(member, &updated) {
-            // With the old record, a log at another path would later be reported as lost.
+            // The log has moved out of `member`. With the old record, a start without `--wal-dir`
+            // would later report it as lost.
             Err(error) if self.has_log_inside() && !updated.has_log_inside() => Err(error),
             // In all other cases a member must start even if the disk is full.
             Err(error) => {
@@ -189,7 +203,8 @@ fn read_log_id(log: &Path) -> Option<String> {
     metastore_wal::log_id(log).map(|id| format!("{id:x}"))
 }
 
-/// Returns the marker file of `member` if it matches; none if the directory is empty.
+/// Returns the marker file of `member`, or none if the directory is empty. Fails if the directory
+/// has another engine, or files of another program.
 pub(super) fn read_matching(member: &Path, engine: Kind) -> Result<Option<Marker>, Error> {
     let Some(marker) = read_marker(member)? else {
         // Apart from these files, the marker file is the first that a member writes.
@@ -204,6 +219,7 @@ pub(super) fn read_matching(member: &Path, engine: Kind) -> Result<Option<Marker
             names: unexpected,
         });
     };
+
     if marker.engine != engine.name() {
         return Err(Error::EngineMismatch {
             path: member.to_owned(),
@@ -214,7 +230,7 @@ pub(super) fn read_matching(member: &Path, engine: Kind) -> Result<Option<Marker
     Ok(Some(marker))
 }
 
-/// Reads the marker file, if there is one, and checks its format.
+/// Reads the marker file, if there is one. Fails if it is corrupt, or names a later format.
 pub(super) fn read_marker(member: &Path) -> Result<Option<Marker>, Error> {
     let path = member.join(MARKER);
     let marker: Marker = match checked_json::read(&path) {
@@ -230,6 +246,7 @@ pub(super) fn read_marker(member: &Path) -> Result<Option<Marker>, Error> {
         }
         Err(error) => return Err(failure("open", &path)(error)),
     };
+
     if marker.format > FORMAT {
         return Err(Error::NewerFormat {
             path: member.to_owned(),

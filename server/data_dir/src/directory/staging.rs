@@ -1,4 +1,5 @@
-//! The directories in which a data directory is built, and what a killed build leaves of them.
+//! The staging directories, in which `builder` builds a data directory and its log, and the last
+//! step of that build, which moves the log to its place.
 
 use std::fs::{self, File};
 use std::io;
@@ -10,12 +11,13 @@ use super::Location;
 
 /// The subdirectory in which a data directory is built.
 pub(crate) const STAGING_DIR: &str = "restoring";
-/// The subdirectory of [`staged_log_path`] in which the log is built. The outer directory has the
-/// lock against other builds, because the log locks its own directory.
+/// The subdirectory of [`staged_log_path`] in which the log is built. There are two levels because
+/// the log locks its own directory, and the outer directory has the lock against other builds.
 pub(crate) const LOG: &str = "log";
 
-/// Returns the directory in which a separate log is built. It is on the file system of the final
-/// one, so that renames can move the log. An existing directory may be a mount point.
+/// Returns the directory in which a separate log is built. It must be on the file system of the
+/// final directory, so that renames can move the log. An existing final directory may be a mount
+/// point, so the log is then built inside it.
 pub(crate) fn staged_log_path(log: &Path) -> PathBuf {
     if log.exists() {
         log.join(STAGING_DIR)
@@ -24,6 +26,7 @@ pub(crate) fn staged_log_path(log: &Path) -> PathBuf {
     }
 }
 
+/// Returns `<log>.restoring`.
 fn path_beside(log: &Path) -> PathBuf {
     let mut name = log.file_name().unwrap_or_default().to_owned();
     name.push(".");
@@ -31,14 +34,15 @@ fn path_beside(log: &Path) -> PathBuf {
     log.with_file_name(name)
 }
 
-/// Moves the log after `member` was renamed, and deletes the staging directories. Also called when
-/// a member starts, because the process that built the data directory may have been killed in
-/// between.
+/// Moves the log to its place after `member` was renamed, and deletes the staging directories. A
+/// starting member also calls this, because the process that built the data directory may have been
+/// killed between the two renames.
 pub(crate) fn finish_interrupted_rename(location: &Location) -> io::Result<()> {
     let staged = location.directory.join(STAGING_DIR);
     if !staged.exists() {
         return Ok(());
     }
+
     File::open(&location.directory)?.sync_all()?;
 
     if let Some(log) = &location.log_directory {
@@ -57,6 +61,7 @@ pub(crate) fn finish_interrupted_rename(location: &Location) -> io::Result<()> {
 fn move_files_into(log: &Path) -> io::Result<()> {
     let staging = log.join(STAGING_DIR);
     let built = staging.join(LOG);
+
     if built.exists() {
         for entry in fs::read_dir(&built)? {
             let entry = entry?;
@@ -65,6 +70,7 @@ fn move_files_into(log: &Path) -> io::Result<()> {
         File::open(log)?.sync_all()?;
         fs::remove_dir(&built)?;
     }
+
     fs::remove_dir(&staging)?;
     sync_parent(&staging)
 }

@@ -1,7 +1,8 @@
-//! The files of a member that has failed before it had an identity, for example because it could
-//! not join.
+//! Recognizes and removes the files of a member that has failed before it had an identity, for
+//! example because it could not join.
 //!
-//! They hold no data, so they must not keep a later etcd in the same directory from being imported.
+//! These files hold no data. If etcd later runs in the same directory, they must not keep its data
+//! from being imported.
 
 use std::fs;
 use std::path::Path;
@@ -31,12 +32,17 @@ impl DataDirectory {
             return Ok(false);
         }
 
-        let identity = Identity::load(parent_directory(&self.member));
-        if !identity.is_ok_and(|identity| identity.is_none_or(|identity| !identity.joins)) {
+        let may_join = match Identity::load(parent_directory(&self.member)) {
+            Ok(Some(identity)) => identity.joins,
+            Ok(None) => false,
+            Err(_) => true,
+        };
+        if may_join {
             return Ok(false);
         }
 
-        // The first release has recorded no log in the marker file.
+        // The state is read as well, because the first release has recorded no log in the marker
+        // file.
         let history = StateDirectory::read_history(&self.state, &self.log, engine);
         Ok(history.state.applied.is_none())
     }
@@ -49,9 +55,12 @@ impl DataDirectory {
         if !Self::is_unused(directory) {
             return Ok(());
         }
+
         let member = directory.join("member");
         let _lock = lock(&member)?;
-        // A start rejects these directories without the marker file, so that comes last.
+
+        // A start would reject these directories without the marker file, so that file is deleted
+        // last.
         for path in ["log", "state"].map(|name| member.join(name)) {
             if path.exists() {
                 fs::remove_dir(&path).map_err(failure("remove", &path))?;

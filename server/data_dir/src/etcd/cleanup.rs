@@ -1,4 +1,5 @@
-//! Finishes an import by deleting etcd's files, or reverts to them.
+//! The two ways to end the time in which a data directory has both stores.
+//! `metastore import finish` deletes etcd's files, and `metastore import revert` returns to them.
 //!
 //! Guarantees that the data of etcd is given up only while that of MetaStore exists, and vice
 //! versa. Both operations are idempotent, so they can be repeated after an interruption.
@@ -34,21 +35,25 @@ pub fn finish_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<
         | State::Unverified { has_started: false }
         | State::Lost => return Err(stores.refusal()),
     }
+
     check_import(&stores)
         .context("the files of etcd are kept, because the imported data is incomplete")?;
+
     let Stores {
         layout,
         files,
         facts,
         ..
     } = stores;
+
     let mut paths = Vec::new();
     let inner_wal = layout.member.join("wal");
     let has_wal_dir = files.wal != inner_wal;
     if has_wal_dir || !facts.has_log_fence {
         paths.push(inner_wal);
     }
-    // The fence stays, because etcd would otherwise vote again, with an empty log.
+    // The directory of the log stays, and only etcd's own files in it are deleted. The fence in it
+    // must stay, because etcd would otherwise vote again, with an empty log.
     if has_wal_dir || facts.has_log_fence {
         let wal_dir = &files.wal;
         let is_of_etcd = |name: &String| {
@@ -59,9 +64,11 @@ pub fn finish_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<
         let names = names(wal_dir)?.into_iter().filter(is_of_etcd);
         paths.extend(names.map(|name| wal_dir.join(name)));
     }
+
     // etcd does not start without the database, so that is deleted first.
     paths.insert(0, files.snapshots);
     paths.retain(|path| path.exists());
+
     for path in &paths {
         let deleted = if path.is_dir() {
             fs::remove_dir_all(path)
@@ -70,7 +77,9 @@ pub fn finish_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<
         };
         deleted.with_context(|| format!("delete {}", path.display()))?;
     }
-    // An earlier version has not created it. It comes last, because the disk may have been full.
+
+    // An earlier version has not created this fence. It is created last, because the disk may have
+    // been full before the deletion.
     layout.create_fence()?;
     Ok(paths)
 }
@@ -83,10 +92,13 @@ fn check_import(stores: &Stores) -> anyhow::Result<()> {
         "{} holds no state",
         states.display()
     );
+
     let (import, kind) = match DataDirectory::open_existing(&stores.import) {
+        // The files of a running member cannot be verified, but it has started with them.
         Err(Error::InUse(_)) => return Ok(()),
         opened => opened?,
     };
+
     let separate = stores.files.wal.join(SUBDIRECTORY);
     let log = if separate.exists() {
         &separate
@@ -101,7 +113,7 @@ fn check_import(stores: &Stores) -> anyhow::Result<()> {
 pub struct Reverted {
     /// The new paths of the imported data.
     pub renamed: Vec<PathBuf>,
-    /// Whether etcd refused the directory before.
+    /// Whether a fence kept etcd from starting before the revert.
     pub was_fenced: bool,
 }
 
@@ -118,6 +130,7 @@ pub fn revert_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<
         facts,
         ..
     } = &stores;
+
     let can_return = match stores.state() {
         State::Native => false,
         // `member` was deleted, so that etcd can join as a new member.
@@ -134,14 +147,22 @@ pub fn revert_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<
          snapshot of MetaStore",
         data_dir.display()
     );
-    let import = facts.has_import.then_some(stores.import.as_path());
-    let _stopped = import.map(DataDirectory::open_existing).transpose()?;
-    // Only the import records where this fence is. The other one stays until the end.
+
+    // This fails while a member runs on the import.
+    let _stopped = if facts.has_import {
+        Some(DataDirectory::open_existing(&stores.import)?)
+    } else {
+        None
+    };
+
+    // The fence in etcd's log is removed first, because only the import records where that log is.
+    // The fence beside `member` stays until the end.
     files.remove_fence()?;
     let renamed = set_import_aside(&stores)?;
     layout
         .forget_import()
         .context("delete the marks of the import")?;
+
     Ok(Reverted {
         renamed,
         was_fenced: facts.has_log_fence || facts.has_outer_fence,

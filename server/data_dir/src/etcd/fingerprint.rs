@@ -1,9 +1,10 @@
 //! Detects whether etcd has run since its data was imported, or whether its files were replaced.
+//! The import saves a fingerprint of etcd's files, and each start compares the files with it.
 //!
 //! Each entry that etcd applies raises the index in its database, and each change of raft's state
 //! is appended to its log. Tools such as `etcdutl defrag` change neither. But all restores with the
-//! same flags have the same index and the same log, so these are told apart by the time of the
-//! log's file.
+//! same flags have the same index and the same log, so restores are told apart by the modification
+//! time of the log's file.
 
 use std::fs::File;
 use std::io;
@@ -21,31 +22,34 @@ use super::import::open_database;
 use super::state::EtcdData;
 use crate::directory::import_layout::FINGERPRINT_FILE;
 
-/// Bytes after the end of the log. They contain the next record, if there is one.
+/// The number of bytes after the end of the log that are compared. If etcd appends a record, it
+/// begins there.
 const LOG_BYTES: usize = 512;
 /// The term of files that etcdutl has written. The first leader of etcd has the next one.
 const RESTORED_TERM: u64 = 1;
 
-/// The state of etcd's files.
+/// The state of etcd's files when they were imported.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct EtcdFingerprint {
     /// The last segment of the log.
     segment: String,
-    /// The end of the log in it.
+    /// The end of the log in that segment.
     offset: u64,
     /// The CRC-32C of what follows the end of the log.
     checksum: u32,
     /// The last log entry that the database includes.
     term: u64,
     index: u64,
-    /// When a log was written that etcd has never used, in nanoseconds since the Unix epoch. This
-    /// file gets the same time: if it has another one, the directory was copied without its times.
+    /// If etcdutl has restored the files and etcd has never used them, the modification time of the
+    /// log, in nanoseconds since the Unix epoch. The fingerprint's own file gets the same time. If
+    /// that file has another time later, the directory was copied without its times.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     restored: Option<u64>,
 }
 
 impl EtcdFingerprint {
-    /// `applied` is the last entry that the database includes.
+    /// Takes the fingerprint of files whose log ends at `end`. `applied` is the last entry that the
+    /// database includes.
     pub(super) fn of(files: &EtcdFiles, end: LogEnd, applied: Position) -> anyhow::Result<Self> {
         let LogEnd { segment, offset } = end;
         Ok(Self {
@@ -58,7 +62,7 @@ impl EtcdFingerprint {
         })
     }
 
-    /// Stores this in the directory `member`.
+    /// Stores the fingerprint in the directory `member`.
     pub(super) fn save(&self, member: &Path) -> anyhow::Result<()> {
         let path = member.join(FINGERPRINT_FILE);
         let temporary = member.join("ETCD.new");
@@ -69,6 +73,7 @@ impl EtcdFingerprint {
             }
             None => Ok(()),
         };
+
         replace_file(&path, &temporary, text.as_bytes())
             .and_then(set_time)
             .with_context(|| format!("write {}", path.display()))
@@ -86,28 +91,33 @@ impl EtcdFingerprint {
     pub(super) fn compare(directory: &Path, files: &EtcdFiles) -> anyhow::Result<EtcdData> {
         let member = directory.join("member");
         let imported = Self::load(&member)?;
+
+        // A second restore has the same log, but another time. Times only count if no copy has
+        // changed them.
         let restored = restore_time(&files.wal.join(&imported.segment), imported.term);
         let is_replaced =
             imported.has_times(&member) && restored.is_some() && restored != imported.restored;
         let has_same_log = !is_replaced && imported.has_log_of(files)?;
+
         let cluster = match open_database(&files.database()) {
             Ok((_, cluster)) => cluster,
             Err(error) if has_same_log => return Err(error),
-            // A running etcd can reuse a page while it is read.
+            // The log has changed, so etcd may be running, and can reuse a page while it is read.
             Err(_) => return Ok(EtcdData::Other),
         };
-        let applied = (cluster.term, cluster.consistent_index);
-        Ok(
-            if has_same_log && applied == (imported.term, imported.index) {
-                EtcdData::Unchanged
-            } else if cluster.term == RESTORED_TERM {
-                EtcdData::Restored
-            } else if cluster.consistent_index > imported.index {
-                EtcdData::Newer
-            } else {
-                EtcdData::Other
-            },
-        )
+
+        let has_same_position =
+            cluster.term == imported.term && cluster.consistent_index == imported.index;
+        let data = if has_same_log && has_same_position {
+            EtcdData::Unchanged
+        } else if cluster.term == RESTORED_TERM {
+            EtcdData::Restored
+        } else if cluster.consistent_index > imported.index {
+            EtcdData::Newer
+        } else {
+            EtcdData::Other
+        };
+        Ok(data)
     }
 
     /// Records the time of an unchanged, restored log again if `directory` was copied without its
@@ -119,16 +129,20 @@ impl EtcdFingerprint {
         if restored.is_none() || imported.has_times(&member) {
             return Ok(());
         }
+
         imported.restored = restored;
         imported.save(&member)
     }
 
+    /// Returns whether the fingerprint has the time of a restore, and its file still has that time
+    /// too. Then the directory has kept its modification times.
     fn has_times(&self, member: &Path) -> bool {
         self.restored.is_some() && modified(&member.join(FINGERPRINT_FILE)) == self.restored
     }
 
-    /// Returns whether the log ends where it did. A missing one has been deleted, or `--wal-dir` is
-    /// another directory now, which is noticed when the log of MetaStore is opened.
+    /// Returns whether etcd's log ends where it did at the import. A missing log counts as
+    /// unchanged. It has been deleted, or `--wal-dir` is another directory now, which is noticed
+    /// when the log of MetaStore is opened.
     pub(super) fn has_log_of(&self, files: &EtcdFiles) -> anyhow::Result<bool> {
         let Some(segment) = last_segment(&files.wal)? else {
             return Ok(true);
@@ -143,9 +157,13 @@ pub(super) fn is_restored(files: &EtcdFiles) -> bool {
     open_database(&files.database()).is_ok_and(|(_, cluster)| cluster.term == RESTORED_TERM)
 }
 
-/// Returns when a segment was written, if etcd has not elected a leader since.
+/// Returns when a segment was written, if `term` shows that etcd has not elected a leader since a
+/// restore.
 fn restore_time(segment: &Path, term: u64) -> Option<u64> {
-    modified(segment).filter(|_| term == RESTORED_TERM)
+    if term != RESTORED_TERM {
+        return None;
+    }
+    modified(segment)
 }
 
 fn modified(path: &Path) -> Option<u64> {
@@ -157,8 +175,8 @@ fn modified(path: &Path) -> Option<u64> {
         .ok()
 }
 
-/// Returns the checksum of up to [`LOG_BYTES`] from `offset` on. Preallocated space equals missing
-/// bytes, because etcd truncates its log after a torn record.
+/// Returns the checksum of [`LOG_BYTES`] from `offset` on. Bytes after the end of the file count as
+/// zeros, like preallocated space, because etcd truncates its log after a torn record.
 fn log_checksum(path: &Path, offset: u64) -> anyhow::Result<u32> {
     let next = read_at(path, offset).with_context(|| format!("read {}", path.display()))?;
     Ok(crc32c::crc32c(&next))

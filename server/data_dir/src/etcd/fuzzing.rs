@@ -1,4 +1,5 @@
-//! Generates and reads the files `ETCD` and `WAITING`, for the decoder of a data directory.
+//! Generates and reads the files `ETCD` and `WAITING` of an import, for the fuzz test of a data
+//! directory.
 
 use std::fs;
 use std::path::Path;
@@ -14,7 +15,7 @@ use crate::directory::import_layout::FINGERPRINT_FILE;
 
 const SEGMENT: &str = "0000000000000000-0000000000000000.wal";
 
-/// Writes the file for a log of etcd.
+/// Returns the content of a valid file `ETCD`.
 pub(crate) fn write_fingerprint() -> Vec<u8> {
     let files = directory();
     let end = LogEnd {
@@ -29,7 +30,7 @@ pub(crate) fn write_fingerprint() -> Vec<u8> {
     fs::read(files.path().join(FINGERPRINT_FILE)).expect("the file exists")
 }
 
-/// Reads the file, and compares it with a log of etcd.
+/// Reads `content` as the file `ETCD`, and compares it with a log of etcd.
 pub(crate) fn read_fingerprint(content: &[u8]) -> anyhow::Result<()> {
     let files = directory();
     let log = create_log(files.path())?;
@@ -38,6 +39,7 @@ pub(crate) fn read_fingerprint(content: &[u8]) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns the content of a valid file `WAITING`.
 pub(crate) fn write_wait_record() -> Vec<u8> {
     let member = |id| Member {
         id,
@@ -53,7 +55,8 @@ pub(crate) fn write_wait_record() -> Vec<u8> {
     serde_json::to_vec(&record).expect("plain structs always become JSON")
 }
 
-/// Reads the record, and decides as a member to which a peer reports the same one.
+/// Reads `content` as the file `WAITING`, and runs the decision of a waiting member whose peer
+/// reports the same record.
 pub(crate) fn read_wait_record(content: &[u8]) -> anyhow::Result<()> {
     let record: WaitRecord = serde_json::from_slice(content)?;
     let peers = Peers::from([(2, Peer::Waiting(record.clone()))]);

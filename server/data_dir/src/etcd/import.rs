@@ -1,7 +1,8 @@
-//! Reads the state of a stopped etcd, and writes it to a new data directory.
+//! Reads the database and the log of a stopped etcd, and writes them to a new data directory. The
+//! log entries that the database does not include yet are converted, and become the member's log.
 //!
-//! etcd counts the entries of its log from 1, and the log of MetaStore from 0, so that both have
-//! equal indexes.
+//! etcd counts the entries of its log from 1, and the log of MetaStore counts them from 0. So an
+//! entry's index is lowered by one here, and both stores report the same index for it to clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -33,8 +34,9 @@ use crate::identity::Identity;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ImportProgress {
+    /// The number of records that were imported so far.
     pub records: u64,
-    /// Their size.
+    /// The size of those records.
     pub bytes: u64,
     /// The size of the database, which can also contain free pages.
     pub database_bytes: u64,
@@ -44,12 +46,13 @@ pub struct ImportProgress {
 pub struct ImportedEtcd {
     /// The newest revision of the database.
     pub revision: i64,
-    /// The last log entry that the database includes, as etcd counts.
+    /// The index of the last log entry that the database includes, as etcd counts.
     pub applied_index: u64,
-    /// Number of log entries after it.
+    /// The number of log entries after that one.
     pub entries: usize,
 }
 
+/// Everything that is read from etcd's files before the new directory is built.
 pub(super) struct EtcdState {
     database: SnapshotFile,
     cluster: EtcdCluster,
@@ -67,19 +70,24 @@ impl EtcdState {
         let (mut database, mut cluster) = open_database(&files.database())?;
         let log = RaftLog::read(&files.wal, cluster.consistent_index)?;
         let fingerprint = EtcdFingerprint::of(files, log.end.clone(), applied_position(&cluster))?;
-        // etcd was killed after it had received a snapshot, before this replaced the database.
+
+        // If the log names a later snapshot than the database has, etcd was killed after it had
+        // received that snapshot, and before the snapshot replaced the database.
         if let Some(snapshot) = log.snapshot()
             && snapshot.index > cluster.consistent_index
         {
             (database, cluster) = open_database(&files.received_database(snapshot.index))?;
         }
         check_cluster(&cluster, files)?;
-        // Since version 3.6, etcd itself uses the members of its database.
+
+        // A database without a storage version is from etcd 3.5. Since version 3.6, etcd itself
+        // uses the members of its database, so they need no correction.
         if database.storage_version().is_none()
             && let Some(raft) = log.configuration_at(cluster.consistent_index)
         {
             correct_members(&mut cluster.members, &raft);
         }
+
         let identity = Identity {
             cluster_id: log.cluster_id,
             member_id: log.member_id,
@@ -93,6 +101,7 @@ impl EtcdState {
                 "the last record of etcd's log is incomplete and is ignored, as etcd does after a crash"
             );
         }
+
         let applied = applied_position(&cluster);
         let is_restored = log.hard_state.term == 1 && log.snapshot().is_some();
         Ok(Self {
@@ -115,9 +124,14 @@ impl EtcdState {
         let applied_index = self.cluster.consistent_index;
         let entries = self.log.entries.len();
         let applied = self.log.applied;
+
         // A restored member must not forward its clients to the cluster that it replaces.
-        let wait_record = wait_record(&self.cluster, &self.identity, &self.log);
-        let wait_record = wait_record.filter(|_| !self.is_restored);
+        let wait_record = if self.is_restored {
+            None
+        } else {
+            wait_record(&self.cluster, &self.identity, &self.log)
+        };
+
         let rows = cluster_rows(self.cluster, self.identity.cluster_id, applied)?;
         let fill = |engine: &Arc<dyn Engine>, _: &Path| -> anyhow::Result<i64> {
             let imported = import(&self.database, &**engine, None, &mut |progress| {
@@ -133,17 +147,20 @@ impl EtcdState {
             }
             Ok(imported.revision)
         };
+
         let log = self.log;
         let fingerprint = self.fingerprint;
         let create_log = |data_directory: &DataDirectory| {
             initial_log::create_log(data_directory.log().to_owned(), log)?;
-            // The other members look as if they had started, but only etcd has.
+            // The feature level begins at that of this binary. The other members look as if they
+            // had run with an unknown level, but only etcd has published their URLs.
             save_feature_level(data_directory.state(), FeatureLevel::SUPPORTED)?;
             if let Some(record) = &wait_record {
                 waiting::save_record(data_directory.member(), record)?;
             }
             fingerprint.save(data_directory.member())
         };
+
         let revision = build_with_log(location, &self.identity, database_bytes, fill, create_log)?;
         Ok(ImportedEtcd {
             revision,
@@ -207,10 +224,14 @@ fn wait_record(
         has_pending_change: commands.any(changes_voters),
         ..record_of_database(cluster, identity.cluster_id, identity.member_id)
     };
-    (record.voters != BTreeSet::from([record.member_id])).then_some(record)
+
+    if record.voters == BTreeSet::from([record.member_id]) {
+        return None;
+    }
+    Some(record)
 }
 
-/// Returns that record as far as the database determines it.
+/// Returns the record of a waiting member as far as the database determines it.
 pub(super) fn record_of_database(
     cluster: &EtcdCluster,
     cluster_id: u64,
@@ -229,7 +250,7 @@ pub(super) fn record_of_database(
 
 /// Opens a database of etcd, and reads what it contains about the cluster.
 pub(super) fn open_database(path: &Path) -> anyhow::Result<(SnapshotFile, EtcdCluster)> {
-    // Only snapshots that a client has saved have a checksum.
+    // The file is not verified, because only snapshots that a client has saved have a checksum.
     let database = SnapshotFile::open(path, Integrity::Ignored, &|_| ControlFlow::Continue(()));
     let database = database.with_context(|| format!("open the database {}", path.display()))?;
     let cluster = EtcdCluster::read_from(&database)
@@ -237,8 +258,9 @@ pub(super) fn open_database(path: &Path) -> anyhow::Result<(SnapshotFile, EtcdCl
     Ok((database, cluster))
 }
 
-/// Makes the members of a database equal to those of raft. etcd 3.5 reads them from its v2 store,
-/// and its database can contain removed members, and voters as learners.
+/// Makes the members of a database equal to those in etcd's raft log. etcd 3.5 reads its members
+/// from its v2 store, so its database can still contain removed members, and can list voters as
+/// learners.
 fn correct_members(members: &mut Vec<Member>, raft: &Configuration) {
     let is_voter = |member: &Member| raft.voters.contains(&member.id);
     members.retain(|member| is_voter(member) || raft.learners.contains(&member.id));
@@ -255,7 +277,7 @@ fn applied_position(cluster: &EtcdCluster) -> Position {
     }
 }
 
-/// Converts the entries that the database does not include, and raft's state.
+/// Converts the entries that the database does not include, and raft's term, vote and commit index.
 fn convert_log(
     log: RaftLog,
     applied: Position,
@@ -269,18 +291,22 @@ fn convert_log(
         "etcd's log does not continue its database: the term falls after entry {}",
         applied.index
     );
+
     let committed = entries
         .iter()
         .rfind(|entry| entry.index <= hard_state.commit)
         .map(|entry| log_position(entry.term, entry.index));
-    // A crash can have lost the state that was written after the last entry. Then this member
-    // accepted a leader in that term, and must not vote for another one.
+
+    // A crash can have lost the hard state that was written after the last entry, so that the
+    // recorded vote is from an earlier term. This member has then accepted a leader in the entry's
+    // term, and must not vote for another one.
     let last_term = entries.last().map_or(applied.term, |entry| entry.term);
     let vote_for = if hard_state.term >= last_term {
         hard_state.vote
     } else {
         0
     };
+
     let convert = |entry: &RaftEntry| -> anyhow::Result<_> {
         let command = to_command(entry, min_lease_ttl)?;
         Ok((log_position(entry.term, entry.index), command))
@@ -295,6 +321,7 @@ fn convert_log(
     })
 }
 
+/// Converts a position of etcd's log to one of MetaStore's.
 fn log_position(term: u64, index: u64) -> LogPosition {
     LogPosition {
         term,
@@ -302,6 +329,8 @@ fn log_position(term: u64, index: u64) -> LogPosition {
     }
 }
 
+/// Returns the rows that describe the imported cluster: its members, raft's voters, and the
+/// beginning of its history.
 fn cluster_rows(
     cluster: EtcdCluster,
     cluster_id: u64,
@@ -326,6 +355,7 @@ fn cluster_rows(
         })
         .collect();
     let raft_membership = initial_log::encode_continued_membership(applied, voters, nodes);
+
     let initial_cluster = InitialCluster {
         cluster_id,
         members: cluster.members,
@@ -334,6 +364,7 @@ fn cluster_rows(
         cluster_version: cluster.cluster_version,
         downgrade_target: cluster.downgrade_target,
     };
+
     let mut batch = Batch::new();
     put_initial_cluster(&mut batch, &initial_cluster, applied);
     put_raft_history(&mut batch, &initial_log::encode_imported_history(applied));

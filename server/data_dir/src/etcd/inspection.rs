@@ -1,5 +1,5 @@
-//! Reads from the data directory of an etcd, which may be running, what decides whether it can be
-//! imported. Changes nothing, and takes no lock.
+//! Inspects the data directory of an etcd for `metastore check`, to tell whether it can be
+//! imported. etcd may be running, so this changes nothing, and takes no lock.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -16,9 +16,11 @@ use super::state::{EtcdData, State};
 use super::stores::Stores;
 use crate::directory::import_layout::Layout;
 
-/// How often the database is read. A running etcd can reuse a page while it is read.
+/// How often reading the database is tried. It can fail because a running etcd reuses a page while
+/// it is read.
 const READ_ATTEMPTS: usize = 5;
-/// Disk space for the log, and what a member keeps free before it rejects writes.
+/// The disk space that is needed beside the data: for the log, and for what a member keeps free
+/// before it rejects writes.
 const RESERVE_BYTES: u64 = 256 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +37,8 @@ pub struct EtcdInspection {
 }
 
 impl EtcdInspection {
+    /// Reads the directory.
+    ///
     /// # Errors
     /// The directory cannot be imported.
     pub fn of(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<Self> {
@@ -45,6 +49,7 @@ impl EtcdInspection {
         ) {
             return Err(stores.refusal());
         }
+
         let Stores {
             layout,
             files,
@@ -52,10 +57,12 @@ impl EtcdInspection {
             ..
         } = stores;
         check_files(&files)?;
+
         let read = || open_database(&files.database());
         let mut attempts = iter::repeat_with(read).take(READ_ATTEMPTS - 1);
         let (database, cluster) = attempts.find(Result::is_ok).unwrap_or_else(read)?;
         check_cluster(&cluster, &files)?;
+
         let (cluster_id, member_id) = RaftLog::read_ids(&files.wal)?;
         Ok(Self {
             record: record_of_database(&cluster, cluster_id, member_id),
@@ -75,7 +82,8 @@ impl EtcdInspection {
         self.database_bytes.saturating_mul(copies) + RESERVE_BYTES
     }
 
-    /// Returns the id of the process that has locked the database for writing, if it is visible.
+    /// Returns the ID of the process that has locked the database for writing, if this process can
+    /// see it.
     pub fn find_process(data_dir: &Path) -> Option<u32> {
         let database = EtcdFiles::of(&Layout::of(data_dir), None).database();
         let file = database.metadata().ok()?;
@@ -83,11 +91,13 @@ impl EtcdInspection {
             let open = fs::metadata(entry.path());
             open.is_ok_and(|open| (open.dev(), open.ino()) == (file.dev(), file.ino()))
         };
+
         // A line is "1: FLOCK ADVISORY WRITE <process> <device>:<inode> 0 EOF".
         let locks = fs::read_to_string("/proc/locks").ok()?;
         let locks = locks.lines().filter_map(|line| line.split_once(" WRITE "));
         let mut holders =
             locks.filter_map(|(_, rest)| rest.split_whitespace().next()?.parse().ok());
+        // Of the processes with such a lock, the right one has the database open.
         holders.find(|process: &u32| {
             let descriptors = fs::read_dir(format!("/proc/{process}/fd"));
             descriptors.is_ok_and(|entries| entries.flatten().any(is_database))

@@ -1,20 +1,23 @@
-//! Decides which store in a data directory is the current one. Every command acts on this decision.
+//! Decides which store in a data directory is the current one: etcd's files, or their import. The
+//! start of a member and every command act on this decision. It does no I/O; `stores` reads the
+//! facts.
 
 /// What the files show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Facts {
-    /// `member` is a member of MetaStore itself.
+    /// Whether `member` is a data directory of MetaStore itself, and not one of etcd.
     pub(super) is_native: bool,
     pub(super) has_import: bool,
+    /// Whether the import has the file that marks a member which waits for a majority.
     pub(super) has_wait_record: bool,
-    /// The mark in `member`.
+    /// Whether `member` has the mark that a member creates when it starts raft on its import.
     pub(super) has_mark: bool,
-    /// The mark of earlier versions, beside `member`.
+    /// Whether the mark of earlier versions exists, which is beside `member`.
     pub(super) has_earlier_mark: bool,
     pub(super) has_placeholder: bool,
-    /// The fence in etcd's log.
+    /// Whether the fence in etcd's log exists.
     pub(super) has_log_fence: bool,
-    /// The fence beside `member`.
+    /// Whether the fence beside `member` exists.
     pub(super) has_outer_fence: bool,
     pub(super) etcd: EtcdData,
 }
@@ -27,9 +30,10 @@ pub(super) enum EtcdData {
     Unchanged,
     /// The database includes later log entries.
     Newer,
-    /// etcdutl has written them, and neither etcd nor the import has used them.
+    /// etcdutl has written the files, and neither etcd nor the import has used them.
     Restored,
-    /// Any other files, such as an older copy, or those that have no import.
+    /// The files differ in another way, as an older copy does, or there is no import to compare
+    /// them with.
     Other,
     Unreadable,
 }
@@ -38,7 +42,7 @@ pub(super) enum EtcdData {
 pub(super) enum State {
     /// There is no store.
     Empty,
-    /// The store is one of MetaStore, and no import.
+    /// The store is one of MetaStore, and is not an import.
     Native,
     /// etcd's files are the only store.
     Etcd,
@@ -46,7 +50,7 @@ pub(super) enum State {
     Waiting,
     /// etcd's files are current: they have changed, and the import has taken no part in raft.
     Abandoned,
-    /// The import is current.
+    /// The import has taken part in raft, and is the current store.
     Started,
     /// Each store may have writes that the other lacks.
     Diverged,
@@ -58,10 +62,11 @@ pub(super) enum State {
 
 impl Facts {
     pub(super) fn state(self) -> State {
-        // A crash can leave the record beside the fence, and a version that does not wait leaves it
-        // beside its mark.
+        // The record of the wait does not prove that the member still waits. A crash can leave it
+        // beside the fence, and a version that does not wait leaves it beside its mark.
         let has_started =
             !self.has_wait_record || self.has_log_fence || self.has_mark || self.has_earlier_mark;
+
         if self.is_native {
             State::Native
         } else if !self.has_import {
@@ -74,23 +79,32 @@ impl Facts {
     }
 
     fn state_without_import(self) -> State {
-        match self.etcd {
-            _ if self.has_mark || self.has_log_fence => State::Lost,
-            // As in etcd, deleting `member` deletes the member.
-            EtcdData::Missing => State::Empty,
-            // Beside the placeholder, that mark may belong to another `member`.
-            _ if self.has_earlier_mark && !self.has_placeholder => State::Lost,
-            EtcdData::Restored => State::Etcd,
-            _ if self.has_outer_fence => State::Lost,
-            _ => State::Etcd,
+        if self.has_mark || self.has_log_fence {
+            return State::Lost;
         }
+
+        // As in etcd, deleting `member` deletes the member.
+        if self.etcd == EtcdData::Missing {
+            return State::Empty;
+        }
+
+        // If the placeholder exists, the mark of earlier versions may belong to another `member`.
+        if self.has_earlier_mark && !self.has_placeholder {
+            return State::Lost;
+        }
+
+        // Beside the fence, only a restore is accepted, because a person has asked for that.
+        if self.has_outer_fence && self.etcd != EtcdData::Restored {
+            return State::Lost;
+        }
+        State::Etcd
     }
 
     fn state_of_started_import(self) -> State {
         match self.etcd {
             EtcdData::Missing | EtcdData::Unchanged => State::Started,
-            // etcd cannot have run: its files are damaged, or a tool has copied its backup over
-            // them.
+            // With the fence in its log, etcd cannot have run. So its files are damaged, or a tool
+            // has copied a backup over them.
             EtcdData::Other | EtcdData::Unreadable if self.has_log_fence => State::Started,
             EtcdData::Unreadable => State::Unverified { has_started: true },
             EtcdData::Newer | EtcdData::Restored | EtcdData::Other => State::Diverged,
@@ -98,10 +112,13 @@ impl Facts {
     }
 
     fn state_of_unused_import(self) -> State {
+        // The fence beside `member` is created only after the record is deleted. With both,
+        // `member` is a copy from the time of the wait.
+        if self.has_outer_fence {
+            return State::Lost;
+        }
+
         match self.etcd {
-            // That fence is created after the record is deleted, so `member` is a copy from the
-            // time of the wait.
-            _ if self.has_outer_fence => State::Lost,
             EtcdData::Missing | EtcdData::Unchanged => State::Waiting,
             EtcdData::Unreadable => State::Unverified { has_started: false },
             EtcdData::Newer | EtcdData::Restored | EtcdData::Other => State::Abandoned,

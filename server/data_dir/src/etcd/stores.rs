@@ -1,5 +1,6 @@
-//! Reads the facts about the stores in a data directory, and says why one cannot be used. Changes
-//! nothing, and takes no lock.
+//! Reads the facts about the two stores that a data directory can have, etcd's files and their
+//! import. `state` decides from these facts which store is current, and this module words the error
+//! if a command cannot use it. It changes nothing, and takes no lock.
 
 use std::path::{Path, PathBuf};
 
@@ -27,24 +28,32 @@ pub(super) struct Stores {
 }
 
 impl Stores {
-    /// Without `wal_dir`, etcd's log is expected where the import has last had its own.
+    /// Reads the facts of a data directory. Without `wal_dir`, etcd's log is expected in the
+    /// `--wal-dir` in which the import has last had its own log.
     pub(super) fn read(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<Self> {
         let layout = Layout::of(data_dir);
         let has_database = EtcdFiles::of(&layout, None).database().exists();
+        // The files of a member that has never had data do not count if etcd has run in the
+        // directory.
         let is_superseded = has_database && DataDirectory::is_unused(data_dir);
         let is_native = DataDirectory::exists(data_dir) && !is_superseded;
         let import = if is_native { None } else { layout.find()? };
+
         let recorded = import.and_then(recorded_wal_dir);
         let files = EtcdFiles::of(&layout, wal_dir.or(recorded.as_deref()));
+
         let etcd = match import {
             Some(import) if files.database().exists() => EtcdFingerprint::compare(import, &files),
-            None if !is_native && files.exist()? => Ok(if is_restored(&files) {
-                EtcdData::Restored
-            } else {
-                EtcdData::Other
-            }),
+            None if !is_native && files.exist()? => {
+                if is_restored(&files) {
+                    Ok(EtcdData::Restored)
+                } else {
+                    Ok(EtcdData::Other)
+                }
+            }
             _ => Ok(EtcdData::Missing),
         };
+
         let facts = Facts {
             is_native,
             has_import: import.is_some(),
@@ -56,6 +65,7 @@ impl Stores {
             has_outer_fence: layout.has_fence(),
             etcd: *etcd.as_ref().unwrap_or(&EtcdData::Unreadable),
         };
+
         Ok(Self {
             import: import.unwrap_or(&layout.inside).to_owned(),
             read_error: etcd.map_or_else(|error| format!("{error:#}"), |_| String::new()),
@@ -73,6 +83,7 @@ impl Stores {
     pub(super) fn refusal(&self) -> anyhow::Error {
         let data_dir = self.layout.data_dir.display();
         let import = self.import.display();
+
         match self.state() {
             // A directory without permissions looks empty, too.
             State::Empty => match self.files.database().try_exists() {
@@ -129,15 +140,17 @@ pub fn current_data_dir(data_dir: &Path) -> anyhow::Result<PathBuf> {
 }
 
 /// Returns a warning if a file is the database of etcd in a data directory, and may lack writes of
-/// that member.
+/// that member. A user may have taken it for a current backup.
 pub fn database_warning(path: &Path) -> Option<String> {
     let database = path.canonicalize().ok();
     let database = database.filter(|path| path.ends_with("member/snap/db"))?;
     let data_dir = database.ancestors().nth(3)?;
+
     let stores = match Stores::read(data_dir, None) {
         Ok(stores) => stores,
         Err(error) => return Some(format!("{error:#}")),
     };
+
     match stores.state() {
         State::Empty | State::Etcd | State::Abandoned => None,
         State::Started => Some(format!(
@@ -153,8 +166,8 @@ pub fn database_warning(path: &Path) -> Option<String> {
     }
 }
 
-/// Returns the `--wal-dir` in which an import has last had its log. Opening the import reports a
-/// corrupt record.
+/// Returns the `--wal-dir` in which an import has last had its log. A corrupt marker file is
+/// ignored here, because it is reported when the import is opened.
 fn recorded_wal_dir(import: &Path) -> Option<PathBuf> {
     let log = recorded_log(import).ok().flatten();
     let log = log.filter(|log| log.ends_with(SUBDIRECTORY))?;

@@ -1,4 +1,6 @@
-//! The files of a member that waits for a majority, and the fence in etcd's log that ends the wait.
+//! The files of a waiting member: the record with what it knows about its cluster, and the fence in
+//! etcd's log, which ends the wait. This module also discards the import of a waiting member that
+//! has returned to etcd.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -14,8 +16,9 @@ use crate::directory::import_layout::{Layout, SUBDIRECTORY};
 
 /// The file in the directory `member` of the import that contains the [`WaitRecord`].
 const WAITING_FILE: &str = "WAITING";
-/// A directory among the segments of etcd's log. etcd takes it for the last segment, and fails to
-/// read it with an error that shows this name (`parseWALName` in `server/storage/wal/util.go`).
+/// The name of the fence, which is a directory among the segments of etcd's log. etcd takes it for
+/// the last segment, and fails to read it with an error that shows this name (`parseWALName` in
+/// `server/storage/wal/util.go`).
 pub(super) const FENCE: &str = "ffffffffffffffff-ffffffffffffffff.wal.switched-to-metastore.wal";
 
 /// Stores the record in the directory `member` of an import.
@@ -48,7 +51,8 @@ pub(super) fn delete_record(layout: &Layout) -> anyhow::Result<()> {
 }
 
 /// Deletes the import of a waiting member, which contains nothing that etcd's files lack. The
-/// record goes last, so the next start completes an interrupted deletion.
+/// directory with the record is removed last, by a rename, so the next start completes an
+/// interrupted deletion.
 pub(super) fn discard_import(layout: &Layout, files: &EtcdFiles) -> anyhow::Result<()> {
     let discarded = discarded_path(layout);
     let discard = || -> io::Result<()> {
@@ -71,8 +75,8 @@ impl EtcdFiles {
         self.wal.join(FENCE).exists()
     }
 
-    /// Makes etcd refuse its log, durably. A directory without one may be the log of MetaStore, and
-    /// is not changed.
+    /// Makes etcd refuse its log, durably. A directory without a log of etcd is not changed,
+    /// because it may have the log of MetaStore.
     pub(super) fn create_fence(&self) -> anyhow::Result<()> {
         if self.has_fence() || last_segment(&self.wal)?.is_none() {
             return Ok(());

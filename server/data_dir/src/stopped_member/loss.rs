@@ -1,4 +1,5 @@
-//! What a salvaged snapshot lacks.
+//! What a snapshot lacks that was salvaged from a damaged member. `snapshot save` prints each text
+//! as something that is lost.
 
 use std::ops::Range;
 
