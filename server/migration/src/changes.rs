@@ -1,4 +1,5 @@
-//! Converts the events of a watch to records of a store.
+//! Converts the events of a watch to the records of a store. A migration uses this for the changes
+//! of its source, and a restore for those in a change archive.
 //!
 //! A watch over all keys returns all changes of a transaction in order, so the position of a record
 //! within its revision can be counted.
@@ -9,9 +10,9 @@ use metastore_mvcc::{KeyValue, Revision, put_record};
 use metastore_proto::etcdserverpb::WatchResponse;
 use metastore_proto::mvccpb::{Event, event::EventType};
 
-/// The changes that have been received.
+/// Tracks how far the changes of a watch have been received.
 pub struct WatchedChanges {
-    /// All changes up to this revision.
+    /// All changes up to this revision have been received.
     complete_through: i64,
     /// The position of the next change, if it belongs to the same transaction.
     next: Revision,
@@ -30,13 +31,14 @@ impl WatchedChanges {
         self.complete_through
     }
 
-    /// Records that a later revision has been received, so that everything up to `revision` is
-    /// complete.
+    /// Records that everything up to `revision` is complete, because a later revision has been
+    /// received.
     pub fn mark_complete_through(&mut self, revision: i64) {
         self.complete_through = revision;
     }
 
-    /// Records that the watch has ended. The next one starts after [`Self::complete_through`].
+    /// Records that the watch has ended. The next watch starts after [`Self::complete_through`],
+    /// and so repeats an incomplete transaction.
     pub fn watch_restarted(&mut self) {
         self.next = Revision::start_of(self.complete_through + 1);
     }
@@ -59,9 +61,11 @@ impl WatchedChanges {
         if response.canceled {
             bail!("the source has ended the watch: {}", response.cancel_reason);
         }
+
         for event in &response.events {
             self.add(event, batch)?;
         }
+
         // After a fragment, the rest of the transaction may still arrive.
         if !response.fragment && !response.events.is_empty() {
             self.complete_through = self.next.main;
@@ -74,6 +78,7 @@ impl WatchedChanges {
         if kv.mod_revision != self.next.main {
             self.next = Revision::start_of(kv.mod_revision);
         }
+
         let mut record = Vec::new();
         record_of(event)?.encode(&mut record);
         put_record(batch, self.next, &record)?;
@@ -82,7 +87,7 @@ impl WatchedChanges {
     }
 }
 
-/// Returns the record that a store has for a change.
+/// Returns the record that a store has for a change. The record of a deletion has only the key.
 pub fn record_of(event: &Event) -> anyhow::Result<KeyValue<'_>> {
     let kv = event.kv.as_ref().context("an event without a key")?;
     let mut stored = KeyValue {

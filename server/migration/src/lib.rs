@@ -1,5 +1,5 @@
-//! Copies the data of a running etcd: a snapshot, then every change, until its clients are switched
-//! over.
+//! Implements `metastore migrate`, which copies the data of a running etcd, the source. It imports
+//! a snapshot, and then follows every change until the user has stopped the source's clients.
 //!
 //! Guarantees that the result equals the source, revision by revision: at the end both have the
 //! same `HashKV`. The source is only read.
@@ -34,26 +34,26 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Pause before the next request to the source after an error.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long the source must not have been written to at the end.
+/// At the end of a migration, the source must have had no write for this time.
 const REQUIRED_IDLE_TIME: Duration = Duration::from_secs(2);
 
 /// The progress of the migration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Stage {
-    /// Downloading the source's snapshot: bytes so far.
+    /// The source's snapshot is being downloaded, and this many bytes have arrived.
     Downloading(u64),
-    /// Importing the snapshot into the engine.
+    /// The snapshot is being imported into the engine.
     Importing(Imported),
-    /// Replicating changes: the newest revision.
+    /// Changes are being copied, and this is the newest copied revision.
     Replicating(i64),
-    /// The source does not respond, with the reason; retrying.
+    /// The source does not respond, for this reason. The migration tries again.
     SourceUnreachable(String),
-    /// The source is still being written to, although its clients should have been stopped: its
-    /// newest revision.
+    /// The source is still being written to, although its clients should have been stopped. This is
+    /// its newest revision.
     SourceStillWritten(i64),
 }
 
-/// The decision of the caller.
+/// What the caller wants the migration to do next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MigrationControl {
     /// Continue to follow the source.
@@ -64,7 +64,7 @@ pub enum MigrationControl {
 }
 
 impl MigrationControl {
-    /// Returns whether a step that cannot be finished early continues.
+    /// Returns whether a step that cannot be finished early, such as the download, should continue.
     fn control_flow(self) -> ControlFlow<()> {
         match self {
             Self::Abort => ControlFlow::Break(()),
@@ -87,7 +87,7 @@ pub struct MigrationResult {
 }
 
 /// Copies `source` into an empty engine and follows its changes, until `observe` requests the end
-/// and everything has been copied.
+/// and everything has been copied. `scratch` is a directory for the downloaded snapshot.
 ///
 /// # Errors
 /// The source cannot be read, it has compacted changes that were not copied yet, or the hashes
@@ -102,8 +102,9 @@ pub fn migrate(
     try_each_member(source, observe, |source, _| {
         runtime.block_on(source.try_final_requests())
     })?;
+
     let file = scratch.join("source.db");
-    // The file, and the engine that was filled from it.
+    // The disk needs space for two copies: the file, and the engine that is filled from it.
     let snapshot = try_each_member(source, observe, |source, observe| {
         fetch(runtime, source, &file, 2, observe)
     })?;
@@ -111,12 +112,14 @@ pub fn migrate(
     let mut report_progress = |progress| observe(Stage::Importing(progress)).control_flow();
     let imported = import(&snapshot, &**engine, None, &mut report_progress)?;
     drop(snapshot);
+
+    // Follow the changes until the source has been idle for a while.
     let mut changes = WatchedChanges::after(imported.revision);
     let (hash, leases) = loop {
         let target = catch_up(runtime, source, &mut changes, engine, observe)?;
         std::thread::sleep(REQUIRED_IDLE_TIME);
-        // Requested before the revision, which shows whether a lease has ended meanwhile and
-        // deleted its keys.
+        // The leases are requested before the revision. If a lease ends in between, it deletes its
+        // keys, and the revision shows that.
         let leases = call_any_member(source, observe, |source, _| {
             runtime.block_on(source.leases())
         })?;
@@ -128,8 +131,9 @@ pub fn migrate(
         }
         observe(Stage::SourceStillWritten(newest));
     };
-    // Only a snapshot contains the password hashes, so a new one is needed if they may have
-    // changed.
+
+    // Only a snapshot contains the password hashes, so a new one is needed if they may have changed
+    // since the first.
     let auth_status = call_any_member(source, observe, |source, _| {
         runtime.block_on(source.auth_status())
     })?;
@@ -138,14 +142,17 @@ pub fn migrate(
             Ok(read_auth(&fetch(runtime, source, &file, 1, observe)?)?)
         })?;
     }
+
     let mut batch = Batch::new();
-    // Leases are created and deleted without a new revision, so the final ones are used.
+    // A watch does not report leases, which are created and deleted without a new revision. So the
+    // final list replaces those of the snapshot.
     clear_leases(&mut batch);
     for lease in leases {
         put_lease(&mut batch, lease);
     }
     users.put_into(&mut batch);
     engine.write(&batch)?;
+
     compare_hashes(engine, &hash)?;
     Ok(MigrationResult {
         revision: hash.hash_revision,
@@ -166,6 +173,7 @@ fn fetch(
     let mut fetched = 0;
     let stream = runtime.block_on(source.snapshot());
     let mut stream = stream.context("fetch a snapshot")?;
+
     while let Some(response) = runtime.block_on(stream.message())? {
         if fetched == 0 {
             let bytes = required_bytes(&response, factor);
@@ -178,8 +186,9 @@ fn fetch(
             "interrupted"
         );
     }
+
     file.sync_all()?;
-    // The download is complete. The user can cancel while it is verified.
+    // The download is complete, but the user can still cancel while the file is verified.
     let observe = RefCell::new(observe);
     let report = |_| (observe.borrow_mut())(Stage::Downloading(fetched)).control_flow();
     Ok(SnapshotFile::open(path, Integrity::Required, &report)?)
@@ -193,8 +202,8 @@ fn required_bytes(first: &SnapshotResponse, factor: u64) -> u64 {
     bytes.saturating_mul(factor)
 }
 
-/// Applies changes until the caller requests the end, and then up to the source's hash at that
-/// time.
+/// Applies changes until the caller requests the end. It then asks the source for its hash, applies
+/// the changes up to the revision of that hash, and returns the hash.
 fn catch_up(
     runtime: &Runtime,
     source: &mut SourceCluster,
@@ -205,6 +214,7 @@ fn catch_up(
     let mut watch = None;
     let mut target: Option<HashKvResponse> = None;
     let mut retries = Retries::default();
+
     loop {
         match observe(Stage::Replicating(changes.complete_through())) {
             MigrationControl::Abort => bail!("interrupted"),
@@ -216,11 +226,13 @@ fn catch_up(
             }
             MigrationControl::Finish | MigrationControl::Continue => {}
         }
+
         if let Some(target) = &target
             && changes.complete_through() >= target.hash_revision
         {
             return Ok(*target);
         }
+
         let stream = match &mut watch {
             Some(stream) => stream,
             none => match runtime.block_on(source.watch(changes.complete_through() + 1)) {
@@ -231,9 +243,11 @@ fn catch_up(
                 }
             },
         };
+
         let next =
             runtime.block_on(async { tokio::time::timeout(POLL_INTERVAL, stream.message()).await });
         match next {
+            // No response has arrived within the interval.
             Err(_) => {}
             Ok(Ok(Some(response))) => {
                 let mut batch = Batch::new();
@@ -256,8 +270,8 @@ fn catch_up(
     }
 }
 
-/// Tries each member of the source at most once, because the cause may be a wrong password, or the
-/// local disk.
+/// Calls each member of the source at most once, until one call succeeds. It does not retry for
+/// longer, because the cause may be a wrong password, or the local disk.
 fn try_each_member<T>(
     source: &mut SourceCluster,
     observe: &mut StageCallback<'_>,
@@ -295,15 +309,17 @@ struct Retries {
 }
 
 impl Retries {
-    /// Continues with the next member, or returns the error if each member has had the chance to
-    /// avoid it.
+    /// Continues with the next member. Returns the error instead if there have been as many
+    /// permanent errors as the source has members.
     fn next_member(
         &mut self,
         source: &mut SourceCluster,
         error: anyhow::Error,
         observe: &mut StageCallback<'_>,
     ) -> anyhow::Result<()> {
-        self.permanent_errors += usize::from(!is_transient(&error));
+        if !is_transient(&error) {
+            self.permanent_errors += 1;
+        }
         if self.permanent_errors >= source.members() {
             return Err(error);
         }
@@ -311,8 +327,8 @@ impl Retries {
     }
 }
 
-/// Returns whether an error can end by itself: the source is unreachable, overloaded or without a
-/// leader. Errors of the local disk, of permissions and of unsupported requests cannot.
+/// Returns whether an error can end by itself, as when the source is unreachable, overloaded or
+/// without a leader. Errors of the local disk, of permissions and of unsupported requests cannot.
 fn is_transient(error: &anyhow::Error) -> bool {
     let status = error
         .chain()
@@ -343,7 +359,8 @@ fn retry_next_member(
     Ok(())
 }
 
-/// Compacts at the same revision as the source, and compares the hashes.
+/// Schedules a compaction of the engine at the source's compact revision, and returns an error
+/// unless the engine then has the source's hash.
 pub fn compare_hashes(
     engine: &Arc<dyn Engine>,
     source_hash: &HashKvResponse,
@@ -353,14 +370,16 @@ pub fn compare_hashes(
         &mut batch,
         CompactionState {
             scheduled: source_hash.compact_revision,
-            // The compaction's progress is already known.
+            // No compaction is recorded as finished, however far the source has got with its own.
             finished: -1,
         },
     );
     engine.write(&batch)?;
+
     let (store, writer) = Store::open(engine.clone(), metastore_mvcc::Options::default())?;
     let local_hash = store.hash_kv(source_hash.hash_revision)?;
     drop((store, writer));
+
     ensure!(
         (local_hash.hash, local_hash.compact_revision)
             == (source_hash.hash, source_hash.compact_revision),

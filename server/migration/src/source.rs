@@ -1,4 +1,5 @@
-//! A client of the source cluster.
+//! A client of the source: the cluster whose data is copied, which may be etcd or MetaStore. A
+//! migration uses it, and so do the archiver and the backups of another cluster. It only reads.
 
 use std::time::Duration;
 
@@ -22,22 +23,22 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::{Code, Status, Streaming};
 
-/// Timeout for one request. A hash reads the whole store.
+/// The timeout for one request. It is long because a hash reads the whole store.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum number of concurrent requests for leases. There may be thousands of leases.
 const MAX_CONCURRENT_LEASE_REQUESTS: usize = 64;
-/// All keys, in etcd's encoding of ranges.
+/// The smallest key. As the end of a range, it means in etcd's encoding that the range has no end.
 const ALL_KEYS: &[u8] = b"\0";
 
 /// A client of one member of the source, which can switch to the next one.
 pub struct SourceCluster {
     remote: ClusterClient,
-    /// The token of the last login for frequent requests.
+    /// The token of the last login, which frequent requests use again.
     token: Mutex<Token>,
 }
 
 impl SourceCluster {
-    /// Creates a client, which connects on first use. To be called within a runtime.
+    /// Creates a client, which connects on first use. The caller must be within a tokio runtime.
     ///
     /// # Errors
     /// There is no endpoint, or a TLS file is invalid.
@@ -58,13 +59,13 @@ impl SourceCluster {
         self.remote.url()
     }
 
-    /// Switches to the next endpoint. To be called within a runtime.
+    /// Switches to the next endpoint. The caller must be within a tokio runtime.
     pub fn use_next_endpoint(&mut self) {
         self.remote.use_next_endpoint();
     }
 
-    /// Sends requests with the last token, and again with a new one if they fail: a login costs a
-    /// member the hash of a password.
+    /// Sends a request with the last token. If that fails, it logs in and sends the request again.
+    /// The token is reused because each login makes a member hash a password.
     async fn with_token<T, F>(&self, send: impl Fn(Token) -> F) -> anyhow::Result<T>
     where
         F: Future<Output = anyhow::Result<T>>,
@@ -75,6 +76,7 @@ impl SourceCluster {
         {
             return Ok(response);
         }
+
         let token = self.remote.authenticate().await?;
         *self.token.lock().await = token.clone();
         send(token).await
@@ -85,7 +87,7 @@ impl SourceCluster {
         self.read_at(0).await
     }
 
-    /// Returns the newest revision with a linearizable read at `revision`.
+    /// Makes a linearizable read at `revision`, and returns the newest revision from its header.
     async fn read_at(&self, revision: i64) -> anyhow::Result<i64> {
         self.with_token(|token| async move {
             let request = RangeRequest {
@@ -103,16 +105,21 @@ impl SourceCluster {
         .await
     }
 
-    /// Returns the compact revision, which was `compacted` or 0 before, and the newest revision.
+    /// Returns the compact revision and the newest revision. `compacted` is the last known compact
+    /// revision, or 0.
     pub async fn revision_range(&self, compacted: i64) -> anyhow::Result<(i64, i64)> {
+        // A read at the known compact revision fails if the cluster has compacted further.
         let oldest = compacted.max(1);
         match self.read_at(oldest).await {
             Err(error) if error.downcast_ref().map(Status::code) == Some(Code::OutOfRange) => {}
             newest => return Ok((compacted, newest?)),
         }
+
         let newest = self.revision().await?;
         ensure!(newest >= oldest, "the revision has gone back to {newest}");
-        // Apart from a hash, only a cancelled watch reports the compact revision.
+
+        // Only a hash and a cancelled watch report the compact revision, so a watch is started at a
+        // revision that is compacted.
         let create = WatchCreateRequest {
             start_revision: oldest,
             ..watch(ALL_KEYS)
@@ -127,7 +134,8 @@ impl SourceCluster {
         }
     }
 
-    /// Returns the hash of everything up to a revision; with 0, up to the member's newest.
+    /// Returns the hash of everything up to a revision. With 0, that is the member's newest
+    /// revision.
     pub async fn hash_kv(&self, revision: i64) -> anyhow::Result<HashKvResponse> {
         let token = self.remote.authenticate().await?;
         let request = self
@@ -136,14 +144,15 @@ impl SourceCluster {
         let response = MaintenanceClient::new(self.remote.channel())
             .hash_kv(request)
             .await?;
+
         let mut hash = response.into_inner();
         hash.hash_revision = hash.hash_revision.max(revision);
         Ok(with_revision(hash))
     }
 
-    /// Returns whether authentication is enabled, and the auth revision. That grows with every
-    /// change of users and roles, but not when authentication is enabled. Returns none for etcd
-    /// 3.4, which does not have this request.
+    /// Returns whether authentication is enabled, and the auth revision. The auth revision grows
+    /// with every change of users and roles, but not when authentication is enabled. Returns none
+    /// for etcd 3.4, which does not have this request.
     pub async fn auth_status(&self) -> anyhow::Result<Option<(bool, u64)>> {
         self.with_token(|token| async move {
             let response = AuthClient::new(self.remote.channel())
@@ -158,7 +167,7 @@ impl SourceCluster {
         .await
     }
 
-    /// Returns the status of the member, for which it needs no quorum.
+    /// Returns the status of the member, which answers this even without a quorum.
     pub async fn status(&self) -> anyhow::Result<StatusResponse> {
         self.with_token(|token| async move {
             let response = MaintenanceClient::new(self.remote.channel())
@@ -169,14 +178,14 @@ impl SourceCluster {
         .await
     }
 
-    /// Opens a stream that lasts as long as the connection. It watches a key that clients do not
-    /// use.
+    /// Opens a stream that lasts as long as the connection, so that its end shows the loss of that
+    /// connection. It watches a key that clients do not use.
     pub async fn open_idle_stream(&self) -> anyhow::Result<Streaming<WatchResponse>> {
         self.remote.watch(watch(ALL_KEYS)).await
     }
 
-    /// Sends the requests that end a migration, so that a problem shows before the clients are
-    /// stopped.
+    /// Tries the requests that are needed at the end of a migration, so that a problem with them
+    /// shows before the user stops the clients.
     pub(super) async fn try_final_requests(&self) -> anyhow::Result<()> {
         self.leases()
             .await
@@ -215,15 +224,17 @@ impl SourceCluster {
 
     /// Returns all leases with their granted TTL.
     pub(super) async fn leases(&self) -> anyhow::Result<Vec<Lease>> {
-        // A member lists the leases that it has applied. After this request it has applied
-        // everything committed before.
+        // A member lists the leases that it has applied. After this linearizable read, it has
+        // applied everything that was committed before.
         self.revision().await?;
+
         let token = self.remote.authenticate().await?;
         let mut client =
             LeaseClient::new(self.remote.channel()).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let response = client
             .lease_leases(self.remote.unary_request(&token, LeaseLeasesRequest {}))
             .await?;
+
         let ids = response
             .into_inner()
             .leases
@@ -249,6 +260,7 @@ impl SourceCluster {
         let client = LeaseClient::new(self.remote.channel());
         let mut requests = JoinSet::<anyhow::Result<Option<Lease>>>::new();
         let mut leases = Vec::new();
+
         for id in ids {
             if requests.len() >= MAX_CONCURRENT_LEASE_REQUESTS
                 && let Some(lease) = requests.join_next().await
@@ -263,6 +275,7 @@ impl SourceCluster {
                 anyhow::Ok(to_lease(id, &time.into_inner()))
             });
         }
+
         while let Some(lease) = requests.join_next().await {
             leases.extend(lease??);
         }
@@ -270,7 +283,7 @@ impl SourceCluster {
     }
 }
 
-/// Before 3.6 etcd had no field for the hashed revision; the header contains it.
+/// Fills in the hashed revision from the header, because etcd had no field for it before 3.6.
 fn with_revision(mut hash: HashKvResponse) -> HashKvResponse {
     if hash.hash_revision == 0 {
         hash.hash_revision = hash.header.map_or(0, |header| header.revision);
@@ -278,10 +291,13 @@ fn with_revision(mut hash: HashKvResponse) -> HashKvResponse {
     hash
 }
 
-/// Returns the lease, unless it has been revoked. An expired one still has its keys until then, and
-/// without it they would never be deleted.
+/// Returns the lease, unless it has been revoked. A lease that has expired but is not revoked yet
+/// still has its keys. It is returned too, because those keys would otherwise never be deleted.
 fn to_lease(id: i64, time: &LeaseTimeToLiveResponse) -> Option<Lease> {
-    (time.granted_ttl > 0).then_some(Lease {
+    if time.granted_ttl <= 0 {
+        return None;
+    }
+    Some(Lease {
         id,
         ttl: time.granted_ttl,
         remaining: 0,
