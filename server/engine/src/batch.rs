@@ -1,7 +1,8 @@
-//! A batch of changes in one contiguous buffer.
+//! A batch of changes in one contiguous buffer. A caller fills a batch and passes it to
+//! `Engine::write`, and the engine reads the changes back with [`Batch::operations`].
 //!
-//! Guarantees: operations take effect in the order in which they were added. Adding an operation
-//! allocates memory only when the buffer grows, and a cleared batch keeps its buffer.
+//! Operations take effect in the order in which they were added. Adding an operation allocates
+//! memory only when the buffer grows, and a cleared batch keeps its buffer.
 
 use crate::Keyspace;
 
@@ -75,6 +76,7 @@ impl Batch {
         self.add(DELETE_RANGE, space, from, to);
     }
 
+    /// Returns the number of operations.
     pub fn len(&self) -> usize {
         self.operations
     }
@@ -100,6 +102,8 @@ impl Batch {
         Operations { rest: &self.buffer }
     }
 
+    /// Appends an operation. `first` and `second` are a key and its value, or the bounds of a
+    /// range.
     fn add(&mut self, kind: u8, space: Keyspace, first: &[u8], second: &[u8]) {
         let length = |bytes: &[u8]| {
             u32::try_from(bytes.len())
@@ -117,6 +121,7 @@ impl Batch {
     }
 }
 
+/// An iterator that decodes the operations of a [`Batch`].
 #[derive(Clone, Debug)]
 pub struct Operations<'a> {
     rest: &'a [u8],
@@ -130,9 +135,11 @@ impl<'a> Iterator for Operations<'a> {
         let [kind, space, a, b, c, d, e, f, g, h] = *head;
         let first_len = u32::from_le_bytes([a, b, c, d]) as usize;
         let second_len = u32::from_le_bytes([e, f, g, h]) as usize;
+
         let (first, body) = body.split_at(first_len);
         let (second, rest) = body.split_at(second_len);
         self.rest = rest;
+
         let space = Keyspace::ALL[usize::from(space)];
         Some(match kind {
             PUT => Operation::Put {

@@ -1,7 +1,10 @@
-//! The engine's directory: its format, and the lock that only one process can hold.
+//! The directory of an engine. Both engines open their directory through this module before they
+//! touch any other file. The file `FORMAT` names the engine kind and the format version, and the
+//! file `LOCK` is locked while the engine is open. The module also has helpers that change files
+//! durably, which other crates use too.
 //!
-//! Guarantees: opening a directory of another engine kind, of a newer format or with unexpected
-//! files fails before anything in it is changed. Two engines never have the same directory open.
+//! Opening a directory of another engine kind, of a newer format or with unexpected files fails
+//! before anything in it is changed. Two engines never have the same directory open.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
@@ -21,8 +24,9 @@ const MAGIC: &str = "metastore-engine";
 /// The format version that this build writes, for both engine kinds.
 const VERSION: u32 = 1;
 
-/// The format version of a directory whose files may contain a part of a transaction. A binary that
-/// supports only version 1 would treat that part as a complete transaction.
+/// The format version of a directory whose files may contain only some parts of a large transaction
+/// (see `Engine::write_part`). A binary that supports only version 1 would treat those parts as a
+/// complete transaction.
 #[cfg(feature = "rocksdb")]
 const PARTIAL_VERSION: u32 = 2;
 
@@ -31,7 +35,8 @@ const PARTIAL_VERSION: u32 = 2;
 pub(crate) struct Directory {
     path: PathBuf,
     lock: File,
-    /// The open directory, whose inode cannot be used for another one.
+    /// The open directory. While it is open, the file system cannot give its inode to another
+    /// directory, so [`Directory::is_gone`] can compare inodes.
     handle: File,
 }
 
@@ -46,11 +51,13 @@ impl Directory {
             }
             Err(error) => return Err(Error::io("read", path)(error)),
         };
+
         let lock = lock(path)?;
         // Another process may have created an engine between the first check and the lock.
         if is_new && !check(path, kind)? {
             write_format(path, kind, VERSION)?;
         }
+
         Ok(Self {
             path: path.to_owned(),
             lock,
@@ -62,8 +69,8 @@ impl Directory {
         &self.path
     }
 
-    /// Returns whether the path no longer leads to this directory. An error of the disk proves
-    /// nothing.
+    /// Returns whether the path no longer leads to this directory. If the check fails with a disk
+    /// error, the result is false, because such an error does not prove that the directory is gone.
     pub(crate) fn is_gone(&self) -> bool {
         let inode = |file: fs::Metadata| (file.dev(), file.ino());
         match fs::metadata(&self.path).map(inode) {
@@ -102,7 +109,7 @@ impl Drop for Directory {
 /// Creates or replaces a file, atomically and durably. `temporary` is a path in the same directory.
 ///
 /// # Errors
-/// The file keeps its content. A temporary file may be left.
+/// If writing or renaming fails, the file keeps its former content. The temporary file may be left.
 pub fn replace_file(path: &Path, temporary: &Path, content: &[u8]) -> io::Result<()> {
     let mut file = File::create(temporary)?;
     file.write_all(content)?;
@@ -114,7 +121,7 @@ pub fn replace_file(path: &Path, temporary: &Path, content: &[u8]) -> io::Result
 /// Makes the creation, renaming or deletion of `path` durable.
 ///
 /// # Errors
-/// The directory that contains it cannot be opened or synced.
+/// Fails if the directory that contains `path` cannot be opened or synced.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
     File::open(parent_directory(path))?.sync_all()
 }
@@ -147,7 +154,8 @@ pub(crate) fn file_bytes(directory: &Path) -> u64 {
         .sum()
 }
 
-/// Returns the names in a directory; none if it does not exist.
+/// Returns the names of the files in a directory. The list is empty if the directory does not
+/// exist.
 pub(crate) fn names(directory: &Path) -> Result<Vec<String>, Error> {
     let read = || -> io::Result<Vec<String>> {
         fs::read_dir(directory)?
@@ -169,7 +177,8 @@ fn create(path: &Path) -> Result<(), Error> {
     parents.try_for_each(sync)
 }
 
-/// Returns whether the directory contains an engine of this kind; false if it is empty.
+/// Returns true if the directory contains an engine of this kind, and false if it is empty. Any
+/// other content is an error.
 pub(crate) fn check(path: &Path, kind: Kind) -> Result<bool, Error> {
     let file = path.join(FORMAT);
     let unexpected = |found: String, is_engine| Error::NotAnEngineDirectory {
@@ -178,6 +187,7 @@ pub(crate) fn check(path: &Path, kind: Kind) -> Result<bool, Error> {
         expected: format!("a {} engine of format {VERSION}", kind.name()),
         is_engine,
     };
+
     let text = match metastore_files::read(&file) {
         Ok(text) => String::from_utf8_lossy(&text).into_owned(),
         Err(error) if error.kind() == ErrorKind::NotFound => {
@@ -188,17 +198,20 @@ pub(crate) fn check(path: &Path, kind: Kind) -> Result<bool, Error> {
         }
         Err(error) => return Err(Error::io("read", &file)(error)),
     };
+
     let words: Vec<&str> = text.split_whitespace().collect();
     let [MAGIC, found_kind, version] = words[..] else {
         let found = format!("an unknown format {:?}", text.trim());
         return Err(unexpected(found, words.len() > 3 && words[0] == MAGIC));
     };
+
     let is_supported = version
         .parse::<u32>()
         .is_ok_and(|version| (1..=newest_version(kind)).contains(&version));
     if found_kind == kind.name() && is_supported {
         return Ok(true);
     }
+
     let found = format!("a {found_kind} engine of format {version}");
     let is_engine = found_kind.parse::<Kind>().is_ok() && version.parse::<NonZeroU32>().is_ok();
     Err(unexpected(found, is_engine))

@@ -1,7 +1,10 @@
-//! The interface of an engine: reads, writes, snapshots.
+//! The interface of a storage engine: reads, writes and snapshots of rows, which are pairs of a key
+//! and a value. The crate `mvcc` stores its data through this interface, and the modules `memory`
+//! and `rocks` implement it.
 //!
 //! The trait has only what `mvcc` needs, and does not follow RocksDB's interface. Batches are
-//! atomic and become durable at `flush`, not before: the raft log is the redo log.
+//! atomic and become durable at `flush`, not before. An engine needs no log of its own, because a
+//! member applies the lost changes from the raft log again after a crash.
 
 use std::ops::ControlFlow;
 use std::str::FromStr;
@@ -43,12 +46,12 @@ impl FromStr for Kind {
 /// Resource limits of an engine.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// RocksDB: maximum memory of write buffers and block cache together. The memory engine ignores
-    /// it.
+    /// The maximum memory of RocksDB's write buffers and block cache together. The memory engine
+    /// ignores this limit.
     pub memory_budget_bytes: usize,
     /// Maximum disk bandwidth of flushes and compactions together.
     pub background_bytes_per_second: u64,
-    /// RocksDB: maximum number of open SST files.
+    /// The maximum number of SST files that RocksDB keeps open.
     pub open_files: u32,
 }
 
@@ -62,7 +65,7 @@ impl Default for Options {
     }
 }
 
-/// Called by a scan with the key and value of each row. Can stop the scan.
+/// The function that a scan calls with the key and value of each row. It breaks to stop the scan.
 pub type RowVisitor<'a> = &'a mut (dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a);
 
 /// Reads rows from the current state of an engine, or from an [`EngineSnapshot`].
@@ -89,16 +92,19 @@ pub trait ReadRows {
 /// replaced since then, so drop it soon.
 pub trait EngineSnapshot: ReadRows + Send + Sync {}
 
-/// What is left of an engine that may be corrupt.
+/// The rows that can still be read from the files of an engine that may be corrupt.
 pub struct SalvagedRows {
     /// A read can fail although other rows are readable.
     pub rows: Box<dyn EngineSnapshot>,
-    /// For each keyspace, whether a successful read returns exactly what the engine had.
+    /// For each keyspace, whether a successful read returns exactly what the engine had. If not,
+    /// rows can be missing or outdated although no read fails.
     pub is_complete: [bool; 3],
-    /// The first key in `Record` and `Meta` of a transaction whose last part is missing.
+    /// If the files contain a transaction whose last part is missing (see [`Engine::write_part`]),
+    /// this is its first key in `Record` and `Meta`. The rows from this key on are not committed.
     pub uncommitted_from: Option<Vec<u8>>,
 }
 
+/// The progress of [`Engine::reclaim_space`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReclaimProgress {
     /// Number of key ranges that are complete.
@@ -107,7 +113,8 @@ pub struct ReclaimProgress {
     pub total: u64,
 }
 
-/// The rows in the files of `Record`, including deleted ones whose space is not reclaimed yet.
+/// The rows in the files of the keyspace `Record`, including deleted ones whose space is not
+/// reclaimed yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StoredRecords {
     pub rows: u64,
@@ -133,8 +140,8 @@ pub trait Engine: ReadRows + Send + Sync + 'static {
     /// A part may only put rows into `Record` and `Meta`, with keys greater than all existing ones;
     /// the last part may also change `System`. Only one thread may write parts. Other threads may
     /// call `write` at the same time with changes that do not depend on the transaction; the memory
-    /// engine makes those durable together with the transaction. After an error, write the same
-    /// part again.
+    /// engine makes those durable together with the transaction. After an error, the caller must
+    /// write the same part again.
     fn write_part(&self, batch: &Batch, is_last: bool) -> Result<(), Error>;
 
     /// Makes all batches durable that were written before this call, and all transactions whose
@@ -142,34 +149,38 @@ pub trait Engine: ReadRows + Send + Sync + 'static {
     /// full disk, no data is lost and the call can be repeated.
     fn flush(&self) -> Result<(), Error>;
 
-    /// Returns approximately how many bytes a [`Engine::flush`] would write now. The caller decides
-    /// with it how often to flush, because the memory engine writes its whole state each time.
+    /// Returns approximately how many bytes a [`Engine::flush`] would write now. The caller uses
+    /// this number to decide how often to flush, because the memory engine writes its whole state
+    /// each time.
     fn estimated_flush_bytes(&self) -> u64;
 
+    /// Returns a snapshot of the current state, including the parts of an unfinished transaction.
     fn snapshot(&self) -> Result<Box<dyn EngineSnapshot>, Error>;
 
     /// Returns a snapshot of the current state without transactions whose last part is missing.
     fn committed_snapshot(&self) -> Result<Box<dyn EngineSnapshot>, Error>;
 
     /// Releases the disk space of deleted rows, one key range at a time, while reads and writes
-    /// continue. Calls `progress` after each range, which can stop the work; finished ranges stay
-    /// reclaimed.
+    /// continue. Calls `progress` after each range. If `progress` breaks, the work stops, and the
+    /// finished ranges stay reclaimed.
     fn reclaim_space(
         &self,
         progress: &dyn Fn(ReclaimProgress) -> ControlFlow<()>,
     ) -> Result<(), Error>;
 
     /// Verifies the checksums of about `max_bytes` of the files, without filling a cache. Returns
-    /// whether it has reached their end. `position` is empty at first and advances; any value is
-    /// valid, also for another engine.
+    /// whether the scrub has reached the end of the files. The caller starts with an empty
+    /// `position`, and each call advances it. Any value of `position` is valid, even one from
+    /// another engine.
     ///
     /// # Errors
     /// After [`Error::Corrupt`], the same call fails as long as the damaged file is in use. The
     /// memory engine replaces that file at its next flush.
     fn scrub(&self, position: &mut Vec<u8>, max_bytes: u64) -> Result<bool, Error>;
 
-    /// If a read has found corruption since the last call, returns a position from which one
-    /// [`Engine::scrub`] without a limit finds it, too.
+    /// Returns the position of the corruption that a read has found since the last call, if there
+    /// is any. One call of [`Engine::scrub`] from that position and without a limit finds the same
+    /// corruption.
     fn take_corrupt_read(&self) -> Option<Vec<u8>> {
         None
     }
@@ -178,19 +189,19 @@ pub trait Engine: ReadRows + Send + Sync + 'static {
     /// stay readable if they are deleted.
     fn open_files(&self) {}
 
-    /// Returns whether the directory was deleted, moved or replaced. A flush could then overwrite
+    /// Returns whether the directory was deleted, moved or replaced. If so, a flush could overwrite
     /// the files of another engine.
     fn is_gone(&self) -> bool;
 
-    /// Stops the engine's own work on a directory that is gone. Reads continue; the engine may stay
-    /// open until the process ends.
+    /// Stops the engine's background work on a directory that is gone. Reads continue, and the
+    /// engine may stay open until the process ends.
     fn abandon_directory(&self) {}
 
     /// Returns the total size of the engine's files.
     fn disk_bytes(&self) -> u64;
 
-    /// Returns approximately what the files contain; `None` if that is unknown, or if each flush
-    /// drops all deleted rows.
+    /// Returns an estimate of the records in the files. Returns `None` if the engine cannot tell,
+    /// or if each of its flushes drops all deleted rows.
     fn stored_records(&self) -> Option<StoredRecords> {
         None
     }

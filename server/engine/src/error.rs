@@ -1,4 +1,5 @@
-//! Errors of an engine.
+//! The errors of an engine. Callers classify them to decide how to react: to a corrupt file, to a
+//! block that cannot be read, or to a full disk.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,8 +15,8 @@ pub enum Error {
         path: PathBuf,
         found: String,
         expected: String,
-        /// Whether the directory belongs to an engine: of another kind, or of a newer format
-        /// version.
+        /// True if the directory belongs to an engine of another kind or of a newer format version.
+        /// Otherwise its content counts as corrupt.
         is_engine: bool,
     },
     /// Another process, or another engine of this process, has the directory open.
@@ -37,6 +38,7 @@ pub enum Error {
         path: PathBuf,
         source: io::Error,
     },
+    /// RocksDB has reported an error other than corruption.
     #[error("rocksdb cannot {action}: {source}")]
     Storage {
         /// The operation, as a verb.
@@ -72,7 +74,7 @@ impl Error {
         const EIO: i32 = 5;
         match self {
             Error::Io { source, .. } => source.raw_os_error() == Some(EIO),
-            // These are the texts of glibc and musl.
+            // RocksDB returns its errors as text. These are the texts for EIO in glibc and musl.
             Error::Storage { source, .. } => ["Input/output error", "I/O error"]
                 .iter()
                 .any(|text| source.to_string().contains(text)),
@@ -85,8 +87,9 @@ impl Error {
     pub fn is_out_of_space(&self) -> bool {
         match self {
             Error::Io { source, .. } => is_disk_full(source),
-            // RocksDB returns its errors as text. It resumes automatically only after this one: an
-            // exceeded quota (EDQUOT) is fatal to it, and the process has to open the engine again.
+            // RocksDB returns its errors as text. It resumes automatically only after ENOSPC. An
+            // exceeded quota (EDQUOT) is fatal to RocksDB, and the process has to open the engine
+            // again.
             Error::Storage { source, .. } => source.to_string().contains("No space left on device"),
             _ => false,
         }

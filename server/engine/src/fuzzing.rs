@@ -1,4 +1,5 @@
-//! The decoder of the memory engine's files, for mutated input.
+//! The fuzz target for the files of the memory engine. The fuzzer mutates valid files, and the
+//! engine must either load them or return an error.
 
 use std::fs;
 use std::ops::ControlFlow;
@@ -9,8 +10,8 @@ use metastore_fuzzing::{Decoder, directory, join_parts, split_parts};
 
 use crate::{Batch, Engine, Error, Keyspace, Kind, Options};
 
-/// Loads the rows, changes some of them, and loads them again. The parts of the input are FORMAT
-/// and the dump.
+/// Loads the rows, changes some of them, and loads them again. The input has two parts: the
+/// contents of the file `FORMAT` and of the dump.
 pub const MEMORY: Decoder = Decoder {
     name: "memory-engine",
     generate: || vec![write_files()],
@@ -22,16 +23,18 @@ pub const MEMORY: Decoder = Decoder {
         let is_valid = load(format, dump).is_ok();
         load(format, &with_checksums(dump)).is_ok() || is_valid
     },
-    // The shortest block has 16 bytes, and its leaf needs a node.
+    // The shortest block of a dump has 16 bytes, and becomes a leaf that needs a node of the tree.
     memory_factor: 50,
 };
 
 /// The files of an engine after its first flush.
 const FILES: [&str; 2] = ["FORMAT", "0000000000000001.dump"];
 
+// These constants repeat the format of a dump, which `memory/dump.rs` describes.
 const HEADER_BYTES: usize = 20;
 const BLOCK_HEADER_BYTES: usize = 13;
-/// The end of a block's header, which the checksum before the payload does not cover.
+/// The size of the checksum with which a block's header ends. The checksum covers the rest of the
+/// header and the payload.
 const CHECKSUM_BYTES: usize = 4;
 const END_OF_DUMP: u8 = 255;
 
@@ -44,9 +47,11 @@ fn load(format: &[u8], dump: &[u8]) -> Result<(), Error> {
     for (name, content) in FILES.iter().zip([format, dump]) {
         fs::write(files.path().join(name), content).expect("the input can be written");
     }
+
     crate::offline::salvage(Kind::Memory, files.path())?;
     let engine = open(files.path())?;
     count_rows(&*engine)?;
+
     let mut batch = Batch::new();
     for space in Keyspace::ALL {
         batch.put(space, &[0, 0, 0, 0, 3], &[7; 30]);
@@ -56,6 +61,7 @@ fn load(format: &[u8], dump: &[u8]) -> Result<(), Error> {
     engine.write(&batch)?;
     engine.flush()?;
     let rows = count_rows(&*engine)?;
+
     drop(engine);
     let engine = open(files.path()).expect("an engine can load what it has written");
     assert_eq!(count_rows(&*engine)?, rows, "rows after a restart");
@@ -76,11 +82,11 @@ fn count_rows(engine: &dyn Engine) -> Result<usize, Error> {
     Ok(rows)
 }
 
-/// Corrects the checksums of all blocks and the numbers in the last one, so that changes of rows
-/// are decoded.
+/// Returns the dump with correct checksums in all blocks and correct counts in the last block.
+/// Otherwise the engine would reject a mutated dump before it decodes the rows.
 fn with_checksums(dump: &[u8]) -> Vec<u8> {
     let mut dump = dump.to_vec();
-    // The blocks, and the rows of each keyspace.
+    // The number of blocks, followed by the number of rows in each keyspace.
     let mut counts = [0_u64; 4];
     let mut at = HEADER_BYTES;
     while let Some(header) = dump.get(at..at + BLOCK_HEADER_BYTES) {
@@ -88,11 +94,13 @@ fn with_checksums(dump: &[u8]) -> Vec<u8> {
         let payload_bytes = number(0) as usize;
         let rows = number(4);
         let space = header[8];
+
         let end = at + BLOCK_HEADER_BYTES + payload_bytes;
         let Some(block) = dump.get_mut(at..end) else {
             break;
         };
         let (header, payload) = block.split_at_mut(BLOCK_HEADER_BYTES);
+
         let expected = counts.map(u64::to_le_bytes).concat();
         if space == END_OF_DUMP && payload.len() == expected.len() {
             payload.copy_from_slice(&expected);
@@ -101,6 +109,7 @@ fn with_checksums(dump: &[u8]) -> Vec<u8> {
         if let Some(count) = counts[1..].get_mut(usize::from(space)) {
             *count += u64::from(rows);
         }
+
         let (covered, checksum) = header.split_at_mut(BLOCK_HEADER_BYTES - CHECKSUM_BYTES);
         let corrected = crc32c::crc32c_append(crc32c::crc32c(covered), payload);
         checksum.copy_from_slice(&corrected.to_le_bytes());
@@ -109,10 +118,11 @@ fn with_checksums(dump: &[u8]) -> Vec<u8> {
     dump
 }
 
-/// Writes rows to all keyspaces. Returns the files.
+/// Writes rows to all keyspaces of a new engine, and returns its files as one input for the fuzzer.
 fn write_files() -> Vec<u8> {
     let files = directory();
     let engine = open(files.path()).expect("an engine");
+
     let mut batch = Batch::new();
     for number in 0..40 {
         // Keys with the same first four bytes are compared in another way.
@@ -122,6 +132,7 @@ fn write_files() -> Vec<u8> {
     batch.put(Keyspace::System, b"name", &[7; 200]);
     engine.write(&batch).expect("written");
     engine.flush().expect("written");
+
     let read = |name: &str| fs::read(files.path().join(name)).expect("the file exists");
     join_parts(&FILES.map(read))
 }

@@ -1,8 +1,10 @@
-//! An ordered key-value engine: a small trait with two implementations, in memory and in RocksDB.
+//! An ordered key-value engine: a small trait with two implementations, in memory and in RocksDB. A
+//! member keeps its state in one engine, through the crate `mvcc`.
 //!
-//! Guarantees: a batch is atomic over all keyspaces and durable after `flush`; after a crash the
-//! engine contains a prefix of the written batches. Does not depend on: revisions, raft, tokio. No
-//! other crate uses rocksdb.
+//! A batch is atomic over all keyspaces, and is durable after `flush`. After a crash the engine
+//! contains a prefix of the written batches.
+//!
+//! This crate does not depend on revisions, raft or tokio. No other crate uses `rocksdb`.
 
 mod batch;
 mod directory;

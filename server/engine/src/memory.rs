@@ -1,8 +1,9 @@
-//! The memory engine: all rows are in memory, and each flush writes all of them to one file.
+//! The memory engine, one of the two implementations of [`Engine`]. Each keyspace is a
+//! copy-on-write tree in memory, and each flush writes all rows to one new file, the dump.
 //!
 //! A batch is applied under a lock, which reads of a single row take as well. Longer reads,
-//! snapshots and flushes clone the roots of the trees. That costs three reference counts, so they
-//! never block writers.
+//! snapshots and flushes work on a clone of the three trees. A clone only increments the reference
+//! counts of their roots, so these calls never block writers.
 
 mod dump;
 mod leaf;
@@ -26,13 +27,13 @@ use tree::Tree;
 pub(crate) struct MemoryEngine {
     directory: Directory,
     spaces: RwLock<Keyspaces>,
-    /// The state before the first part of the open transaction, if there is one. Lock `spaces`
-    /// first.
+    /// The state before the first part of the open transaction, if there is one (see
+    /// [`Engine::write_part`]). A thread that needs both locks takes that of `spaces` first.
     committed: Mutex<Option<Keyspaces>>,
     flushed: Mutex<LastDump>,
 }
 
-/// The state between two batches.
+/// The rows of all keyspaces between two batches. A clone serves as a snapshot.
 #[derive(Clone, Debug, Default)]
 struct Keyspaces {
     trees: [Tree; 3],
@@ -40,20 +41,27 @@ struct Keyspaces {
     batches: u64,
 }
 
-/// The generation of the newest dump, and the number of batches in it.
+/// What the engine knows about its newest dump.
 #[derive(Default)]
 struct LastDump {
+    /// The number in the name of the dump; 0 if there is no dump yet.
     generation: u64,
+    /// The value of [`Keyspaces::batches`] for the state in the dump.
     batches: u64,
     /// The offset at which the scrub continues.
     scrubbed: u64,
+    /// Whether the scrub has found the dump corrupt. The next flush then replaces the dump even if
+    /// no row has changed.
     is_corrupt: bool,
 }
 
+/// Returns whether the directory has more than one dump, so that opening the engine would delete
+/// some.
 pub(crate) fn has_older_dumps(path: &Path) -> Result<bool, Error> {
     Ok(dump::generations(path)?.len() > 1)
 }
 
+/// Returns the rows of the newest dump, without opening the engine.
 pub(crate) fn read(path: &Path) -> Result<Box<dyn EngineSnapshot>, Error> {
     Ok(Box::new(dump::read_newest(path)?))
 }
@@ -216,12 +224,15 @@ impl Engine for MemoryEngine {
         Ok(())
     }
 
-    /// The engine keeps the position itself, because an offset is valid only in one dump.
+    /// Ignores the caller's position and keeps its own, because an offset is valid only in one
+    /// dump.
     fn scrub(&self, _: &mut Vec<u8>, max_bytes: u64) -> Result<bool, Error> {
-        // A flush in progress replaces the dump.
+        // There is nothing to verify without a dump, or while a flush holds the lock and replaces
+        // it.
         let Some(mut last) = self.flushed.try_lock().filter(|last| last.generation > 0) else {
             return Ok(true);
         };
+
         let result = dump::verify(
             self.directory.path(),
             last.generation,

@@ -1,5 +1,9 @@
-//! Reads the files of an engine that is not open. The caller ensures that no other process opens it
-//! meanwhile.
+//! Reads the files of an engine that is not open. A starting member uses this to inspect its state
+//! before opening the engine can delete files. Commands that read the data of a stopped member use
+//! it to salvage damaged files.
+//!
+//! The caller ensures that no other process opens the engine meanwhile. A table is an SST file of
+//! RocksDB.
 
 use std::path::Path;
 
@@ -7,9 +11,9 @@ use std::path::Path;
 use crate::rocks::offline as rocks;
 use crate::{EngineSnapshot, Error, Kind, SalvagedRows, directory, memory};
 
-/// Returns whether [`crate::open`] would create the engine, or delete tables or dumps. A crash
-/// leaves such files, but they are also all that is left if the list of the current files is
-/// corrupt. Changes nothing.
+/// Returns whether [`crate::open`] would create the engine, or would delete tables or dumps that it
+/// considers obsolete. A crash leaves such files behind. But if the list of the current files is
+/// corrupt, they can also be all that is left of the data. This function changes nothing.
 pub fn needs_recovery(kind: Kind, path: &Path) -> Result<bool, Error> {
     if !path.exists() || !directory::check(path, kind)? {
         return Ok(true);
@@ -23,8 +27,8 @@ pub fn needs_recovery(kind: Kind, path: &Path) -> Result<bool, Error> {
     }
 }
 
-/// Returns the rows with which [`crate::open`] would start; none, or no rows, for a new engine.
-/// Changes nothing.
+/// Returns the rows with which [`crate::open`] would start. For a new engine, the result is `None`
+/// or has no rows. This function changes nothing.
 pub fn read(kind: Kind, path: &Path) -> Result<Option<Box<dyn EngineSnapshot>>, Error> {
     match kind {
         Kind::Memory => memory::read(path).map(Some),
@@ -35,8 +39,8 @@ pub fn read(kind: Kind, path: &Path) -> Result<Option<Box<dyn EngineSnapshot>>, 
     }
 }
 
-/// Returns the readable rows of the engine's current files. Can change the directory, which must be
-/// a copy.
+/// Returns the readable rows of the engine's current files. This function can change the directory,
+/// so the caller must pass a copy.
 pub fn salvage(kind: Kind, path: &Path) -> Result<SalvagedRows, Error> {
     match kind {
         Kind::Memory => memory::salvage(path),
@@ -47,8 +51,9 @@ pub fn salvage(kind: Kind, path: &Path) -> Result<SalvagedRows, Error> {
     }
 }
 
-/// As [`salvage`], with all intact tables in the directory, whether they are current or not. Rows
-/// can be missing or outdated. Returns none for an engine without tables.
+/// Does the same as [`salvage`], but reads all intact tables in the directory, whether they are
+/// current or not. Rows can be missing or outdated. Returns `None` for the memory engine, which has
+/// no tables.
 #[cfg_attr(not(feature = "rocksdb"), allow(unused_variables))]
 pub fn salvage_tables(kind: Kind, path: &Path) -> Result<Option<SalvagedRows>, Error> {
     match kind {

@@ -1,11 +1,12 @@
-//! The RocksDB engine: one column family for each keyspace, atomic flushes, no write-ahead log.
+//! The RocksDB engine, one of the two implementations of [`Engine`]. It has one column family for
+//! each keyspace, flushes them atomically, and does not use RocksDB's write-ahead log.
 //!
 //! A flush writes the memtables of all column families, and one manifest record adds all new files.
 //! Therefore the files always contain complete batches.
 //!
-//! Disk errors: if the disk is full, `write` and `flush` fail until disk space is available again.
-//! RocksDB checks that every five seconds, and no data is lost. All other errors of a write or sync
-//! are final: every later `write` and `flush` fails, and only reads still work. The process must
+//! If the disk is full, `write` and `flush` fail until disk space is available again. RocksDB
+//! checks that every five seconds, and no data is lost. All other errors of a write or sync are
+//! final: every later `write` and `flush` fails, and only reads still work. The process must
 //! restart, because changes that were not flushed are lost.
 
 pub(crate) mod offline;
@@ -54,18 +55,21 @@ pub(crate) struct RocksEngine {
     waits: AtomicU64,
     waited_nanos: AtomicU64,
     merger: SstMerger,
+    /// The transaction that [`Engine::write_part`] is writing, if there is one.
     parts: Parts,
     /// The last result of [`Engine::stored_records`].
     stored_records: Mutex<StoredRecords>,
+    /// Whether [`Engine::abandon_directory`] was called.
     is_abandoned: AtomicBool,
 }
 
 /// An open database and its directory. Snapshots share them with the engine.
 struct Database {
-    // Must be dropped before `directory`, which releases the lock.
+    // The database must be dropped before `directory`, whose drop releases the lock.
     db: DB,
     directory: Directory,
-    /// See [`Engine::take_corrupt_read`].
+    /// The scrub position of the last read that found corruption. See
+    /// [`Engine::take_corrupt_read`].
     corrupt_read: Mutex<Option<Vec<u8>>>,
 }
 
@@ -74,6 +78,7 @@ impl RocksEngine {
     pub(crate) fn open(path: &Path, options: &Options) -> Result<Self, Error> {
         let directory = Directory::open(path, Kind::RocksDb)?;
         let folder = directory.path().join(DB_SUBDIRECTORY);
+
         let cache = Cache::new_lru_cache(options.memory_budget_bytes);
         let memtables = options::write_buffer_manager(options, &cache);
         let settings = options::db_options(options, &memtables);
@@ -86,11 +91,13 @@ impl RocksEngine {
             })
             .into_iter()
             .chain([(DEFAULT_COLUMN_FAMILY_NAME, options::default_cf_options())]);
+
         let db = DB::open_cf_with_opts(&settings, &folder, families)
             .map_err(|error| offline::open_error(&folder, error))?;
         // The subdirectory may be new, and RocksDB does not sync its parent.
         directory::sync(directory.path())?;
         parts::roll_back(&db, &directory)?;
+
         let mut write_options = WriteOptions::default();
         write_options.disable_wal(true);
         let database = Arc::new(Database {
@@ -133,6 +140,7 @@ impl RocksEngine {
             Keyspace::Meta => meta,
             Keyspace::System => system,
         };
+
         let size = batch.byte_len() + batch.len() * OPERATION_OVERHEAD;
         let mut encoded = WriteBatch::with_capacity_bytes(size);
         for operation in batch.operations() {
@@ -154,18 +162,21 @@ impl RocksEngine {
             .set_buffer_size(options::flush_bytes(&self.options.lock(), sst_bytes));
     }
 
-    /// Adapts the size of the memtables to that of the database. Flushes before a write if they
-    /// have nearly used up the memory budget.
+    /// Prepares a write: adapts the size of the memtables to that of the database, and flushes them
+    /// first if they have nearly used up the memory budget.
     fn wait_for_memory(&self) -> Result<(), Error> {
         let used = self.memtables.get_usage();
         let max_bytes = options::max_memtable_bytes(&self.options.lock());
         if used > self.memtables.get_buffer_size() / 2 {
             self.resize_memtables();
         }
-        // The first number includes memtables that are already flushed but still used by a scan.
+
+        // `used` includes memtables that are already flushed but still used by a scan, so the size
+        // of the unflushed ones is checked too.
         if used < max_bytes || self.estimated_flush_bytes() < max_bytes as u64 {
             return Ok(());
         }
+
         self.waits.fetch_add(1, Ordering::Relaxed);
         let since = Instant::now();
         let result = self.flush();
@@ -174,8 +185,9 @@ impl RocksEngine {
         result
     }
 
-    /// Returns the error because of which RocksDB rejects writes, if there is one. A flush in that
-    /// state would block the thread that waits for free disk space.
+    /// Returns the error because of which RocksDB rejects writes, if there is one. An empty write
+    /// reveals it. `flush` checks this first, because a flush in that state would block the thread
+    /// that waits for free disk space.
     fn check_background_error(&self) -> Result<(), Error> {
         self.db()
             .write_opt(WriteBatch::default(), &self.write_options)
@@ -210,8 +222,8 @@ fn column_family_name(space: Keyspace) -> &'static str {
     }
 }
 
-/// Flushes all column families atomically. The default one must be included, because its row
-/// describes rows in the others.
+/// Flushes all column families atomically. The default one must be included, because its only row
+/// marks the rows of an unfinished transaction in the others (see `parts`).
 fn flush(db: &DB) -> Result<(), Error> {
     let [record, meta, system] = Keyspace::ALL.map(|space| column_family(db, space));
     let default = db
@@ -270,10 +282,12 @@ impl Engine for RocksEngine {
         self.db()
             .write_opt(encoded, &self.write_options)
             .map_err(|error| storage_error("write", self.db().path(), error))?;
+
         if is_last {
             self.parts.commit();
-            // After this flush, older binaries can read the files again. The part is written even
-            // if the flush fails; the next flush tries again.
+            // While a transaction in parts is not durable, the directory has a format version that
+            // older binaries refuse. This flush ends that. The part is written even if the flush
+            // fails, and the next flush tries again.
             let _ = self.flush();
         }
         Ok(())
@@ -294,8 +308,10 @@ impl Engine for RocksEngine {
 
     fn snapshot(&self) -> Result<Box<dyn EngineSnapshot>, Error> {
         if self.is_abandoned.load(Ordering::Relaxed) {
-            // The end of a snapshot can start a compaction. The option is set only now, because
-            // RocksDB tries to write an OPTIONS file, which would make a deletion in progress fail.
+            // Dropping a snapshot can start a compaction, which must not run in an abandoned
+            // directory. `abandon_directory` does not disable compactions itself, because RocksDB
+            // then tries to write an OPTIONS file, and that would make a deletion of the directory
+            // fail if it is still in progress.
             for family in Keyspace::ALL.map(|space| column_family(self.db(), space)) {
                 let _ = self
                     .db()
@@ -343,7 +359,8 @@ impl Engine for RocksEngine {
     fn abandon_directory(&self) {
         let _ = self.db().disable_file_deletions();
         self.is_abandoned.store(true, Ordering::Relaxed);
-        // RocksDB flushes when it is closed.
+        // RocksDB flushes when it is closed. The leaked reference keeps it open until the process
+        // ends.
         std::mem::forget(Arc::clone(&self.database));
     }
 
@@ -355,8 +372,8 @@ impl Engine for RocksEngine {
     fn stored_records(&self) -> Option<StoredRecords> {
         let file_bytes = self.sum(properties::LIVE_SST_FILES_SIZE);
         let mut last = self.stored_records.lock();
-        // RocksDB reads from each file that is not open, so a large database must be measured
-        // rarely.
+        // To measure the records, RocksDB reads from each file that is not open. That is slow in a
+        // large database, so the result is reused until the size has changed by 1 %.
         if file_bytes.abs_diff(last.file_bytes) > file_bytes / 100 {
             *last = reclaim::measure_records(self.db(), file_bytes)?;
         }
@@ -368,8 +385,8 @@ impl Engine for RocksEngine {
         self.cache.get_usage() as u64 + self.sum(properties::ESTIMATE_TABLE_READERS_MEM)
     }
 
-    /// The memtable of a single column family keeps its maximum, because changing it would write a
-    /// file.
+    /// Resizes the cache and the total of all memtables. The maximum size of a single column
+    /// family's memtable stays as it is, because RocksDB would write a file to change it.
     fn set_memory_budget(&self, bytes: usize) {
         self.options.lock().memory_budget_bytes = bytes;
         self.cache.clone().set_capacity(bytes);

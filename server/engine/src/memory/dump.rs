@@ -1,15 +1,19 @@
-//! The file format of the memory engine: its whole state between two batches.
+//! The dump: the file that holds the whole state of the memory engine between two batches. The
+//! engine writes a new dump at each flush, and loads the newest one when it is opened. Dumps are
+//! numbered, and the number of a dump is called its generation.
 //!
 //! ```text
 //! header   magic (8), generation (u64), crc32c of both (u32)
 //! block    payload bytes (u32), rows (u32), keyspace (u8), crc32c of these and the payload (u32),
 //!          payload: the rows of one leaf
-//! end      a block of keyspace 255 without rows: blocks before it (u64), rows of each keyspace (3 u64)
+//! end      a block of keyspace 255 without rows, whose payload is called the trailer:
+//!          blocks before it (u64), rows of each keyspace (3 u64)
 //! ```
 //!
-//! Numbers are little-endian. Blocks are ordered by keyspace, and their rows by key. Guarantees: a
-//! file under its final name is complete and durable; reading a corrupt file returns an error that
-//! names the cause.
+//! Numbers are little-endian. Blocks are ordered by keyspace, and their rows by key.
+//!
+//! A file under its final name is complete and durable. Reading a corrupt file returns an error
+//! that names the cause.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
@@ -29,7 +33,8 @@ const END_OF_DUMP: u8 = 255;
 /// Bytes per write call.
 const WRITE_BYTES: usize = 1 << 20;
 
-/// Bytes between two syncs. A small amount keeps the syncs of other files fast.
+/// The number of bytes that are written between two syncs. A small number keeps the syncs of other
+/// files on the disk fast.
 const SYNC_BYTES: usize = 8 << 20;
 
 const SUFFIX: &str = ".dump";
@@ -40,6 +45,7 @@ const TEMPORARY_SUFFIX: &str = ".dump.tmp";
 pub(super) fn write(directory: &Path, generation: u64, spaces: &Keyspaces) -> Result<(), Error> {
     let temporary = directory.join(format!("{generation:016x}{TEMPORARY_SUFFIX}"));
     let name = file_name(directory, generation);
+
     let result = write_file(&temporary, generation, spaces)
         .map_err(Error::io("write", &temporary))
         .and_then(|()| fs::rename(&temporary, &name).map_err(Error::io("rename", &temporary)));
@@ -49,6 +55,7 @@ pub(super) fn write(directory: &Path, generation: u64, spaces: &Keyspaces) -> Re
         let _ = fs::remove_file(&temporary);
         return Err(error);
     }
+
     directory::sync(directory)?;
     remove_older_dumps(directory, generation)
 }
@@ -60,11 +67,13 @@ pub(super) fn read(directory: &Path) -> Result<(u64, Keyspaces), Error> {
     let spaces = match newest {
         0 => Keyspaces::default(),
         _ => {
-            // If the writer was killed after the rename, its name may not be durable yet.
+            // If the process that wrote the dump was killed after the rename, the new name may not
+            // be durable yet.
             directory::sync(directory)?;
             read_file(&file_name(directory, newest), newest)?
         }
     };
+
     remove_older_dumps(directory, newest)?;
     remove_temporary(directory)?;
     Ok((newest, spaces))
@@ -78,7 +87,7 @@ pub(super) fn read_newest(directory: &Path) -> Result<Keyspaces, Error> {
     }
 }
 
-/// Loads the blocks of the newest dump that have a correct checksum.
+/// Loads those blocks of the newest dump that have a correct checksum, and skips all other bytes.
 pub(crate) fn salvage(directory: &Path) -> Result<SalvagedRows, Error> {
     let dumps = names(directory)?
         .into_iter()
@@ -88,6 +97,7 @@ pub(crate) fn salvage(directory: &Path) -> Result<SalvagedRows, Error> {
         .ok_or_else(|| Error::corrupt(directory, "the dump is missing"))?;
     let path = directory.join(name);
     let content = fs::read(&path).map_err(Error::io("read", &path))?;
+
     let mut rest = content.get(HEADER_BYTES..).unwrap_or_default();
     let mut leaves: [Vec<Leaf>; 3] = Default::default();
     let mut is_complete = [false; 3];
@@ -95,24 +105,32 @@ pub(crate) fn salvage(directory: &Path) -> Result<SalvagedRows, Error> {
     let mut trailer = Vec::new();
     while !rest.is_empty() {
         let Some(block) = parse_block(rest) else {
-            (rest, has_skipped) = (&rest[1..], true);
+            // The next intact block can start at any byte.
+            rest = &rest[1..];
+            has_skipped = true;
             continue;
         };
         rest = &rest[BLOCK_HEADER_BYTES + block.payload.len()..];
+
         let space = usize::from(block.space);
         let Some(leaves) = leaves.get_mut(space) else {
             trailer = block.payload;
             continue;
         };
         has_skipped |= push_leaf(leaves, block).is_err();
+        // Blocks are ordered by keyspace, so the earlier keyspaces are complete if nothing was
+        // skipped so far.
         if !has_skipped {
             is_complete[..space].fill(true);
         }
     }
+
     let trees = leaves.map(Tree::from_leaves);
+    // If the trailer is intact, its numbers of rows show which keyspaces are complete.
     for (space, rows) in trailer.chunks(8).skip(1).take(trees.len()).enumerate() {
         is_complete[space] = rows == (trees[space].size().rows as u64).to_le_bytes();
     }
+
     let rows = Box::new(Keyspaces { trees, batches: 0 });
     Ok(SalvagedRows {
         rows,
@@ -121,14 +139,16 @@ pub(crate) fn salvage(directory: &Path) -> Result<SalvagedRows, Error> {
     })
 }
 
-/// Returns the block with which `bytes` start, if they do.
+/// Returns the block at the start of `bytes`, or `None` if no valid block starts there.
 fn parse_block(bytes: &[u8]) -> Option<Block> {
     let (head, rest) = bytes.split_first_chunk::<BLOCK_HEADER_BYTES>()?;
     let number = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|byte| head[at + byte]));
     let payload = rest.get(..number(0) as usize)?;
     let rows = number(4) as usize;
     let space = head[8];
-    // Saves the checksum at nearly all other offsets.
+
+    // `salvage` tries every offset. This cheap check avoids computing a checksum at nearly all
+    // wrong ones.
     let is_plausible = match space {
         END_OF_DUMP => rows == 0,
         _ => usize::from(space) < Keyspace::ALL.len() && (1..=payload.len() / 2).contains(&rows),
@@ -141,6 +161,8 @@ fn parse_block(bytes: &[u8]) -> Option<Block> {
     })
 }
 
+/// Decodes a block and appends its leaf to those of its keyspace. Returns the reason if the block
+/// is invalid.
 fn push_leaf(leaves: &mut Vec<Leaf>, block: Block) -> Result<(), &'static str> {
     let leaf = Leaf::decode(block.payload, block.rows)?;
     let follows = |last: &Leaf| last.key(last.rows() - 1) < leaf.key(0);
@@ -151,8 +173,8 @@ fn push_leaf(leaves: &mut Vec<Leaf>, block: Block) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Verifies about `max_bytes` of a dump, and advances `offset`. At the end it returns true, and
-/// `offset` is 0 again.
+/// Verifies about `max_bytes` of a dump from `offset` on, and advances `offset`. At the end of the
+/// dump it returns true, and resets `offset` to 0.
 pub(super) fn verify(
     directory: &Path,
     generation: u64,
@@ -173,6 +195,7 @@ pub(super) fn verify(
         remaining: size.saturating_sub(start),
         path,
     };
+
     if start == 0 {
         reader.header(generation)?;
     }
@@ -190,13 +213,14 @@ fn file_name(directory: &Path, generation: u64) -> PathBuf {
     directory.join(format!("{generation:016x}{SUFFIX}"))
 }
 
+/// Returns the generations of all dumps in the directory, in no particular order.
 pub(super) fn generations(directory: &Path) -> Result<Vec<u64>, Error> {
     let mut generations = Vec::new();
     for name in names(directory)? {
         if let Some(digits) = name.strip_suffix(SUFFIX) {
             let path = directory.join(&name);
             let is_valid = |generation: &u64| {
-                // The next dump needs a greater number.
+                // The largest number is invalid, because the next dump needs a greater one.
                 (1..u64::MAX).contains(generation) && file_name(directory, *generation) == path
             };
             let generation = u64::from_str_radix(digits, 16).ok().filter(is_valid);
@@ -236,10 +260,12 @@ fn write_file(path: &Path, generation: u64, spaces: &Keyspaces) -> io::Result<()
         blocks: 0,
         unsynced: 0,
     };
+
     writer.buffer.extend_from_slice(MAGIC);
     writer.buffer.extend_from_slice(&generation.to_le_bytes());
     let checksum = crc32c::crc32c(&writer.buffer);
     writer.buffer.extend_from_slice(&checksum.to_le_bytes());
+
     let mut end = [0; 32];
     for space in Keyspace::ALL {
         let tree = spaces.tree(space);
@@ -247,12 +273,14 @@ fn write_file(path: &Path, generation: u64, spaces: &Keyspaces) -> io::Result<()
         let at = 8 + 8 * space as usize;
         end[at..at + 8].copy_from_slice(&(tree.size().rows as u64).to_le_bytes());
     }
+
     end[..8].copy_from_slice(&writer.blocks.to_le_bytes());
     writer.block(END_OF_DUMP, 0, |buffer| buffer.extend_from_slice(&end))?;
     writer.write()?;
     writer.file.sync_all()
 }
 
+/// Collects the blocks of a dump in a buffer, and writes them in large portions.
 struct Writer {
     file: File,
     buffer: Vec<u8>,
@@ -261,10 +289,12 @@ struct Writer {
 }
 
 impl Writer {
+    /// Appends a block. `fill` appends its payload to the buffer.
     fn block(&mut self, space: u8, rows: usize, fill: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
         let start = self.buffer.len();
         self.buffer.resize(start + BLOCK_HEADER_BYTES, 0);
         fill(&mut self.buffer);
+
         let size = |size: usize| {
             u32::try_from(size)
                 .map(u32::to_le_bytes)
@@ -279,6 +309,7 @@ impl Writer {
         head[8] = space;
         let checksum = checksum(&self.buffer[start..start + 9], &self.buffer[payload..]);
         self.buffer[start + 9..payload].copy_from_slice(&checksum.to_le_bytes());
+
         self.blocks += 1;
         if self.buffer.len() >= WRITE_BYTES {
             self.write()?;
@@ -311,6 +342,7 @@ fn read_file(path: &Path, generation: u64) -> Result<Keyspaces, Error> {
         path,
     };
     reader.header(generation)?;
+
     let mut leaves: [Vec<Leaf>; 3] = Default::default();
     let mut blocks = 0u64;
     loop {
@@ -325,6 +357,7 @@ fn read_file(path: &Path, generation: u64) -> Result<Keyspaces, Error> {
             }
             return Ok(Keyspaces { trees, batches: 0 });
         }
+
         blocks += 1;
         let leaves = leaves
             .get_mut(usize::from(block.space))
@@ -363,11 +396,13 @@ impl Reader<'_> {
             let bytes = head[at..at + 4].try_into().expect("four bytes");
             u32::from_le_bytes(bytes)
         };
+
         let payload = self.take(number(0) as usize)?;
         if checksum(&head[..9], &payload) != number(9) {
             let at = self.remaining + (BLOCK_HEADER_BYTES + payload.len()) as u64;
             return Err(self.corrupt(format!("checksum mismatch {at} bytes before its end")));
         }
+
         Ok(Block {
             space: head[8],
             rows: number(4) as usize,

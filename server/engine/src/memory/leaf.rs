@@ -1,7 +1,8 @@
-//! A leaf of the memory engine's tree: up to a few dozen rows in one buffer.
+//! A leaf of the memory engine's tree: up to a few dozen rows in one buffer. The tree in `tree.rs`
+//! decides when leaves are split and merged, and a dump stores each leaf as one block.
 //!
-//! Guarantees: rows are ordered by key. A row needs its own bytes, two to six bytes for its
-//! lengths, and eight for its slot. Replaced and deleted rows leave garbage, which never exceeds a
+//! Rows are ordered by key. A row needs its own bytes, two to six bytes for its lengths, and eight
+//! for its slot. Replaced and deleted rows stay in the buffer as garbage, which never exceeds a
 //! quarter of the buffer.
 
 use std::ops::Range;
@@ -9,12 +10,12 @@ use std::ops::Range;
 /// Maximum size of a leaf. A larger row has a separate leaf.
 pub(super) const LEAF_BYTES: usize = if cfg!(test) { 256 } else { 32 << 10 };
 
-/// Length of the key prefix before the hint. In a revision, these bytes change only once in four
-/// billion.
+/// The number of bytes of a key that come before its hint (see [`Slot::hint`]). Most keys are
+/// big-endian revisions, whose first four bytes change only once in four billion revisions.
 const PREFIX_BYTES: usize = 4;
 
-/// The position of a row in the buffer, and a part of its key. Most comparisons need only that
-/// part.
+/// The position of a row in the buffer, and a part of its key. Most comparisons of a search need
+/// only that part, and so do not read the buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Slot {
     at: u32,
@@ -57,6 +58,7 @@ impl Leaf {
         if u32::try_from(bytes.len()).is_err() {
             return Err("block too large");
         }
+
         // A row has at least two bytes.
         let mut slots = Vec::with_capacity(rows.min(bytes.len() / 2));
         let mut at = 0;
@@ -76,6 +78,7 @@ impl Leaf {
             });
             at += row.size;
         }
+
         if slots.len() != rows {
             return Err("wrong number of rows");
         }
@@ -142,7 +145,8 @@ impl Leaf {
         }
     }
 
-    /// Does the same as [`Leaf::find`], but is faster if `key` is greater than all existing keys.
+    /// Does the same as [`Leaf::find`], but is faster if `key` is greater than all existing keys,
+    /// as it is for most writes.
     pub(super) fn find_to_write(&self, key: &[u8]) -> Result<usize, usize> {
         match self.slots.last() {
             Some(last) if parse(&self.bytes, last.at).key >= key => self.find(key),
@@ -158,9 +162,11 @@ impl Leaf {
     /// Inserts a row at an `index` that [`Leaf::find`] returned.
     pub(super) fn insert(&mut self, index: usize, key: &[u8], value: &[u8]) {
         let size = encoded_size(key, value);
+        // If the buffer would have to grow, the garbage is dropped first.
         if self.garbage > 0 && self.bytes.len() + size > self.bytes.capacity() {
             *self = self.copy(0..self.slots.len(), self.live_bytes() + size);
         }
+
         let slot = Slot {
             at: self.end(),
             hint: hint(key),
@@ -171,6 +177,7 @@ impl Leaf {
             }
             None => have_same_prefix(key, key),
         };
+
         write_length(&mut self.bytes, key.len());
         write_length(&mut self.bytes, value.len());
         self.bytes.extend_from_slice(key);
@@ -178,16 +185,20 @@ impl Leaf {
         self.slots.insert(index, slot);
     }
 
+    /// Replaces the value of the row at `index`: in place if the length is the same, and otherwise
+    /// by appending a new row.
     pub(super) fn replace(&mut self, index: usize, value: &[u8]) {
         let row = self.at(index);
         let key_len = row.key.len();
         let size = row.size;
         let old_len = row.value.len();
         let end = self.slots[index].at as usize + size;
+
         if old_len == value.len() {
             self.bytes[end - old_len..end].copy_from_slice(value);
             return;
         }
+
         let at = self.end();
         write_length(&mut self.bytes, key_len);
         write_length(&mut self.bytes, value.len());
@@ -236,6 +247,8 @@ impl Leaf {
         }
     }
 
+    /// Returns a new leaf with these rows and without garbage. Its buffer has at least `capacity`
+    /// bytes.
     fn copy(&self, rows: Range<usize>, capacity: usize) -> Leaf {
         let size: usize = rows.clone().map(|index| self.at(index).size).sum();
         let mut leaf = Leaf {
@@ -258,12 +271,14 @@ impl Leaf {
         }
     }
 
+    /// Drops the garbage if it fills more than a quarter of the buffer.
     fn compact_buffer(&mut self) {
         if self.garbage * 4 > self.bytes.len() {
             *self = self.copy(0..self.slots.len(), 0);
         }
     }
 
+    /// Returns the offset at which the next row is written.
     fn end(&self) -> u32 {
         u32::try_from(self.bytes.len()).expect("a leaf is one large row or 32 KiB of small ones")
     }
@@ -272,6 +287,7 @@ impl Leaf {
         parse(&self.bytes, self.slots[index].at)
     }
 
+    /// Returns the encoded row at `index`, including its lengths.
     fn raw(&self, index: usize) -> &[u8] {
         let at = self.slots[index].at as usize;
         &self.bytes[at..at + self.at(index).size]
@@ -314,6 +330,7 @@ fn have_same_prefix(a: &[u8], b: &[u8]) -> bool {
     }
 }
 
+/// Returns the [`Slot::hint`] of a key.
 fn hint(key: &[u8]) -> u32 {
     match key.get(PREFIX_BYTES..PREFIX_BYTES + 4) {
         Some(bytes) => u32::from_be_bytes(bytes.try_into().expect("four bytes")),
@@ -330,6 +347,7 @@ fn encoded_size(key: &[u8], value: &[u8]) -> usize {
     length_size(key.len()) + length_size(value.len()) + key.len() + value.len()
 }
 
+/// Returns the number of bytes that [`write_length`] needs for `length`.
 fn length_size(length: usize) -> usize {
     let bits = usize::BITS - (length | 1).leading_zeros();
     bits.div_ceil(7) as usize

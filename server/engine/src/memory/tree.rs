@@ -1,7 +1,8 @@
-//! The ordered map of the memory engine: a copy-on-write B+tree.
+//! The ordered map of the memory engine: a copy-on-write B+tree. The engine has one tree for each
+//! keyspace, and clones the trees for snapshots and flushes.
 //!
-//! Guarantees: a clone costs one reference count and is immutable; a write copies only the nodes
-//! that a clone shares. Leaves become full if keys are appended in ascending order.
+//! A clone only increments one reference count, and later writes do not change it. A write copies
+//! only the nodes that a clone shares. Leaves become full if keys are appended in ascending order.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -39,8 +40,8 @@ enum Node {
     Inner(Inner),
 }
 
-/// Child `i` contains the keys from `firsts[i]` up to `firsts[i + 1]`. The first child has no lower
-/// bound. All leaves have the same depth.
+/// An inner node. Child `i` contains the keys from `firsts[i]` up to `firsts[i + 1]`. The first
+/// child has no lower bound. All leaves have the same depth.
 #[derive(Clone, Debug, Default)]
 struct Inner {
     firsts: Vec<ChildBound>,
@@ -76,6 +77,7 @@ impl Tree {
             size.add(&leaf);
             level.push((ChildBound::new(leaf.key(0)), Arc::new(Node::Leaf(leaf))));
         }
+
         while level.len() > 1 {
             let mut above = Vec::with_capacity(level.len().div_ceil(FANOUT));
             let mut below = level.into_iter().peekable();
@@ -86,6 +88,7 @@ impl Tree {
             }
             level = above;
         }
+
         match level.pop() {
             Some((_, root)) => Self { root, size },
             None => Self::default(),
@@ -146,6 +149,7 @@ impl Tree {
         leaves(&self.root, &mut visit)
     }
 
+    /// Replaces the root by its child for as long as it has only one.
     fn collapse_root(&mut self) {
         loop {
             let only_child = match &*self.root {
@@ -172,8 +176,9 @@ impl Size {
         self.allocated -= leaf.allocated_bytes() + LEAF_OVERHEAD;
     }
 
-    /// Subtracts the size of a leaf before it is changed, because a copy can need less memory than
-    /// the original.
+    /// Subtracts the size of `node` if it is a leaf. A writer calls this before it changes the
+    /// leaf, and adds the new size afterwards. It cannot subtract later, because the change may
+    /// copy the leaf, and a copy can need less memory than the original.
     fn subtract_leaf(&mut self, node: &Node) {
         match node {
             // The root of an empty tree is not included in the sizes.
@@ -182,6 +187,7 @@ impl Size {
         }
     }
 
+    /// Subtracts the sizes of all leaves below `node`.
     fn subtract_all(&mut self, node: &Node) {
         match node {
             Node::Leaf(leaf) => self.remove_leaf_size(leaf),
@@ -216,10 +222,12 @@ fn hint(key: &[u8]) -> u64 {
 }
 
 impl Inner {
+    /// Returns the index of the child whose range contains `key`.
     fn child_of(&self, key: &[u8]) -> usize {
         let hint = hint(key);
         let is_up_to_key =
             |first: &ChildBound| first.hint < hint || (first.hint == hint && &*first.key <= key);
+        // Most writes append a key, so the last child is tried first.
         match self.firsts.last() {
             Some(last) if is_up_to_key(last) => self.firsts.len() - 1,
             _ => self.firsts.partition_point(is_up_to_key).saturating_sub(1),
@@ -247,7 +255,7 @@ impl Inner {
     }
 
     /// Merges child `left` with the next one if together they fill at most three quarters of a
-    /// node.
+    /// node. Returns whether it has merged them.
     fn merge(&mut self, left: usize, size: &mut Size) -> bool {
         let right = left + 1;
         let fits = match (&*self.children[left], &*self.children[right]) {
@@ -260,10 +268,12 @@ impl Inner {
         if !fits {
             return false;
         }
+
         size.subtract_leaf(&self.children[left]);
         size.subtract_leaf(&self.children[right]);
         let moved = self.children.remove(right);
         let first = self.firsts.remove(right);
+
         match (Arc::make_mut(&mut self.children[left]), &*moved) {
             (Node::Leaf(a), Node::Leaf(b)) => {
                 a.merge(b);
@@ -305,10 +315,12 @@ fn insert(node: &mut Arc<Node>, key: &[u8], value: &[u8], size: &mut Size) -> Sp
             let (first, right) = insert(&mut inner.children[index], key, value, size)?;
             inner.firsts.insert(index + 1, first);
             inner.children.insert(index + 1, right);
+
             if inner.children.len() <= FANOUT {
                 return None;
             }
-            // If rows are appended, the left node stays full.
+            // If the last child was split, rows are probably being appended, so the left node stays
+            // full.
             let middle = if index + 2 == inner.children.len() {
                 FANOUT
             } else {
@@ -323,6 +335,8 @@ fn insert(node: &mut Arc<Node>, key: &[u8], value: &[u8], size: &mut Size) -> Sp
     }
 }
 
+/// Inserts or replaces a row. If the leaf is full, it is split, and its new right sibling is
+/// returned.
 fn insert_into_leaf(leaf: &mut Leaf, key: &[u8], value: &[u8]) -> Option<Leaf> {
     let index = match leaf.find_to_write(key) {
         Ok(index) if leaf.row(index).1.len() == value.len() || leaf.has_room(key, value) => {
@@ -335,16 +349,20 @@ fn insert_into_leaf(leaf: &mut Leaf, key: &[u8], value: &[u8]) -> Option<Leaf> {
         }
         Err(index) => index,
     };
+
     if leaf.has_room(key, value) {
         leaf.insert(index, key, value);
         return None;
     }
+
+    // An appended row starts a new leaf, so that this one stays full.
     if index == leaf.rows() {
         leaf.shrink_to_fit();
         let mut right = Leaf::with_append_capacity();
         right.insert(0, key, value);
         return Some(right);
     }
+
     let middle = leaf.rows() / 2;
     let mut right = leaf.split_off(middle);
     if index <= middle {
@@ -388,6 +406,7 @@ fn remove_range(node: &mut Arc<Node>, from: &[u8], to: &[u8], size: &mut Size) {
                 inner.rebalance(first, size);
                 return;
             }
+
             remove_range(&mut inner.children[last], from, to, size);
             remove_range(&mut inner.children[first], from, to, size);
             for covered in &inner.children[first + 1..last] {

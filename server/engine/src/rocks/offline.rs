@@ -1,7 +1,10 @@
-//! Reads a database that is not open.
+//! Reads a RocksDB database that is not open. These are the RocksDB versions of the functions in
+//! `crate::offline`, which documents them. A table is an SST file. The manifest lists the current
+//! tables, and the file `CURRENT` names the manifest.
 //!
-//! When RocksDB opens a database for writing, it deletes each table that its manifest does not
-//! list. It also accepts a truncated manifest, and starts a new one if `CURRENT` is missing.
+//! This module opens the database only for reading, because opening it for writing can destroy
+//! data. RocksDB then deletes each table that its manifest does not list. It also accepts a
+//! truncated manifest, and starts a new one if `CURRENT` is missing.
 
 mod manifest;
 
@@ -15,14 +18,18 @@ use crate::directory::{has_only_whole_transactions, names};
 use crate::{EngineSnapshot, Error, Keyspace, ReadRows, RowVisitor, SalvagedRows};
 
 const CURRENT: &str = "CURRENT";
-/// The minimum of RocksDB. It also limits the number of tables that are opened in advance.
+/// The smallest limit that RocksDB accepts. It also limits the number of tables that are opened in
+/// advance.
 const MAX_OPEN_FILES: i32 = 20;
 
+/// Returns whether the database does not exist yet, or has tables that its manifest does not list.
+/// A listed table that is missing is an error.
 pub(crate) fn needs_recovery(path: &Path) -> Result<bool, Error> {
     let folder = path.join(DB_SUBDIRECTORY);
     let Some((db, tables)) = open_with_tables(&folder)? else {
         return Ok(!folder.join(CURRENT).exists());
     };
+
     let listed = db
         .live_files()
         .map_err(|error| open_error(&folder, error))?;
@@ -40,15 +47,19 @@ pub(crate) fn read(path: &Path) -> Result<Option<Box<dyn EngineSnapshot>>, Error
     Ok(opened.map(|(db, _)| Box::new(OfflineRows(db)) as _))
 }
 
+/// Returns the readable rows of the tables that the manifest lists.
 pub(crate) fn salvage(path: &Path) -> Result<SalvagedRows, Error> {
     let folder = path.join(DB_SUBDIRECTORY);
+    // `CURRENT` may be damaged. If there is only one manifest, the file can be written again.
     let mut manifests = names(&folder)?;
     manifests.retain(|name| name.starts_with("MANIFEST-"));
     if let [only] = &manifests[..] {
         manifest::set_current(&folder, only).map_err(Error::io("write to", &folder))?;
     }
+
     let mut options = options();
-    // Then only the reads of a missing or corrupt table fail.
+    // Without these checks the database opens even if a table is missing or corrupt, and only the
+    // reads of that table fail.
     options.set_paranoid_checks(false);
     Ok(salvaged_rows(
         open_read_only(&options, &folder)?,
@@ -57,6 +68,7 @@ pub(crate) fn salvage(path: &Path) -> Result<SalvagedRows, Error> {
     ))
 }
 
+/// Returns the rows of all intact tables, without relying on the existing manifest.
 pub(crate) fn salvage_tables(path: &Path) -> Result<SalvagedRows, Error> {
     let folder = path.join(DB_SUBDIRECTORY);
     let families = families();
@@ -64,6 +76,9 @@ pub(crate) fn salvage_tables(path: &Path) -> Result<SalvagedRows, Error> {
         manifest::write(&folder, &families, tables).map_err(Error::io("write to", &folder))?;
         Ok::<_, Error>(open_read_only(&options(), &folder))
     };
+
+    // Each table is opened alone, with a manifest that lists only this table. It is intact if all
+    // of its rows can be read.
     let mut intact = Vec::new();
     for name in names(&folder)? {
         if let Some(table) = manifest::Table::inspect(&folder, &name, &families)
@@ -76,15 +91,20 @@ pub(crate) fn salvage_tables(path: &Path) -> Result<SalvagedRows, Error> {
             intact.push(table);
         }
     }
+
     Ok(salvaged_rows(open(&intact)??, path, false))
 }
 
+/// Describes the rows of `db`. `has_manifest` says whether its original manifest was used;
+/// otherwise rows can be missing or outdated.
 fn salvaged_rows(db: DB, path: &Path, has_manifest: bool) -> SalvagedRows {
-    // The only row of the default column family; see `parts`.
+    // The default column family has at most one row. Its value is the first key of an unfinished
+    // transaction (see `parts`), and counts only if `FORMAT` does not rule out such a transaction.
     let first_key = db.iterator(IteratorMode::Start).next();
     let first_key = first_key
         .filter(|_| !has_only_whole_transactions(path))
         .transpose();
+
     let is_exact = has_manifest && first_key.is_ok();
     SalvagedRows {
         is_complete: [is_exact, is_exact, has_manifest],
@@ -93,8 +113,9 @@ fn salvaged_rows(db: DB, path: &Path, has_manifest: bool) -> SalvagedRows {
     }
 }
 
-/// Returns the database and the sorted names of the tables in its folder; none if there are no
-/// tables. Only then can a crash have interrupted its creation.
+/// Returns the database and the sorted names of the tables in its folder. Returns `None` without
+/// opening the database if there are no tables, because only then can a crash have interrupted its
+/// creation.
 fn open_with_tables(folder: &Path) -> Result<Option<(DB, Vec<String>)>, Error> {
     let mut tables = names(folder)?;
     tables.retain(|name| name.ends_with(".sst"));
@@ -125,7 +146,8 @@ fn open_read_only(options: &Options, folder: &Path) -> Result<DB, Error> {
         .map_err(|error| open_error(folder, error))
 }
 
-/// As [`storage_error`], but a missing file or column family is corruption, too.
+/// Wraps an error of opening the database, as [`storage_error`] does. Here a missing file or column
+/// family is corruption, too.
 pub(super) fn open_error(folder: &Path, error: rocksdb::Error) -> Error {
     let texts = ["No such file or directory", "Column family not found"];
     if error.kind() == ErrorKind::NotFound || texts.iter().any(|text| error.as_ref().contains(text))

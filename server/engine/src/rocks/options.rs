@@ -1,7 +1,8 @@
-//! RocksDB options for rows that are appended in order, rarely read and deleted once.
+//! The options with which the RocksDB engine opens its database. They are tuned for rows that are
+//! appended in order, rarely read and deleted once.
 //!
-//! Guarantees: memtables and block cache share the memory budget. Background work is limited in
-//! threads and bandwidth. Writes are blocked only if the disk fails.
+//! Memtables and block cache share the memory budget. Background work is limited in threads and
+//! bandwidth. Writes are blocked only if the disk fails.
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, LogLevel, Options as Rocks,
@@ -10,36 +11,39 @@ use rocksdb::{
 
 use crate::{Keyspace, Options};
 
-/// A flush starts when the memtable of one column family reaches this fraction of the budget, or
-/// all of them together reach twice as much. RocksDB resumes after a full disk only when as much
-/// disk space is available.
+/// The memory budget divided by this number is the size of one column family's memtable. A flush
+/// starts when one memtable reaches that size, or when all of them together reach twice as much.
+/// After a full disk, RocksDB resumes only when as much disk space is available.
 const WRITE_BUFFER_SHARE: usize = 4;
 
-/// The memtables of a small database are flushed earlier: at this fraction of its SST files, but
-/// not below the minimum. So it needs less memory, and still has few files.
+/// The memtables of a small database are flushed earlier: when they reach the size of its SST files
+/// divided by this number, but not below [`MIN_FLUSH_BYTES`]. So a small database needs less
+/// memory, and still has few files.
 const SST_BYTES_PER_MEMTABLE_BYTE: u64 = 8;
 const MIN_FLUSH_BYTES: usize = 6 << 20;
-/// Memtables grow in steps of this size, which count as used.
+/// Memtables allocate memory in blocks of this size, and a whole block counts as used.
 const ARENA_BLOCK_BYTES: usize = 256 << 10;
 
-/// Number of memtables per column family at which RocksDB blocks writes. The engine waits earlier.
+/// Number of memtables per column family at which RocksDB blocks writes. The engine makes writes
+/// wait earlier, at [`max_memtable_bytes`].
 const WRITE_BUFFERS: i32 = 16;
 
 /// Number of level 0 files that trigger a compaction. Appended rows do not overlap, so RocksDB only
 /// moves their files. Merging tombstones with the rows that they delete costs less in larger
 /// batches.
 const LEVEL0_COMPACTION_TRIGGER: u32 = 8;
-/// The same for records. Their tombstones are scattered, so that a compaction rewrites nearly all
-/// values of the next level. Level 0 is also compacted when it has [`LEVEL_BYTES`], which limits
-/// the disk space that waiting costs.
+/// Number of level 0 files that trigger a compaction of the keyspace `Record`. Its tombstones are
+/// scattered, so that a compaction rewrites nearly all values of the next level. Level 0 is also
+/// compacted when it has [`LEVEL_BYTES`], which limits the disk space that the delay costs.
 const RECORD_LEVEL0_COMPACTION_TRIGGER: u32 = 32;
 
-/// Level 0 files that do not overlap are cheap to read, so writes are delayed late.
+/// Number of level 0 files at which RocksDB slows writes down. It is high, because files that do
+/// not overlap are cheap to read.
 const LEVEL0_SLOWDOWN: i32 = 400;
 const LEVEL0_STOP: i32 = 800;
 
-/// Records are read individually. Reading a small block takes a third of the time of a block of 16
-/// KiB. The rows of the other keyspaces are scanned.
+/// Records are read individually, and reading a block of this size takes a third of the time of a
+/// block of 16 KiB. The rows of the other keyspaces are scanned, so their blocks are larger.
 const RECORD_BLOCK_BYTES: usize = 4 << 10;
 const BLOCK_BYTES: usize = 16 << 10;
 
@@ -48,7 +52,8 @@ pub(super) const TARGET_SST_BYTES: usize = 32 << 20;
 const COMPACTION_BYTES: u64 = 256 << 20;
 const LEVEL_BYTES: u64 = 256 << 20;
 
-/// Bits per row. One lookup in a hundred reads a file that does not contain the key.
+/// The bits of the Bloom filter for each row. With ten bits, one lookup in a hundred reads a file
+/// that does not contain the key.
 const FILTER_BITS: f64 = 10.0;
 
 /// Number of written bytes after which the write-back to the disk starts.
@@ -57,8 +62,8 @@ const BYTES_PER_SYNC: u64 = 512 << 10;
 const INFO_LOG_BYTES: usize = 1 << 20;
 const MANIFEST_BYTES: usize = 16 << 20;
 
-/// The rate limiter grants the bandwidth in ten portions per second. One of ten goes to compactions
-/// first, the others to flushes first.
+/// The rate limiter grants the bandwidth in ten portions per second. One portion in ten is offered
+/// to compactions first, and the others to flushes first.
 const RATE_REFILL_MICROS: i64 = 100_000;
 const RATE_FAIRNESS: i32 = 10;
 
@@ -83,8 +88,9 @@ pub(super) fn max_memtable_bytes(options: &Options) -> usize {
 }
 
 pub(super) fn db_options(options: &Options, memtables: &WriteBufferManager) -> Rocks {
-    // RocksDB would preallocate 35 MiB for each table, and btrfs never frees the unused part. This
-    // option has no setter, and the conversion forgets shared objects, so it comes first.
+    // RocksDB would preallocate 35 MiB for each table, and btrfs never frees the unused part. The
+    // option has no setter, so it is parsed from a string. That must come first, because parsing
+    // returns new options without the shared objects that were set before.
     let mut rocks = Rocks::default()
         .get_options_from_string("allow_fallocate=false")
         .expect("RocksDB knows this option");
@@ -95,11 +101,12 @@ pub(super) fn db_options(options: &Options, memtables: &WriteBufferManager) -> R
 
     rocks.set_write_buffer_manager(memtables);
     rocks.set_max_open_files(i32::try_from(options.open_files).unwrap_or(i32::MAX));
-    // Each shard closes files at its own share of the limit.
+    // Each shard of the table cache closes files when it reaches its own share of the limit, so
+    // there are only two shards.
     rocks.set_table_cache_num_shard_bits(1);
     rocks.set_skip_stats_update_on_db_open(true);
     // RocksDB aborts the process if it cannot start a thread, and a running member opens a database
-    // for each snapshot.
+    // for each raft snapshot that it receives. So no further threads are used for opening files.
     rocks.set_max_file_opening_threads(1);
 
     // There is only one writer, and its rows are in order, so the memtable finds the insert
@@ -107,8 +114,8 @@ pub(super) fn db_options(options: &Options, memtables: &WriteBufferManager) -> R
     rocks.set_allow_concurrent_memtable_write(false);
     rocks.set_enable_write_thread_adaptive_yield(false);
 
-    // One flush and one compaction. Their threads have normal priority, because readers wait for
-    // locks that they hold; their disk bandwidth is limited instead.
+    // One flush and one compaction can run at a time. Their threads have normal priority, because
+    // readers wait for locks that these threads hold. Their disk bandwidth is limited instead.
     rocks.set_max_background_jobs(2);
     rocks.set_avoid_unnecessary_blocking_io(true);
     rocks.set_bytes_per_sync(BYTES_PER_SYNC);
@@ -151,7 +158,8 @@ pub(super) fn cf_options(options: &Options, cache: &Cache, space: Keyspace) -> R
 
 fn level0_trigger(options: &Options, space: Keyspace) -> u32 {
     match space {
-        // A scan opens all files of level 0 at once.
+        // A scan opens all files of level 0 at once, so their number must stay well below the limit
+        // of open files.
         Keyspace::Record => (options.open_files / 4)
             .clamp(LEVEL0_COMPACTION_TRIGGER, RECORD_LEVEL0_COMPACTION_TRIGGER),
         Keyspace::Meta | Keyspace::System => LEVEL0_COMPACTION_TRIGGER,

@@ -1,12 +1,14 @@
-//! Transactions that are written in several parts.
+//! Makes a transaction atomic that is too large for one batch. The RocksDB engine uses this module
+//! in `Engine::write_part`, which it receives once for each part of the transaction.
 //!
 //! RocksDB can flush between two parts, so after a crash the files may contain only some of them.
 //! While a transaction is open, a row in the default column family contains its first key. Every
 //! flush includes that row, and the last part deletes it. If [`roll_back`] finds the row when the
-//! engine is opened, it deletes the transaction's rows.
+//! engine is opened, it deletes the transaction's rows. These are all rows of `Record` and `Meta`
+//! from the first key on, because parts only append keys.
 //!
-//! A binary that does not support this row must not open such files. Therefore the FORMAT file
-//! contains version 2 from before the first part until the last one is durable.
+//! An older binary that does not know this row must not open such files. Therefore the FORMAT file
+//! contains version 2 from before the first part is written until the last part is durable.
 
 use std::sync::Arc;
 
@@ -23,6 +25,7 @@ use crate::{Batch, Error, Keyspace};
 /// transaction.
 const FIRST_KEY: &[u8] = b"partial transaction";
 
+/// Tracks the transaction that is being written in parts, if there is one.
 #[derive(Default)]
 pub(super) struct Parts {
     state: Mutex<TransactionState>,
@@ -50,14 +53,17 @@ impl Parts {
         if state.open.is_some() {
             return Ok(());
         }
+
         // Without a first key, a rollback could not identify the rows of the transaction.
         let Some(first_key) = first_key(part) else {
             return Ok(());
         };
+
         if !state.is_marked {
             database.directory.set_partial(true)?;
             state.is_marked = true;
         }
+
         state.started += 1;
         state.open = Some(OpenTransaction {
             first_key,
@@ -86,15 +92,17 @@ impl Parts {
         state.open.as_ref().map(|open| Arc::clone(&open.snapshot))
     }
 
-    /// Returns which transaction a flush that starts now makes durable. Pass it to
-    /// [`Parts::flushed`].
+    /// Returns the number of the transaction that a flush which starts now makes durable. Returns
+    /// `None` if a transaction is open, or if FORMAT needs no change. The caller passes the result
+    /// to [`Parts::flushed`] after the flush.
     pub(super) fn committed(&self) -> Option<u64> {
         let state = self.state.lock();
         (state.is_marked && state.open.is_none()).then_some(state.started)
     }
 
-    /// Allows older binaries to read the files after a flush, unless another transaction has
-    /// started. If FORMAT cannot be written, the next flush tries again.
+    /// Resets FORMAT to version 1 after a flush, so that older binaries can read the files again.
+    /// It does nothing if another transaction has started meanwhile. If FORMAT cannot be written,
+    /// the next flush tries again.
     pub(super) fn flushed(&self, committed: Option<u64>, directory: &Directory) {
         let mut state = self.state.lock();
         if committed == Some(state.started) && directory.set_partial(false).is_ok() {
@@ -117,6 +125,7 @@ pub(super) fn roll_back(db: &DB, directory: &Directory) -> Result<(), Error> {
     if !directory.is_partial()? {
         return Ok(());
     }
+
     let failure = |error| storage_error("roll back a partial transaction in", db.path(), error);
     if let Some(first_key) = db.get(FIRST_KEY).map_err(failure)? {
         let mut batch = WriteBatch::default();
@@ -129,11 +138,13 @@ pub(super) fn roll_back(db: &DB, directory: &Directory) -> Result<(), Error> {
             }
             rows.status().map_err(failure)?;
         }
+
         batch.delete(FIRST_KEY);
         let mut options = WriteOptions::default();
         options.disable_wal(true);
         db.write_opt(batch, &options).map_err(failure)?;
         flush(db)?;
     }
+
     directory.set_partial(false)
 }

@@ -1,7 +1,8 @@
-//! Reads from RocksDB: from the current state or from a snapshot.
+//! Implements [`ReadRows`] for RocksDB. The engine, its snapshots and the readers of a closed
+//! database all read through a [`RocksReader`].
 //!
-//! Guarantees: every read verifies the checksums of the blocks. A scan does not evict the blocks of
-//! single reads from the cache.
+//! Every read verifies the checksums of the blocks. A scan does not evict the blocks of single
+//! reads from the cache.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -13,14 +14,18 @@ use self_cell::self_cell;
 use super::{Database, column_family, column_family_name, scrub, storage_error};
 use crate::{EngineSnapshot, Error, Keyspace, ReadRows, RowVisitor};
 
-/// Keys count as adjacent while at most a quarter of each so many need a seek.
+/// `get_adjacent` counts its seeks in groups of this many keys. It gives up when more than a
+/// quarter of a group have needed a seek.
 const ADJACENCY_CHECK_INTERVAL: usize = 16;
 
 /// Maximum number of rows to step over before seeking to the next key.
 const MAX_NEXT_CALLS: usize = 4;
 
+/// Reads from a snapshot, or from the current state if `snapshot` is `None`.
 pub(super) struct RocksReader<'a> {
     pub(super) db: &'a DB,
+    /// Receives the scrub position of a read that finds corruption; see
+    /// `Engine::take_corrupt_read`.
     pub(super) corrupt_read: Option<&'a Mutex<Option<Vec<u8>>>>,
     pub(super) snapshot: Option<&'a Snapshot<'a>>,
 }
@@ -44,8 +49,9 @@ impl RocksReader<'_> {
         options
     }
 
-    /// Reads the first of `keys` by iterating over the rows, and continues while enough keys are
-    /// adjacent. This costs a fifth of a separate lookup for each key.
+    /// Appends the values of the first `keys` to `values`, by stepping through the rows with one
+    /// iterator. For adjacent keys this costs a fifth of separate lookups. It stops when too many
+    /// keys are far apart, and the caller looks up the rest.
     fn get_adjacent(
         &self,
         space: Keyspace,
@@ -57,13 +63,14 @@ impl RocksReader<'_> {
             .raw_iterator_cf_opt(column_family(self.db, space), self.options());
         let mut seeks = 0;
         for (number, &key) in keys.iter().enumerate() {
-            // A seek visits each file of level 0.
+            // A seek is expensive, because it visits each file of level 0.
             if seeks > ADJACENCY_CHECK_INTERVAL / 4 {
                 break;
             }
             if number % ADJACENCY_CHECK_INTERVAL == 0 {
                 seeks = 0;
             }
+
             let mut steps = 0;
             while steps < MAX_NEXT_CALLS && rows.key().is_some_and(|current| current < key) {
                 rows.next();
@@ -75,22 +82,26 @@ impl RocksReader<'_> {
                 rows.seek(key);
                 seeks += 1;
             }
+
             let row = rows.item().filter(|(current, _)| *current == key);
             values.push(row.map(|(_, value)| value.to_vec()));
         }
+
         rows.status()
             .map_err(|error| self.read_error(space, keys[0], error))
     }
 
-    /// Reads the first key of up to `max_tables` SST files of records. A store reads the other
-    /// keyspaces when it is opened.
+    /// Makes RocksDB open up to `max_tables` SST files of the keyspace `Record`, by reading the
+    /// first key of each. The files of the other keyspaces need no such read, because the store
+    /// reads them when it is opened.
     pub(super) fn open_tables(&self, max_tables: usize) {
         let space = Keyspace::Record;
         let tables = self.db.live_files().into_iter().flatten();
         let tables = tables.filter(|table| table.column_family_name == column_family_name(space));
         for key in tables.filter_map(|table| table.start_key).take(max_tables) {
             let end = [&key[..], &[0]].concat();
-            // The scan records corruption, and the next read of that file gets any other error.
+            // The error can be ignored. The scan records corruption itself, and any other error
+            // occurs again at the next read of that file.
             let _ = self.scan(space, &key, Some(&end), &mut |_, _| ControlFlow::Break(()));
         }
     }
@@ -122,6 +133,7 @@ impl ReadRows for RocksReader<'_> {
         if keys.len() >= ADJACENCY_CHECK_INTERVAL {
             self.get_adjacent(space, keys, &mut values)?;
         }
+
         let remaining = keys[values.len()..].iter().copied();
         let results = self.db.batched_multi_get_cf_opt(
             column_family(self.db, space),
@@ -146,11 +158,13 @@ impl ReadRows for RocksReader<'_> {
         if to.is_some_and(|to| to <= from) {
             return Ok(());
         }
+
         let mut options = self.options();
         options.fill_cache(false);
         if let Some(to) = to {
             options.set_iterate_upper_bound(to);
         }
+
         let mut rows = self
             .db
             .raw_iterator_cf_opt(column_family(self.db, space), options);

@@ -1,7 +1,9 @@
-//! Releases disk space: compacts tombstones together with the rows that they delete.
+//! Releases the disk space of deleted rows, by making RocksDB compact tombstones together with the
+//! rows that they delete. This runs for a defragmentation (`Engine::reclaim_space`), and in the
+//! thread of `sst_merger` when there are many tombstones.
 //!
-//! Guarantees: one key range of limited size is compacted at a time, concurrently with reads,
-//! writes and RocksDB's own compactions. Files that no tombstone covers are not rewritten.
+//! One key range of limited size is compacted at a time, concurrently with reads, writes and
+//! RocksDB's own compactions. Files that no tombstone covers are not rewritten.
 
 use std::ops::ControlFlow;
 
@@ -13,14 +15,15 @@ use crate::{Error, Keyspace, ReclaimProgress, StoredRecords};
 /// Total size of the SST files in one key range.
 const RANGE_BYTES: usize = 64 << 20;
 
-/// With fewer tombstones, the deleted rows are left to RocksDB and to the next run.
+/// With fewer tombstones than this, the background thread leaves the deleted rows to RocksDB's own
+/// compactions and to its next check.
 const MIN_TOMBSTONES: u64 = 200_000;
 
-/// Minimum fraction of tombstones for which reclaiming is worth the work: one in this number of
-/// entries.
+/// Reclaiming is worth the work only if at least one in this number of entries is a tombstone.
 const ENTRIES_PER_TOMBSTONE: u64 = 4;
 
-/// A key range of a keyspace, including both ends. None stands for the last key.
+/// A key range of a keyspace, including both ends. If `to` is `None`, the range includes the last
+/// key.
 #[derive(Debug, PartialEq, Eq)]
 struct Range {
     space: Keyspace,
@@ -28,6 +31,8 @@ struct Range {
     to: Option<Vec<u8>>,
 }
 
+/// Compacts all keyspaces range by range. Calls `progress` after each range, and stops if that
+/// breaks.
 pub(super) fn reclaim(
     db: &DB,
     progress: &dyn Fn(ReclaimProgress) -> ControlFlow<()>,
@@ -39,10 +44,12 @@ pub(super) fn reclaim(
         .into_iter()
         .flat_map(|space| ranges(space, &files))
         .collect();
+
     let errors_before = background_errors(db);
     let mut options = CompactOptions::default();
     options.set_exclusive_manual_compaction(false);
     options.set_bottommost_level_compaction(BottommostLevelCompaction::IfHaveCompactionFilter);
+
     let total = ranges.len() as u64;
     for (done, range) in (1..).zip(&ranges) {
         db.compact_range_cf_opt(
@@ -51,6 +58,7 @@ pub(super) fn reclaim(
             range.to.as_ref(),
             &options,
         );
+        // A manual compaction returns no error, so the counter of background errors is compared.
         if background_errors(db) != errors_before {
             return Err(Error::Storage {
                 action: "compact",
@@ -64,7 +72,8 @@ pub(super) fn reclaim(
     Ok(())
 }
 
-/// Reads the sums of the files' properties: `# entries=7; # deletions=2; raw value size=512; …`.
+/// Returns the number and size of the records in the SST files. It parses RocksDB's sums of the
+/// files' properties, which look like `# entries=7; # deletions=2; raw value size=512; …`.
 pub(super) fn measure_records(db: &DB, file_bytes: u64) -> Option<StoredRecords> {
     let family = column_family(db, Keyspace::Record);
     let text = db
@@ -95,11 +104,12 @@ pub(super) fn has_enough_tombstones(files: &[LiveFile]) -> bool {
 fn ranges(space: Keyspace, files: &[LiveFile]) -> Vec<Range> {
     let mut tables: Vec<(&[u8], usize)> = files
         .iter()
-        // Files of level 0 can cover all keys.
+        // Files of level 0 are left out, because each of them can cover all keys.
         .filter(|file| file.column_family_name == column_family_name(space) && file.level > 0)
         .filter_map(|file| Some((file.end_key.as_deref()?, file.size)))
         .collect();
     tables.sort_unstable();
+
     let mut ranges = Vec::new();
     let mut from = Vec::new();
     let mut bytes = 0;
@@ -117,6 +127,7 @@ fn ranges(space: Keyspace, files: &[LiveFile]) -> Vec<Range> {
             });
         }
     }
+
     ranges.push(Range {
         space,
         from,

@@ -1,8 +1,9 @@
-//! Merges small SST files and reclaims disk space, in a separate thread.
+//! Merges small SST files of the RocksDB engine and reclaims disk space, in a separate thread. The
+//! engine reports each flush, and every few flushes wake the thread.
 //!
 //! Each flush creates one SST file in each column family. The rows are appended in order, so
-//! RocksDB moves these files to lower levels without ever merging them. This thread merges runs of
-//! adjacent small files in steps of one file of full size, and never rewrites files of full size.
+//! RocksDB moves these files to lower levels without ever merging them. This thread merges adjacent
+//! small files, about one full-size file's worth at a time, and never rewrites files of full size.
 //! If many rows were deleted, it also reclaims their disk space.
 
 use std::io;
@@ -22,23 +23,26 @@ use crate::Keyspace;
 /// Number of flushes between two checks.
 const FLUSHES_PER_CHECK: u32 = 16;
 
-/// A smaller SST file counts as small.
+/// An SST file below this size counts as small.
 const SMALL_SST_BYTES: usize = TARGET_SST_BYTES / 4;
 
 /// Minimum number of adjacent small files that are merged.
 const MIN_SSTS_PER_MERGE: usize = 8;
 
-/// Counts flushes and wakes the thread. Dropping it waits for the current step.
+/// Counts flushes and wakes the thread. Dropping the merger waits until the thread has finished its
+/// current step.
 pub(super) struct SstMerger {
     flushes: AtomicU32,
     is_stopping: Arc<AtomicBool>,
     database: Arc<Database>,
-    /// Starts with the first check, so that an engine for a snapshot can be opened while there are
-    /// no new threads.
+    /// The channel that wakes the thread, and the thread. It is started only when the first check
+    /// is due, so that an engine for a raft snapshot can be opened while the process cannot start
+    /// new threads.
     thread: Mutex<Option<(SyncSender<()>, JoinHandle<()>)>>,
 }
 
-/// Adjacent small files of one column family: their first and last key.
+/// Adjacent small files of one column family that are merged together. `from` and `to` are their
+/// first and last key.
 #[derive(Debug, PartialEq, Eq)]
 struct SstRun {
     from: Vec<u8>,
@@ -77,6 +81,7 @@ impl SstMerger {
         if !flushes.is_multiple_of(FLUSHES_PER_CHECK) {
             return;
         }
+
         let mut thread = self.thread.lock();
         if thread.is_none() {
             // After a failure, the next check tries again.
@@ -123,6 +128,7 @@ pub(super) fn merge_small_ssts(db: &DB, is_stopping: &dyn Fn() -> bool) {
     let Ok(files) = db.live_files() else {
         return;
     };
+
     let mut options = CompactOptions::default();
     options.set_exclusive_manual_compaction(false);
     options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
@@ -154,7 +160,9 @@ fn find_sst_runs(family: &str, files: &[LiveFile]) -> Vec<SstRun> {
         })
         .collect();
     tables.sort_unstable();
+
     let mut runs: Vec<SstRun> = Vec::new();
+    // This is true while the previous file was small, so that the last run can be extended.
     let mut is_open = false;
     for (from, to, bytes) in tables {
         if bytes >= SMALL_SST_BYTES {
@@ -176,6 +184,7 @@ fn find_sst_runs(family: &str, files: &[LiveFile]) -> Vec<SstRun> {
         }
         is_open = true;
     }
+
     runs.retain(|run| run.tables >= MIN_SSTS_PER_MERGE);
     runs
 }

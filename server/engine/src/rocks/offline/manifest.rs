@@ -1,8 +1,10 @@
-//! Writes a manifest for tables that have lost theirs (`db/version_edit.cc` and `db/log_format.h`
-//! of RocksDB).
+//! Writes a RocksDB manifest for tables (SST files) whose manifest is lost, so that
+//! `salvage_tables` can open them. The format follows `db/version_edit.cc` and `db/log_format.h` of
+//! RocksDB.
 //!
-//! Each table is listed in level 0, for all keys. An iterator then merges the rows by their own
-//! sequence numbers; a lookup can return an older value. Only for reading.
+//! The manifest lists each table in level 0, and claims that it covers all keys. An iterator then
+//! merges the rows by their own sequence numbers, but a lookup can return an older value. A
+//! database with such a manifest is only fit for reading.
 
 use std::fs::{self, File};
 use std::io;
@@ -14,9 +16,10 @@ const BLOCK_BYTES: usize = 32 << 10;
 const HEADER_BYTES: usize = 7;
 /// The properties of a table are in this many bytes at its end.
 const TAIL_BYTES: u64 = 16 << 10;
-/// Greater than all file and sequence numbers.
+/// A number that is greater than all real file numbers and sequence numbers.
 const MAX_NUMBER: u64 = 1 << 55;
 
+/// The tags of the fields in a record of the manifest, which RocksDB calls a version edit.
 mod tag {
     pub(super) const LOG_NUMBER: u64 = 2;
     pub(super) const NEXT_FILE: u64 = 3;
@@ -35,7 +38,8 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// Returns none unless the file is a table of one of `families`.
+    /// Reads what the manifest needs to know about the file `name`. Returns `None` unless the file
+    /// is a table of one of `families`.
     pub(super) fn inspect(folder: &Path, name: &str, families: &[&str]) -> Option<Self> {
         let number = name.strip_suffix(".sst")?.parse().ok()?;
         let file = File::open(folder.join(name)).ok()?;
@@ -43,13 +47,16 @@ impl Table {
         let mut tail = vec![0; bytes.min(TAIL_BYTES) as usize];
         file.read_exact_at(&mut tail, bytes.saturating_sub(TAIL_BYTES))
             .ok()?;
-        // The value of the property `rocksdb.column.family.name` follows the end of its key.
+
+        // The table's properties contain `rocksdb.column.family.name`, directly followed by the
+        // name of its family. The search looks for the end of that property's key.
         let family = (0..tail.len()).rev().find_map(|at| {
             let value = tail[at..].strip_prefix(b"name")?;
             families
                 .iter()
                 .position(|name| value.starts_with(name.as_bytes()))
         })?;
+
         Some(Self {
             number,
             bytes,
@@ -65,6 +72,9 @@ pub(super) fn write(folder: &Path, families: &[&str], tables: &[Table]) -> io::R
         let head = varints(&[tag::FAMILY, id, tag::ADD_FAMILY, name.len() as u64]);
         put_record(&mut manifest, &[&head, name.as_bytes()].concat());
     }
+
+    // Each table gets a record with its family, level 0, its number and size, its smallest and
+    // largest key, and its smallest and largest sequence number.
     for table in tables {
         let mut edit = varints(&[
             tag::FAMILY,
@@ -75,13 +85,15 @@ pub(super) fn write(folder: &Path, families: &[&str], tables: &[Table]) -> io::R
             table.bytes,
         ]);
         for bound in [&[][..], &[0xff; 16]] {
-            // An internal key: a put with sequence number 0.
+            // An internal key is a key followed by eight bytes. These say: a put with sequence
+            // number 0.
             edit.push(bound.len() as u8 + 8);
             edit.extend([bound, &1_u64.to_le_bytes()].concat());
         }
         edit.extend(varints(&[0, MAX_NUMBER]));
         put_record(&mut manifest, &edit);
     }
+
     let numbers = [
         tag::LOG_NUMBER,
         0,
@@ -91,10 +103,12 @@ pub(super) fn write(folder: &Path, families: &[&str], tables: &[Table]) -> io::R
         MAX_NUMBER,
     ];
     put_record(&mut manifest, &varints(&numbers));
+
     fs::write(folder.join(NAME), manifest)?;
     set_current(folder, NAME)
 }
 
+/// Makes the file `CURRENT` name this manifest.
 pub(super) fn set_current(folder: &Path, manifest: &str) -> io::Result<()> {
     fs::write(folder.join(super::CURRENT), format!("{manifest}\n"))
 }
@@ -111,13 +125,16 @@ fn varints(numbers: &[u64]) -> Vec<u8> {
     bytes
 }
 
-/// Appends a short record. Zeros fill a block in which it does not fit; RocksDB skips them.
+/// Appends a record, which must be shorter than a block. If the record does not fit into the
+/// current block, zeros fill the rest of that block, and RocksDB skips them.
 fn put_record(manifest: &mut Vec<u8>, edit: &[u8]) {
     const FULL_RECORD: u8 = 1;
     if manifest.len() % BLOCK_BYTES + HEADER_BYTES + edit.len() > BLOCK_BYTES {
         manifest.resize(manifest.len().next_multiple_of(BLOCK_BYTES), 0);
     }
+
     let content = [&[FULL_RECORD], edit].concat();
+    // RocksDB stores checksums in this masked form.
     let masked = crc32c::crc32c(&content)
         .rotate_right(15)
         .wrapping_add(0xa282_ead8);
