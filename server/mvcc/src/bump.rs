@@ -1,4 +1,8 @@
-//! Raises the revision of an open store, with the same result as a restore that raises it.
+//! Raises the revision of an open store. A member does this when it is forced to form a new
+//! cluster, so that revisions which clients may have seen are not used again.
+//!
+//! The result is the same as that of a restore that raises the revision: as in etcd, an empty
+//! record marks the new revision, and all earlier revisions count as compacted.
 
 use std::ops::ControlFlow;
 
@@ -9,23 +13,26 @@ use crate::{Error, Revision, Store, Writer};
 
 impl Writer {
     /// Makes `revision` the newest revision and the compaction revision, atomically and durably.
-    /// The applied value and the caller's system rows stay. The store is loaded again, as by
-    /// [`Store::replace_engine`].
+    /// The applied value (see [`Writer::set_applied`]) and the caller's system rows are kept. The
+    /// store is loaded again, as by [`Store::replace_engine`], and its new writer is returned.
     ///
     /// # Errors
-    /// The engine fails. The store is stopped then.
+    /// Fails if the engine fails. The store is then stopped.
     pub fn bump_revision(&mut self, revision: i64) -> Result<(Store, Self), Error> {
         let store = self.store().clone();
         assert!(
             revision > store.revision(),
             "invariant violated: revision {revision} is used again"
         );
+
         store.flush()?;
         self.stop_threads();
+
         let engine = store.engine();
         let mut batch = Batch::new();
-        // A store has at most one empty record, as in etcd. The compaction revision is enough to
-        // raise the revision, so an unreadable value does not prevent the recovery of a last copy.
+        // A store has at most one empty record, as in etcd, so the former one is deleted. The
+        // compaction revision alone is enough to raise the revision. So if a record is unreadable,
+        // this step is skipped, and the last copy of the data can still be recovered.
         match find_empty_record(&*engine, store.compact_revision()) {
             Ok(former) => {
                 if let Some(key) = former {
@@ -47,13 +54,14 @@ impl Writer {
             SCHEDULED_REVISION_KEY,
             &revision.to_be_bytes(),
         );
+
         engine.write(&batch)?;
         engine.flush()?;
         store.replace_engine(engine)
     }
 }
 
-/// Returns the key of the record with which the revision was last raised.
+/// Returns the key of the empty record with which the revision was last raised, if there is one.
 fn find_empty_record(engine: &dyn Engine, compacted: i64) -> Result<Option<Vec<u8>>, Error> {
     let end = Revision::start_of(compacted + 1).to_key();
     let mut found = None;

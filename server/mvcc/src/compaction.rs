@@ -1,16 +1,18 @@
-//! Removes superseded revisions in the background.
+//! The thread that executes compactions: it removes the versions of keys that were superseded at
+//! the compaction revision, which this module calls garbage. `Writer::compact` only schedules a
+//! compaction, and this thread then works through it in the background.
 //!
-//! The changes since the last compaction give the keys that can have garbage. The index returns
-//! their superseded versions and removes them, then the engine deletes their rows. Each step is
-//! small. The total cost depends on the number of writes since the last compaction, not on the size
-//! of the store.
+//! Only a key that has changed since the last compaction can have garbage, so the thread reads
+//! these changes from the engine. For each key it removes the garbage from the index, and then
+//! deletes the rows from the engine. Each step is small. The total cost depends on the number of
+//! writes since the last compaction, not on the size of the store.
 //!
-//! A deletion at the compaction revision stays in the engine until the next compaction, for
-//! watchers that start there. The index does not need it.
+//! A deletion at exactly the compaction revision stays in the engine until the next compaction, for
+//! watchers that start there. It is called a kept deletion. The index does not need it.
 //!
-//! Guarantees: if the process crashes at any point, the repeated compaction removes the rest. To
-//! ensure this, rows are deleted in the order of a key's revisions, and only after the engine
-//! contains the compaction revision.
+//! If the process crashes at any point, the repeated compaction removes the rest. To ensure this,
+//! rows are deleted in the order of a key's revisions, and only after the engine contains the
+//! compaction revision.
 
 mod change_scan;
 mod detach;
@@ -20,7 +22,7 @@ use std::time::{Duration, Instant};
 use metastore_engine::{Batch, Keyspace};
 
 use crate::compaction_hashes::{CompactionHash, HashCompleteness};
-use crate::index::{Index, Version};
+use crate::index::{GarbageBounds, Index, Version};
 use crate::revision::Revision;
 use crate::shared::StoreInner;
 use crate::size::revision_bytes;
@@ -35,18 +37,24 @@ const VERSIONS_PER_LOCK: usize = 64;
 /// Delay before a failed step is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Executes the scheduled compactions one after the other, until the store stops.
 pub(crate) fn run(shared: &StoreInner) {
-    while let Some((finished, scheduled, checkpoint)) = shared.compaction.next() {
-        if !shared.persister.wait_for_checkpoint(checkpoint) {
+    while let Some(task) = shared.compaction.next() {
+        let scheduled = task.scheduled;
+        if !shared.persister.wait_for_checkpoint(task.checkpoint) {
             return;
         }
         finish_last_hash(shared);
+
+        // Readers below the compaction revision get until the deadline to finish or to move to a
+        // snapshot of the engine.
         let deadline = Instant::now() + shared.options.pin_timeout;
         detach::detach_cursors(shared, scheduled, deadline);
         let timeout = deadline.saturating_duration_since(Instant::now());
         let stopped = || shared.compaction.is_stopped();
         shared.pins.wait_until_unpinned(scheduled, timeout, stopped);
-        match compact(shared, finished, scheduled) {
+
+        match compact(shared, task.finished, scheduled) {
             Ok(Some(hash)) => {
                 shared.compaction.finish(scheduled, hash);
                 shared.notify_space_freed();
@@ -64,7 +72,8 @@ pub(crate) fn run(shared: &StoreInner) {
 }
 
 /// Completes the hash of the last compaction before the next one removes some of its rows. This
-/// reads the whole store; above `Options::hashed_bytes` the hash is dropped instead.
+/// reads the whole store, so the hash is dropped instead if the store is larger than
+/// `Options::hashed_bytes`.
 fn finish_last_hash(shared: &StoreInner) {
     let Some(last) = shared.compaction.unfinished_hash() else {
         return;
@@ -78,31 +87,41 @@ fn finish_last_hash(shared: &StoreInner) {
     shared.compaction.finish_hash(hash);
 }
 
-/// Compacts the store at `to`. The previous compaction finished at `from`. Returns `None` if the
-/// store stops.
+/// Compacts the store at `to`, and returns the hash at that revision. The previous compaction
+/// finished at `from`. Returns `None` if the store stops.
 fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<Option<CompactionHash>, Error> {
     tracing::info!(revision = to, "compact tree index");
     let removed_before = shared.compaction.removed();
     let mut changes = ChangeScan::new(from, to, shared.options.compaction_rows);
-    // Their events are created from versions that this compaction removes. The engine has them.
+
+    // The events of a run of deletions are created from versions in the index, which this
+    // compaction removes. So the runs leave the recent events first, and watchers read their events
+    // from the engine.
     let runs = shared.recent.write().evict_runs(to);
     drop(runs);
+
     let since = Instant::now();
     let mut locked = Duration::ZERO;
     let metrics = &shared.metrics;
     let hash = shared.hash_before_compaction(from, to)?;
+
     let mut started = Instant::now();
     while changes.collect(shared)? {
-        // Revisions that are not hashed yet must not be removed.
-        let below = changes.next.unwrap_or(Revision::start_of(to + 1));
+        // The scan hashes the revisions that it reads. Those that it has not reached must not be
+        // removed yet.
+        let bounds = GarbageBounds {
+            at: to,
+            below: changes.next.unwrap_or(Revision::start_of(to + 1)),
+        };
         if !remove_kept_deletions(shared, &changes.kept_deletions) {
             return Ok(None);
         }
         for keys in changes.keys.chunks(KEYS_PER_LOCK) {
-            if !remove_garbage(shared, keys, (to, below), &mut locked) {
+            if !remove_garbage(shared, keys, bounds, &mut locked) {
                 return Ok(None);
             }
         }
+
         shared.notify_space_freed();
         metrics.compaction_step.observe_millis(started.elapsed());
         if !shared
@@ -113,11 +132,13 @@ fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<Option<CompactionH
         }
         started = Instant::now();
     }
+
     let mut batch = Batch::new();
     batch.put(Keyspace::System, FINISHED_REVISION_KEY, &to.to_be_bytes());
     if !write_with_retries(shared, &batch) {
         return Ok(None);
     }
+
     metrics.index_pause.observe_millis(locked);
     metrics.compaction.observe_millis(since.elapsed());
     shared.metrics.compaction_finished();
@@ -133,6 +154,7 @@ fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<Option<CompactionH
         current_db_size_in_use = human_size(bytes),
         "finished scheduled compaction"
     );
+
     Ok(Some(CompactionHash {
         revision: to,
         previous: from,
@@ -143,16 +165,16 @@ fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<Option<CompactionH
     }))
 }
 
-/// Deletes the deletions from the engine that the previous compaction kept. Returns false if the
-/// store stops.
+/// Removes the deletions that the previous compaction has kept from the engine. Returns false if
+/// the store stops.
 fn remove_kept_deletions(shared: &StoreInner, deletions: &[(Box<[u8]>, Version)]) -> bool {
     for chunk in deletions.chunks(VERSIONS_PER_LOCK) {
         let mut garbage = Vec::with_capacity(chunk.len());
         {
             let mut index = shared.index.write();
             for (key, deletion) in chunk {
-                // If the key was put again before the compaction, the index has all versions, and
-                // they are removed together.
+                // If the key was put again before that compaction, the index still has the
+                // deletion, and `remove_garbage` removes it with the other versions.
                 let entry = index.tree.get(key);
                 if !entry.is_some_and(|entry| entry.has_version(deletion.revision())) {
                     index.count_removal(key, deletion);
@@ -168,13 +190,12 @@ fn remove_kept_deletions(shared: &StoreInner, deletions: &[(Box<[u8]>, Version)]
     true
 }
 
-/// Removes the garbage of some keys from the index and then from the engine: the versions that a
-/// compaction at the first bound does not keep and that were written before the second bound. Adds
-/// the time for which the index was locked to `locked`.
+/// Removes the garbage of some keys from the index and then from the engine. Adds the time for
+/// which the index was locked to `locked`. Returns false if the store stops.
 fn remove_garbage(
     shared: &StoreInner,
     keys: &[Box<[u8]>],
-    bounds: (i64, Revision),
+    bounds: GarbageBounds,
     locked: &mut Duration,
 ) -> bool {
     let mut garbage = Vec::with_capacity(VERSIONS_PER_LOCK);
@@ -188,6 +209,7 @@ fn remove_garbage(
             shared.publish_size(&index);
             *locked += since.elapsed();
         }
+
         if !delete_rows(shared, &garbage) {
             return false;
         }
@@ -207,6 +229,7 @@ fn delete_rows(shared: &StoreInner, versions: &[Version]) -> bool {
     if !batch.is_empty() && !write_with_retries(shared, &batch) {
         return false;
     }
+
     shared.compaction.count_removed(versions.len() as u64);
     let sizes = versions
         .iter()
@@ -215,11 +238,12 @@ fn delete_rows(shared: &StoreInner, versions: &[Version]) -> bool {
     true
 }
 
-/// Cleans up keys until enough versions are removed. Returns the remaining keys.
+/// Moves the garbage of keys from the index to `garbage`, until that has about
+/// [`VERSIONS_PER_LOCK`] versions. Returns the keys that are not finished.
 fn remove_garbage_batch<'k>(
     index: &mut Index,
     keys: &'k [Box<[u8]>],
-    bounds: (i64, Revision),
+    bounds: GarbageBounds,
     garbage: &mut Vec<Version>,
 ) -> &'k [Box<[u8]>] {
     for (at, key) in keys.iter().enumerate() {
@@ -229,12 +253,16 @@ fn remove_garbage_batch<'k>(
         let remaining = VERSIONS_PER_LOCK.saturating_sub(garbage.len());
         let first = garbage.len();
         let is_drained = remaining > 0 && entry.drain_garbage(bounds, remaining, garbage);
+
         if is_drained && entry.is_garbage(bounds) {
-            if entry.current.main < bounds.0 {
+            // A deletion at exactly the compaction revision leaves the index, but stays in the
+            // engine.
+            if entry.current.main < bounds.at {
                 garbage.push(entry.current);
             }
             index.remove_key(key);
         }
+
         for version in &garbage[first..] {
             index.count_removal(key, version);
         }
@@ -245,6 +273,7 @@ fn remove_garbage_batch<'k>(
     &[]
 }
 
+/// Repeats a write until it succeeds. Returns false if the store stops first.
 fn write_with_retries(shared: &StoreInner, batch: &Batch) -> bool {
     while let Err(error) = shared.engine.write(batch) {
         tracing::error!(%error, "failed to delete compacted revisions; retrying");

@@ -2,16 +2,19 @@
 //! `server/storage/mvcc/hash.go`).
 //!
 //! etcd computes this hash during a compaction, over the data before it, and returns it until ten
-//! more compactions have finished or the member restarts.
+//! more compactions have finished or the member restarts. Here the compaction thread adds the
+//! hashes, and `Store::hash_kv` looks them up.
 
 use std::collections::VecDeque;
 
-/// The same number as in etcd (hashStorageMaxSize).
+/// The number of hashes that are kept, as in etcd (`hashStorageMaxSize`).
 const MAX_HASHES: usize = 10;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CompactionHash {
+    /// The revision of the compaction, up to which the hash covers the data.
     pub(crate) revision: i64,
+    /// The revision of the compaction before it.
     pub(crate) previous: i64,
     pub(crate) part: HashCompleteness,
 }
@@ -19,9 +22,9 @@ pub(crate) struct CompactionHash {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum HashCompleteness {
     Complete(u32),
-    /// The hash of the revisions after the previous compaction, and the number of hashed bytes. The
-    /// older revisions are hashed before the next compaction removes them, or when the hash is
-    /// requested.
+    /// Only the revisions after the previous compaction are hashed. The fields are their hash and
+    /// the number of hashed bytes. The older revisions are hashed before the next compaction
+    /// removes them, or when the hash is requested.
     MissingPrefix(u32, usize),
 }
 

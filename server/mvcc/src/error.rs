@@ -1,4 +1,5 @@
-//! Errors of the store.
+//! The errors of the store. A request for a revision that is not available fails with one of the
+//! first two. The others come from the engine, the stored data or the store's threads.
 
 use std::sync::Arc;
 

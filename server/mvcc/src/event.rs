@@ -1,4 +1,5 @@
-//! A change of one key, as watchers and the engine receive it.
+//! An event: one put or deletion of one key. A write transaction creates the events. Watchers read
+//! them with [`crate::Store::events`], and the persister writes them to the engine.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,16 +12,16 @@ pub enum EventKind {
     Delete,
 }
 
-/// The key-value before an event's revision.
+/// The key-value that a key had before an event's revision, or the place where it can be read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PrevKv {
     /// There is none: the revision created the key, or the previous value was compacted.
     None,
     /// The encoded `mvccpb.KeyValue`.
     InMemory(Arc<[u8]>),
-    /// [`crate::Store::value_at`] returns it.
+    /// The key-value was written at this revision. [`crate::Store::value_at`] returns it.
     Stored(Revision),
-    /// Not determined, because [`EventLimits::with_prev`] was false.
+    /// The store has not looked for it, because [`EventLimits::with_prev`] was false.
     Unknown,
 }
 
@@ -31,6 +32,7 @@ pub struct Event {
     /// The encoded `mvccpb.KeyValue`, as watchers receive it. For a deletion it contains only the
     /// key and the mod revision.
     pub kv: Arc<[u8]>,
+    /// The position of the key in `kv`.
     pub(crate) key: Range<u32>,
     /// The key-value before the whole transaction.
     pub prev: PrevKv,
@@ -43,7 +45,8 @@ impl Event {
         &self.kv[self.key.start as usize..self.key.end as usize]
     }
 
-    /// Returns the row in `Record`. For a deletion it contains only the key.
+    /// Returns the record that the engine stores for this event. That of a deletion contains only
+    /// the key.
     pub(crate) fn record(&self) -> &[u8] {
         match self.kind {
             EventKind::Put => &self.kv,
@@ -61,15 +64,16 @@ impl Event {
 /// first one is always returned, unless it has more than [`EventLimits::revision_events`].
 #[derive(Debug, Clone, Copy)]
 pub struct EventLimits {
-    /// Stop after the revision that reaches this total size of `kv`.
+    /// The result ends with the revision that reaches this total size of [`Event::kv`].
     pub bytes: usize,
-    /// Stop after the revision that reaches this number of events.
+    /// The result ends with the revision that reaches this number of events.
     pub events: usize,
-    /// Maximum number of events of one revision. The result ends before a revision with more, which
-    /// can be the first one. [`crate::Store::revision_events`] returns its events.
+    /// Maximum number of events of one revision. The result ends before a revision that has more,
+    /// even if it is then empty. The caller reads such a revision in parts with
+    /// [`crate::Store::revision_events`].
     pub revision_events: usize,
-    /// Whether to determine the previous key-value of events from the engine. Recent events always
-    /// include it.
+    /// Whether to determine [`Event::prev`] for events that are read from the engine. Events that
+    /// are still in memory always have it.
     pub with_prev: bool,
     /// Whether to return events that are compacted but not removed yet.
     /// [`crate::Store::pin_events`] delays their removal.
@@ -93,8 +97,8 @@ impl Default for EventLimits {
 pub struct Events {
     /// The events in the order of their revisions.
     pub events: Vec<Event>,
-    /// The `from` of the next call. If it is greater than `revision`, all committed events were
-    /// returned.
+    /// The revision from which the next call continues. If it is greater than `revision`, all
+    /// committed events were returned.
     pub next: i64,
     /// The newest committed revision at the time of the call.
     pub revision: i64,

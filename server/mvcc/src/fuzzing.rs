@@ -1,5 +1,6 @@
-//! The decoder of the index rows in an engine, for mutated input. Another member can have sent them
-//! in a snapshot.
+//! The fuzz target for the rows of the keyspace `Meta`, from which a store builds its index. These
+//! rows can come from another member in a snapshot, so invalid ones must cause an error and not a
+//! panic.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -41,15 +42,17 @@ fn load_rows(parts: &[&[u8]]) -> Result<(), Error> {
         }
     }
     engine.write(&batch)?;
+
     let (store, mut writer) = Store::open(engine, Options::default())?;
     for revision in [0, store.revision() / 2] {
-        // The engine has no values.
+        // Only keys are read, because the input contains no records.
         store.range(&Query {
             revision,
             keys_only: true,
             ..Query::range(ALL_KEYS, ALL_KEYS)
         })?;
     }
+
     let mut txn = writer.begin();
     let mut keys = Vec::new();
     txn.visit(ALL_KEYS, ALL_KEYS, &mut |visited| {
@@ -64,12 +67,14 @@ fn load_rows(parts: &[&[u8]]) -> Result<(), Error> {
     Ok(())
 }
 
-/// Creates two keys, overwrites one, and deletes it.
+/// Creates two keys, overwrites one, and deletes it. Returns the parts of a valid input for
+/// [`INDEX_ROWS`].
 fn write_rows() -> Vec<Vec<u8>> {
     let files = directory();
     let engine = open_engine(files.path());
     let (store, mut writer) =
         Store::open(engine.clone(), Options::default()).expect("an empty store");
+
     for (key, lease) in [("a", 0), ("b", 7), ("a", 0)] {
         writer.begin().put(key, "value", lease);
     }
@@ -78,6 +83,7 @@ fn write_rows() -> Vec<Vec<u8>> {
     let deletion = txn.commit();
     writer.set_applied(b"applied");
     store.flush().expect("written");
+
     let mut parts = vec![deletion.to_be_bytes().to_vec()];
     let result = engine.scan(Keyspace::Meta, &[], None, &mut |key, row| {
         parts.extend([key.to_vec(), row.to_vec()]);

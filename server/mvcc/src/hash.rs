@@ -1,8 +1,14 @@
-//! Computes hashes of the store.
+//! Computes the hash of the store's records for etcd's `HashKV` request. Members compare these
+//! hashes to find data inconsistency.
 //!
-//! Guarantees: `hash_kv` returns the same hash as etcd (`server/storage/mvcc/hash.go`) for the same
-//! history. This holds at every revision that is not compacted, also while a compaction is running,
-//! and at the revisions of the last compactions.
+//! `hash_kv` returns the same hash as etcd (`server/storage/mvcc/hash.go`) for the same history.
+//! This holds at every revision that is not compacted, also while a compaction is running, and at
+//! the revisions of the last compactions.
+//!
+//! The hash covers every record after the compaction revision, up to the requested revision. Of the
+//! older records it covers only those that are still the current version of their key at the
+//! requested revision. The records come from a snapshot of the engine, followed by the *tail*: the
+//! recent events that the engine may not have yet.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -20,7 +26,7 @@ use crate::record;
 use crate::revision::Revision;
 use crate::shared::StoreInner;
 
-/// The name of etcd's bucket for revisions. Its hash starts with it.
+/// The name of etcd's bucket for revisions. etcd hashes this name first.
 const BUCKET: &[u8] = b"key";
 /// Number of records that are checked against the index per lock.
 const RECORDS_PER_LOCK: usize = 128;
@@ -40,13 +46,15 @@ pub struct HashKv {
     pub current_revision: i64,
 }
 
+/// Hashes records in the order of their revisions, and omits those that etcd omits.
 struct Hasher<'s> {
     shared: &'s StoreInner,
     hash: u32,
     compact_revision: i64,
     revision: i64,
-    /// Whether any key exists at the revision, without keys that this revision deleted and put
-    /// again: etcd treats them as deleted. If no key exists, etcd omits only deletions.
+    /// Whether any key exists at `revision`. Keys that this revision has deleted and put again do
+    /// not count, because etcd treats them as deleted. If no key exists, etcd omits only the
+    /// deletions among the older records.
     has_live_keys: bool,
     /// Records at or before the compaction revision. The index decides later whether they are
     /// included.
@@ -55,6 +63,7 @@ struct Hasher<'s> {
 }
 
 impl StoreInner {
+    /// See [`crate::Store::hash_kv`].
     pub(crate) fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
         if revision < 0 {
             return Ok(self.hash_of_empty_store(revision));
@@ -62,6 +71,8 @@ impl StoreInner {
         if let Some(hash) = self.compaction.hash_at(revision) {
             return self.hash_of_compaction(hash);
         }
+
+        // The pins keep a compaction from removing the versions that the hash needs.
         let (pin, compact_pin, compact_revision, current) = {
             let _index = self.index.read();
             let read_revision = self.resolve_read_revision(revision, None)?;
@@ -74,6 +85,7 @@ impl StoreInner {
             )
         };
         let revision = if revision == 0 { current } else { revision };
+
         let all_keys = KeyRange::decode(b"\0", b"\0");
         let live = self.count_at(all_keys, revision, &pin)?;
         let tail = self.unpersisted_events(revision);
@@ -82,14 +94,18 @@ impl StoreInner {
             .first()
             .map_or(Revision::start_of(revision + 1), |event| event.revision);
         let has_live_keys = live > count_keys_put_after_delete(&*view, &tail, revision)?;
+
         let mut hasher = Hasher::new(self, compact_revision, revision, has_live_keys);
-        // From here on, a compaction may delete rows: the snapshot still contains them.
+        // The pin of the compaction revision is needed only if the index is read at that revision,
+        // which happens when no key exists. Otherwise a compaction may delete rows from here on,
+        // because the snapshot still contains them.
         let compact_pin = (!hasher.has_live_keys).then_some(compact_pin);
         hasher.hash_snapshot(&*view, view_end)?;
         for event in &tail {
             hasher.add_record(event.revision, event.record())?;
         }
         hasher.flush_pending_records()?;
+
         if !pin.is_valid() || compact_pin.is_some_and(|pin| !pin.is_valid()) {
             return Err(self.compacted_error());
         }
@@ -113,6 +129,7 @@ impl StoreInner {
         }
     }
 
+    /// Returns the hash that a compaction has stored, and completes it first if necessary.
     fn hash_of_compaction(&self, compaction: CompactionHash) -> Result<HashKv, Error> {
         let (hash, current_revision) = match compaction.part {
             HashCompleteness::Complete(hash) => (hash, self.revision()),
@@ -137,7 +154,8 @@ impl StoreInner {
         })
     }
 
-    /// Completes the hash of a compaction before its successor removes any rows.
+    /// Returns the whole hash of a compaction, by hashing the older records if they are still
+    /// missing. This must happen before the next compaction removes any rows.
     pub(crate) fn complete_hash(&self, compaction: CompactionHash) -> Result<u32, Error> {
         match compaction.part {
             HashCompleteness::Complete(hash) => Ok(hash),
@@ -151,9 +169,10 @@ impl StoreInner {
         }
     }
 
-    /// Returns the hash that must be computed before a compaction at `revision` removes any rows.
-    /// Returns `None` if hashing the revisions after the previous compaction is sufficient. It is
-    /// not if the compaction keeps no key, because etcd then omits nothing.
+    /// Returns the hash at `revision` if it must be computed before a compaction there removes any
+    /// rows. That is the case if the compaction keeps no key, because etcd then omits nothing.
+    /// Otherwise returns `None`: hashing the revisions after the previous compaction is sufficient
+    /// for now.
     pub(crate) fn hash_before_compaction(
         &self,
         previous: i64,
@@ -197,8 +216,8 @@ impl StoreInner {
     fn unpersisted_events(&self, revision: i64) -> Vec<Event> {
         loop {
             if self.recent.read().has_unpersisted_run() {
-                // The events of a large deletion would need much memory here. If the engine fails,
-                // there is no other way.
+                // Copying the events of a large deletion would need much memory, so this waits
+                // until the engine has them. If the engine fails, they are copied after all.
                 let _ = self.persister.wait_until_persisted();
             }
             if let Some(events) = self.copy_unpersisted_events(revision) {
@@ -207,11 +226,12 @@ impl StoreInner {
         }
     }
 
-    /// Returns `None` if the engine has got some of the events meanwhile, and a compaction has
-    /// removed them from the index.
+    /// Copies the changes up to main revision `revision` that the engine does not have yet. Returns
+    /// `None` if the caller must try again: a run of deletions has reached the engine meanwhile,
+    /// and a compaction has removed it from the index.
     fn copy_unpersisted_events(&self, revision: i64) -> Option<Vec<Event>> {
         let mut events = Vec::new();
-        // Each run, with the number of events before it.
+        // Each run of deletions, with the number of events before it.
         let mut runs = Vec::new();
         {
             let recent = self.recent.read();
@@ -237,6 +257,8 @@ impl StoreInner {
         if runs.is_empty() {
             return Some(events);
         }
+
+        // The events of the runs are created from the index, now that `recent` is unlocked.
         let mut tail = Vec::new();
         let mut copied = 0;
         for (before, run) in runs {
@@ -258,8 +280,9 @@ fn count_keys_put_after_delete(
     tail: &[Event],
     revision: i64,
 ) -> Result<i64, Error> {
-    // The last put and the last deletion of each key. The size of a request limits the puts of a
-    // revision, but not its deletions.
+    // For each key that was put, the sub revisions of its last put and of its last deletion. The
+    // puts are collected first, because the size of a request limits their number, but not that of
+    // the deletions.
     let mut puts: HashMap<Box<[u8]>, (u32, Option<u32>)> = HashMap::new();
     visit_revision(view, tail, revision, &mut |sub, key, is_deletion| {
         if !is_deletion {
@@ -269,17 +292,19 @@ fn count_keys_put_after_delete(
     if puts.is_empty() {
         return Ok(0);
     }
+
     visit_revision(view, tail, revision, &mut |sub, key, is_deletion| {
         if is_deletion && let Some((_, deletion)) = puts.get_mut(key) {
             *deletion = Some(sub);
         }
     })?;
+
     let is_back = |(put, deletion): &&(u32, Option<u32>)| deletion.is_some_and(|at| at < *put);
     Ok(puts.values().filter(is_back).count() as i64)
 }
 
-/// Visits the changes of one main revision: the sub revision, the key, and whether it is a
-/// deletion.
+/// Calls `visit` for each change of one main revision, with the sub revision, the key, and whether
+/// the change is a deletion.
 fn visit_revision(
     view: &dyn EngineSnapshot,
     tail: &[Event],
@@ -292,6 +317,7 @@ fn visit_revision(
             visit(at.sub, key, record::is_deletion(row));
         }
     };
+
     let end = Revision::start_of(main + 1);
     let end = tail.first().map_or(end, |event| event.revision.min(end));
     let from = Revision::start_of(main).to_key();
@@ -306,6 +332,7 @@ fn visit_revision(
             ControlFlow::Continue(())
         },
     )?;
+
     for event in tail.iter().filter(|event| event.revision.main == main) {
         visit(event.revision, event.record());
     }
@@ -330,6 +357,7 @@ impl<'s> Hasher<'s> {
         }
     }
 
+    /// Adds the records of `view` before revision `end`.
     fn hash_snapshot(&mut self, view: &dyn EngineSnapshot, end: Revision) -> Result<(), Error> {
         let mut failed = Ok(());
         view.scan(
@@ -351,12 +379,14 @@ impl<'s> Hasher<'s> {
     }
 
     fn add_record(&mut self, revision: Revision, row: &[u8]) -> Result<(), Error> {
-        // An empty record has no key and is never removed.
+        // An empty record marks where a restore has raised the revision. It has no key and is never
+        // removed, so it is always included.
         if revision.main > self.compact_revision || row.is_empty() {
             self.flush_pending_records()?;
             self.add(revision, row);
             return Ok(());
         }
+
         // A compaction keeps no deletions except at its own revision, and etcd omits those.
         if !record::is_deletion(row) {
             self.pending.push((revision, row.to_vec()));
@@ -368,13 +398,15 @@ impl<'s> Hasher<'s> {
         Ok(())
     }
 
-    /// Adds the pending records that the compaction keeps.
+    /// Hashes those pending records that are the current version of their key, and drops the
+    /// others.
     fn flush_pending_records(&mut self) -> Result<(), Error> {
         if self.pending.is_empty() {
             return Ok(());
         }
         let pending = std::mem::take(&mut self.pending);
         self.pending_bytes = 0;
+
         let at = if self.has_live_keys {
             self.revision
         } else {
@@ -391,6 +423,7 @@ impl<'s> Hasher<'s> {
                 is_included.push(version.is_some_and(|version| version.revision() == *revision));
             }
         }
+
         for ((revision, row), is_included) in pending.iter().zip(is_included) {
             if is_included {
                 self.add(*revision, row);
@@ -406,6 +439,8 @@ impl<'s> Hasher<'s> {
 
 /// Adds a record to a hash in etcd's format. Returns the new hash and the number of added bytes.
 pub(crate) fn hash_record(hash: u32, revision: Revision, row: &[u8]) -> (u32, usize) {
+    // etcd's key is the main revision, an underscore and the sub revision. A deletion has the
+    // suffix `t`.
     let mut key = [b'_'; 18];
     key[..8].copy_from_slice(&revision.main.to_be_bytes());
     key[9..17].copy_from_slice(&u64::from(revision.sub).to_be_bytes());

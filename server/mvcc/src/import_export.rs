@@ -1,8 +1,9 @@
 //! Exports the store's rows from a snapshot, and imports rows into an engine that no store uses
-//! yet. Backups and etcd's database format are built on it.
+//! yet. Backups, restores and the conversion from and to etcd's database format use these
+//! functions.
 //!
-//! Guarantees: an imported state equals the one that the original writes would have created,
-//! including its hashes.
+//! An imported state equals the one that the original writes would have created, including its
+//! hashes.
 //!
 //! etcd raises the revision of a restored store with an empty record (`unsafeBumpBucketsRevision`
 //! in `etcdutl/snapshot/v3_snapshot.go`), which is included in the hash from then on. The store
@@ -19,7 +20,8 @@ use crate::system_rows::{
 };
 use crate::{Error, Revision, Snapshot, Store};
 
-/// Both revisions are -1 if the store was never compacted.
+/// The revisions of the last scheduled and the last finished compaction. Both are -1 if the store
+/// was never compacted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CompactionState {
     /// Revisions below this one cannot be read.
@@ -28,6 +30,7 @@ pub struct CompactionState {
     pub finished: i64,
 }
 
+/// Reads the keyspace `System`, from an open store or from a snapshot.
 pub trait ReadSystemRows {
     fn read_system(&self, name: &[u8]) -> Result<Option<Vec<u8>>, Error>;
 
@@ -56,7 +59,7 @@ impl ReadSystemRows for Snapshot {
 }
 
 impl Snapshot {
-    /// Returns the state in the rows of an engine.
+    /// Wraps a snapshot of an engine that belongs to no open store.
     pub fn of(view: Box<dyn EngineSnapshot>) -> Result<Self, Error> {
         let applied = view.get(Keyspace::System, APPLIED_KEY)?;
         Ok(Self {
@@ -101,7 +104,8 @@ impl Snapshot {
     }
 }
 
-/// Adds a record to a batch for an engine. [`Snapshot::records`] describes its format.
+/// Adds a record to a batch for an engine, together with its row in `Meta`. [`Snapshot::records`]
+/// describes the format of a record.
 ///
 /// # Errors
 /// Fails if the record or its revision is invalid.
@@ -111,17 +115,20 @@ pub fn put_record(batch: &mut Batch, revision: Revision, record: &[u8]) -> Resul
     if Revision::from_key(&key).is_none() {
         return Err(unreadable());
     }
+
     batch.put(Keyspace::Record, &key, record);
     if record.is_empty() {
         return Ok(());
     }
+
     let decoded = KeyValue::decode(record).ok_or_else(unreadable)?;
     let deletion = is_deletion(record);
-    // The next put increments the version.
+    // The largest version is invalid, because the next put increments it.
     let is_valid_put = decoded.create_revision > 0 && (1..i64::MAX).contains(&decoded.version);
     if decoded.key.is_empty() || !(deletion || is_valid_put) {
         return Err(unreadable());
     }
+
     let mut row = Vec::new();
     let meta = MetaRow {
         key: decoded.key,
@@ -135,6 +142,7 @@ pub fn put_record(batch: &mut Batch, revision: Revision, record: &[u8]) -> Resul
     Ok(())
 }
 
+/// Adds the compaction revisions to a batch for an engine.
 pub fn put_compaction_state(batch: &mut Batch, compactions: CompactionState) {
     for (name, revision) in [
         (SCHEDULED_REVISION_KEY, compactions.scheduled),
@@ -146,6 +154,7 @@ pub fn put_compaction_state(batch: &mut Batch, compactions: CompactionState) {
     }
 }
 
+/// Adds the applied value (see [`crate::Writer::set_applied`]) to a batch for an engine.
 pub fn put_applied(batch: &mut Batch, applied: &[u8]) {
     batch.put(Keyspace::System, APPLIED_KEY, applied);
 }

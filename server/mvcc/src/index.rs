@@ -1,7 +1,9 @@
-//! The key index: all keys and their versions, sorted, in memory.
+//! The key index: all keys and their versions, sorted, in memory. Every read finds the revisions of
+//! its keys here, and every write changes the index first. The index also keeps the sums from which
+//! the store's size is reported.
 //!
-//! Guarantees: get, put and count take O(log n); the metadata of a key has a constant size. Does
-//! not depend on: the engine, locks.
+//! Finding, writing and counting keys take O(log n), and the metadata of a key has a constant size.
+//! The index does not use the engine and takes no locks; the store guards it with one lock.
 
 pub(crate) mod deletion_run;
 mod entry;
@@ -25,14 +27,15 @@ use metastore_proto::KeyRange;
 use usage_table::UsageTable;
 use value_cache::Cache;
 
-pub(crate) use entry::{KeyVersions, Version};
+pub(crate) use entry::{GarbageBounds, KeyVersions, Version};
 pub(crate) use keys::{PackedKey, sort_prefix};
 pub(crate) use node::Leaf;
 pub(crate) use tree::{SkipPolicy, Tree};
 pub(crate) use write::Deletion;
 pub use write::{KeyMeta, LeasedKeys, PutResult, ReplacedKv};
 
-/// The end of a key that every kube-apiserver creates below its prefix.
+/// The end of a key that every kube-apiserver creates below its prefix. Such a key shows that the
+/// store holds the data of Kubernetes.
 const SYSTEM_NAMESPACE: &[u8] = b"/namespaces/kube-system";
 
 /// The key index, and sums that depend on it.
@@ -42,10 +45,12 @@ pub(crate) struct Index {
     /// The main revision of the newest write in the tree. It is greater than the committed one
     /// while a transaction is open.
     pub(crate) tip: i64,
-    /// The changes of the open transaction. For a large transaction, only the newest ones.
+    /// The changes of the open transaction. A large transaction has only its newest changes here,
+    /// because the earlier ones were moved to the recent events.
     pub(crate) open: Vec<Event>,
-    /// Total size of all revisions in the tree, and of the current ones.
+    /// Total size of all revisions in the tree.
     logical: u64,
+    /// Total size of the current versions of the existing keys.
     in_use: u64,
     pub(crate) usage: UsageTable,
     /// The keys in the tree that end with [`SYSTEM_NAMESPACE`].
@@ -98,6 +103,7 @@ impl Index {
         EMPTY_STORE_BYTES + self.in_use
     }
 
+    /// Returns whether a key that ends with [`SYSTEM_NAMESPACE`] exists.
     pub(crate) fn has_system_namespace(&self) -> bool {
         let mut entries = self
             .system_namespaces
@@ -111,6 +117,7 @@ impl Index {
         self.system_namespaces.insert(key.into());
     }
 
+    /// Updates the sums after a key was added to the tree.
     pub(crate) fn count_key(&mut self, key: &[u8]) {
         self.size.keys += 1;
         self.size.key_bytes += key.len() as u64;
@@ -119,6 +126,7 @@ impl Index {
         }
     }
 
+    /// Removes a key from the tree. The caller counts the removal of its versions.
     pub(crate) fn remove_key(&mut self, key: &[u8]) {
         if self.tree.remove(key).is_some() {
             self.size.keys -= 1;

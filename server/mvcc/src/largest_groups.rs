@@ -1,6 +1,8 @@
-//! Finds the largest groups in one pass over ordered keys.
+//! Finds the largest groups of keys in one pass over ordered keys. It serves usage reports for
+//! which no sums exist: those with another grouping than the store's own, and those of a snapshot
+//! file.
 //!
-//! Guarantees: the sums are exact, and the memory does not depend on the number of keys or groups.
+//! The sums are exact, and the memory does not depend on the number of keys or groups.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,10 +15,13 @@ type Rank = (Reverse<u64>, Box<[u8]>);
 #[derive(Debug, Default)]
 pub struct LargestGroups {
     grouping: Grouping,
-    /// The groups that can get more keys. Each prefix extends the previous one: `/a/1` and `/a/3`
-    /// surround the group `/a/2/`.
+    /// The groups that can still get more keys. Each prefix extends the previous one. Several
+    /// groups can be open, because the keys of a group are not always adjacent: `/a/1` and `/a/3`
+    /// of the group `/a/` surround the group `/a/2/`.
     open: Vec<(Box<[u8]>, Usage)>,
+    /// The largest of the complete groups.
     largest: BTreeMap<Rank, Usage>,
+    /// The sum of the complete groups that are not among the largest.
     other: Option<Usage>,
 }
 
@@ -30,9 +35,10 @@ impl LargestGroups {
 
     /// Counts a key, which must be greater than all previous ones.
     pub fn add(&mut self, key: &[u8], usage: Usage) {
-        while let Some(group) = self.open.pop_if(|(prefix, _)| !key.starts_with(prefix)) {
-            self.rank(group);
+        while let Some((prefix, sum)) = self.open.pop_if(|(prefix, _)| !key.starts_with(prefix)) {
+            self.rank(prefix, sum);
         }
+
         let prefix = self.grouping.prefix(key);
         match self.open.last_mut() {
             Some((last, sum)) if **last == *prefix => *sum += usage,
@@ -42,16 +48,19 @@ impl LargestGroups {
 
     /// Returns up to [`MAX_GROUPS`] groups and the sum of the others, largest first.
     pub fn finish(mut self) -> Vec<Group> {
-        while let Some(group) = self.open.pop() {
-            self.rank(group);
+        while let Some((prefix, sum)) = self.open.pop() {
+            self.rank(prefix, sum);
         }
+
         let named = self.largest.into_iter();
         let named = named.map(|((_, prefix), usage)| (Some(prefix), usage));
         let all = named.chain(self.other.map(|usage| (None, usage)));
         largest_first(all.map(|(prefix, usage)| Group { prefix, usage }).collect())
     }
 
-    fn rank(&mut self, (prefix, usage): (Box<[u8]>, Usage)) {
+    /// Adds a complete group to the largest ones. If there are too many, the smallest joins
+    /// `other`.
+    fn rank(&mut self, prefix: Box<[u8]>, usage: Usage) {
         self.largest
             .insert((Reverse(usage.total_bytes()), prefix), usage);
         if self.largest.len() > MAX_GROUPS

@@ -1,9 +1,12 @@
-//! The multi-version store: revisions, key index, range reads, write transactions, recent events,
-//! compaction, hashes.
+//! The multi-version store, as etcd's package `mvcc`: revisions, the key index, range reads, write
+//! transactions, recent events, compaction and hashes. It keeps its data in an engine. The state
+//! machine writes through the only [`Writer`], and all other code reads through a [`Store`].
 //!
-//! Guarantees: a transaction gets one main revision. Reads at a revision always return the same
-//! data. Readers hold locks only for short steps. The engine always contains the state of one call
-//! of `set_applied`. Does not depend on: raft, lease expiry, users, tokio.
+//! A transaction gets one main revision. Reads at a revision always return the same data. Readers
+//! hold locks only for short steps. The engine always contains the state at one call of
+//! [`Writer::set_applied`].
+//!
+//! This crate does not depend on raft, the expiry of leases, users or tokio.
 
 mod bump;
 mod compaction;

@@ -1,7 +1,8 @@
-//! Builds the index from the rows of the engine.
+//! Builds the key index from the rows of the engine, when a store is opened or gets another engine.
+//! The keyspace `Meta` has one *index row* for each version of a key, in the order of revisions.
 //!
-//! Guarantees: reads the index rows and the system rows once, and no values. Besides the index,
-//! this needs only a small fraction of its memory.
+//! Loading reads the index rows and the system rows once, and no values. Besides the index, it
+//! needs only a small fraction of the index's memory.
 
 use std::ops::ControlFlow;
 
@@ -15,11 +16,11 @@ use crate::system_rows::{
 };
 use crate::{Error, Options};
 
-/// Size of the first batches of rows. The index is built from the first one, which is faster than
-/// adding keys to it.
+/// Minimum size of a batch of rows. The tree is built in bulk from the first batch, which is faster
+/// than adding the keys one by one.
 const MIN_BATCH_BYTES: usize = 10 << 20;
-/// A later batch has this fraction of the size of all rows before it. Then each leaf gets several
-/// keys at a time.
+/// A later batch has the size of all earlier rows divided by this number. So batches grow with the
+/// tree, and each leaf gets several keys at a time.
 const BATCH_SHARE: usize = 32;
 const MAX_BATCH_BYTES: usize = 256 << 20;
 
@@ -28,7 +29,9 @@ pub(crate) struct LoadedStore {
     pub(crate) revision: i64,
     /// The compaction revision; -1 if never compacted.
     pub(crate) scheduled: i64,
+    /// The revision of the last finished compaction; -1 if there is none.
     pub(crate) finished: i64,
+    /// The value of the last `Writer::set_applied` that has reached the engine.
     pub(crate) applied: Option<Vec<u8>>,
 }
 
@@ -44,6 +47,7 @@ fn load_in_batches(
     let scheduled = system_revision(engine, SCHEDULED_REVISION_KEY)?;
     let finished = system_revision(engine, FINISHED_REVISION_KEY)?;
     let applied = engine.get(Keyspace::System, APPLIED_KEY)?;
+
     let mut loader = IndexLoader {
         index: Index::new(options),
         compacted: finished,
@@ -53,6 +57,8 @@ fn load_in_batches(
         newest: 1,
     };
     loader.read(engine)?;
+
+    // The compaction revision is greater than that of all rows if the revision was raised.
     let revision = loader.newest.max(scheduled);
     let mut index = loader.index;
     index.tip = revision;
@@ -76,6 +82,7 @@ struct IndexLoader {
     min_batch_bytes: usize,
     /// Size of all earlier batches.
     loaded_bytes: usize,
+    /// The greatest main revision so far; 1 in an empty store.
     newest: i64,
 }
 
@@ -95,6 +102,7 @@ impl IndexLoader {
                 "index row {key:02x?} is unreadable"
             )));
         }
+
         self.add_batch();
         Ok(())
     }
@@ -108,6 +116,7 @@ impl IndexLoader {
         }
     }
 
+    /// Adds the rows of the batch to the index, and empties the batch.
     fn add_batch(&mut self) {
         let order = self.batch.sorted();
         if self.loaded_bytes == 0 {
@@ -125,6 +134,7 @@ impl IndexLoader {
                 add_version(&mut self.index, self.batch.key(row), row, self.compacted);
             }
         }
+
         self.loaded_bytes += self.batch.byte_len();
         self.batch.clear();
     }
@@ -146,6 +156,7 @@ fn add_version(index: &mut Index, key: &[u8], row: &Row, compacted: i64) {
             entry
         }
     });
+
     if is_new {
         index.count_key(key);
     }
@@ -155,8 +166,9 @@ fn add_version(index: &mut Index, key: &[u8], row: &Row, compacted: i64) {
 /// Converts the sorted rows of a batch to index entries, one at a time, as the tree requests them.
 struct BatchEntries<'b, 'i> {
     batch: &'b RowBatch,
+    /// The rest of [`RowBatch::sorted`].
     order: &'b [(u64, u32)],
-    /// Counts the keys and versions.
+    /// The index in whose sums the keys and versions are counted.
     index: &'i mut Index,
     compacted: i64,
 }
@@ -184,6 +196,7 @@ impl<'b> Iterator for BatchEntries<'b, '_> {
             }
             self.order = rest;
         }
+
         if let Some((key, _)) = &item {
             self.index.count_key(key);
         }
@@ -191,7 +204,7 @@ impl<'b> Iterator for BatchEntries<'b, '_> {
     }
 }
 
-/// An index row. The arena contains its key.
+/// An index row in a batch. `key` and `key_len` locate its key in [`RowBatch::arena`].
 struct Row {
     version: Version,
     lease: i64,
@@ -200,8 +213,8 @@ struct Row {
 }
 
 impl Row {
-    /// Returns the entry of a key whose first version this is. There is none for a deletion that
-    /// the last compaction has kept, because only the engine needs it.
+    /// Returns the index entry for a key whose first version is this row. Returns `None` for a
+    /// deletion at the revision of the last compaction, which only the engine keeps for watchers.
     fn new_entry(&self, compacted: i64) -> Option<KeyVersions> {
         let is_kept_deletion = !self.version.is_live() && self.version.main == compacted;
         (!is_kept_deletion).then_some(KeyVersions {
@@ -216,6 +229,7 @@ impl Row {
 /// Rows in the order of their revisions.
 #[derive(Default)]
 struct RowBatch {
+    /// The keys of all rows, one after the other.
     arena: Vec<u8>,
     rows: Vec<Row>,
     /// Length of the prefix that all keys have in common.
@@ -241,6 +255,7 @@ impl RowBatch {
             let same = first.iter().zip(row.key).take_while(|(a, b)| a == b);
             self.shared = same.count();
         }
+
         self.rows.push(Row {
             version: Version {
                 main: revision.main,
@@ -261,7 +276,8 @@ impl RowBatch {
         &self.arena[start..start + row.key_len as usize]
     }
 
-    /// Returns the positions of the rows, sorted by key and then by revision.
+    /// Returns the positions of the rows, sorted by key and then by revision. Each comes with the
+    /// first eight bytes of its key after the common prefix, which decide most comparisons.
     fn sorted(&self) -> Vec<(u64, u32)> {
         let head = |row: &Row| sort_prefix(&self.key(row)[self.shared..]);
         let rows = self.rows.iter().enumerate();

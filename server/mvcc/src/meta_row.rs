@@ -1,8 +1,13 @@
-//! A row of the keyspace `Meta`: the index data of one revision, without the value.
+//! A row of the keyspace `Meta`: everything that the key index needs to know about one revision,
+//! without the value. One is written with each record, and a store builds its index from them when
+//! it is opened.
 //!
-//! The key is the revision (12 bytes). The value consists of the kind (1 byte: 0 for a put, 1 for a
-//! deletion), as varints the record's length and, only for a put, create revision, version and
-//! lease, and then the changed key up to the end of the row. Guarantees: invalid rows are rejected.
+//! The key of the row is the revision (12 bytes). Its value consists of:
+//!
+//! 1. the kind, in one byte: 0 for a put, 1 for a deletion;
+//! 2. the length of the record, as a varint;
+//! 3. only for a put: the create revision, the version and the lease, as varints;
+//! 4. the changed key, up to the end of the row.
 
 use crate::record::{put_varint, take_varint};
 
@@ -43,12 +48,14 @@ impl<'a> MetaRow<'a> {
     pub(crate) fn decode(row: &'a [u8]) -> Option<Self> {
         let (&kind, mut rest) = row.split_first()?;
         let record_len = u32::try_from(take_varint(&mut rest)?).ok()?;
+
         let [create, version, lease] = match kind {
             KIND_DELETION => [0; 3],
             KIND_PUT => {
                 let mut number = || take_varint(&mut rest).map(|value| value as i64);
                 let numbers = [number()?, number()?, number()?];
-                // The next put increments the version.
+                // The create revision must be positive. The largest version is invalid, because the
+                // next put increments it.
                 if numbers[0] <= 0 || !(1..i64::MAX).contains(&numbers[1]) {
                     return None;
                 }
@@ -56,6 +63,7 @@ impl<'a> MetaRow<'a> {
             }
             _ => return None,
         };
+
         Some(Self {
             key: rest,
             create,

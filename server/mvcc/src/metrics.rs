@@ -1,4 +1,5 @@
-//! Metrics of the store. They are kept when the store's content is replaced.
+//! The counters and histograms of the store, under etcd's names. Transactions and the store's
+//! threads update them. They are kept when the store gets another engine.
 
 use std::cell::Cell;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -10,7 +11,7 @@ metastore_metrics::metrics! {
         put_bytes: Gauge = "etcd_debugging_mvcc_total_put_size_in_bytes", "The total size of put kv pairs seen by this member.";
         deletions: Counter = "etcd_mvcc_delete_total", "Total number of deletes seen by this member.";
         transactions: Counter = "etcd_mvcc_txn_total", "Total number of txns seen by this member.";
-        /// The write of one batch of committed transactions to the engine.
+        /// The time to write one batch of committed transactions to the engine.
         commit: Histogram(0.001, 2.0, 14) = "etcd_disk_backend_commit_duration_seconds", "The latency distributions of commit called by backend.";
         flush: Histogram(0.001, 2.0, 14) = "etcd_snap_fsync_duration_seconds", "The latency distributions of fsync called by snap.";
         hash_kv: Histogram(0.01, 2.0, 15) = "etcd_mvcc_hash_rev_duration_seconds", "The latency distribution of storage hash by revision operation.";
@@ -31,8 +32,8 @@ pub(crate) struct OperationCounts {
 }
 
 impl StoreMetrics {
-    /// Counts a transaction. As in etcd, only those with several operations count as transactions
-    /// (`server/storage/mvcc/metrics_txn.go`).
+    /// Adds the operations of a transaction to the counters. As in etcd, the transaction itself is
+    /// counted only if it has several operations (`server/storage/mvcc/metrics_txn.go`).
     pub(crate) fn count_transaction(&self, done: &OperationCounts) {
         let numbers = [
             (&self.ranges, done.ranges.get()),

@@ -1,4 +1,6 @@
-//! Opens a store, or replaces its content, and starts its threads.
+//! Opens a store, or replaces its content. The *content* is everything that belongs to one engine:
+//! the engine itself, the index that is loaded from it, and the two threads that persist and
+//! compact it.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Weak};
@@ -23,7 +25,8 @@ use crate::store::Store;
 use crate::{Error, MemorySizes, Options, Writer};
 
 impl Store {
-    /// Opens the store over an engine. Reads the index rows, but no values.
+    /// Opens the store over an engine, and returns it with its only writer. This builds the index,
+    /// but reads no values.
     pub fn open(engine: Arc<dyn Engine>, options: Options) -> Result<(Self, Writer), Error> {
         let (shared, threads) = start(engine, options, CarriedState::default())?;
         let store = Self {
@@ -50,17 +53,20 @@ impl Store {
             };
             (old.options.clone(), carried)
         };
+
         let (shared, threads) = start(engine, options, carried)?;
         let old = self.slot.swap(Arc::clone(&shared));
         old.stop();
         self.apply_changed_sizes();
         shared.notify_commit(shared.revision());
         shared.notify_space_freed();
+
         let writer = Writer::new(self.clone(), shared, threads);
         Ok((self.clone(), writer))
     }
 }
 
+/// The state that a store keeps when its content is replaced. [`StoreInner`] describes the fields.
 #[derive(Default)]
 struct CarriedState {
     replaced: Vec<Weak<StoreInner>>,
@@ -98,6 +104,7 @@ fn start(
         engine_reads: AtomicU64::new(0),
         metrics: carried.metrics,
     });
+
     let threads = vec![
         spawn("mvcc-persister", &shared, persister::run)?,
         spawn("mvcc-compaction", &shared, compaction::run)?,

@@ -1,4 +1,5 @@
-//! Configuration and health of the store.
+//! The options with which a store is opened, and the small values that it reports about itself: its
+//! health and the size of its index.
 
 use std::time::Duration;
 
@@ -11,14 +12,14 @@ pub struct Options {
     pub value_cache_bytes: usize,
     /// Maximum size of recent transactions that are kept in memory for watchers.
     pub recent_bytes: usize,
-    /// Maximum size of transactions that are not written to the engine yet. `set_applied` waits if
-    /// it is exceeded.
+    /// Maximum size of transactions that are not written to the engine yet.
+    /// [`crate::Writer::set_applied`] waits while there are more.
     pub pending_bytes: usize,
     /// Size at which the changes of an unfinished transaction or log entry are written to the
     /// engine.
     pub part_bytes: usize,
-    /// Number of deletions of a transaction that have events in memory. The events of more
-    /// deletions are created from the index when they are needed.
+    /// Number of keys for which a transaction creates events when it deletes them. The events of
+    /// further deletions are created from the index when they are needed.
     pub deletion_events: usize,
     /// Maximum delay before a transaction is written to the engine.
     pub persist_delay: Duration,
@@ -26,21 +27,23 @@ pub struct Options {
     pub compaction_rows: usize,
     /// Pause between two steps of a compaction.
     pub compaction_pause: Duration,
-    /// Maximum size of a store that is read completely before a compaction, so that the hash at the
-    /// previous compaction stays available. In a larger store only the hash at the last compaction
-    /// is available.
+    /// Maximum size of a store for which the hashes at earlier compactions stay available. To keep
+    /// the hash at the previous compaction, the next one must first read the whole store. In a
+    /// larger store only the hash at the last compaction is available.
     pub hashed_bytes: u64,
     /// Maximum time for which a compaction does not remove anything, because readers at older
     /// revisions or watches still need it. After that their reads fail.
     pub pin_timeout: Duration,
-    /// Number of keys in all cursors that a compaction has passed, unless the store has more.
-    /// Further cursors delay it.
+    /// Maximum number of keys in the results of all cursors that continue on a snapshot, because a
+    /// compaction has passed their revision. If the store has more keys, their number is the limit.
+    /// Further cursors delay the compaction.
     pub detached_keys: usize,
     /// Size of the compacted revisions that slow lists and backups may retain in the memory engine.
     pub retained_memory_bytes: u64,
     /// The groups whose usage is counted.
     pub grouping: Grouping,
-    /// Prefixes whose usage is counted, too. Each write is compared with all of them.
+    /// Prefixes whose usage is counted in addition to the groups. Each write is compared with all
+    /// of them.
     pub tracked_prefixes: Vec<Box<[u8]>>,
 }
 
@@ -89,6 +92,7 @@ pub enum Health {
     Corrupt(String),
 }
 
+/// The numbers that determine the memory of the key index.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct IndexSize {
     /// Number of keys, including deleted ones that are not compacted.

@@ -1,4 +1,7 @@
-//! Writes committed transactions to the engine in a background thread.
+//! The persister: the thread that writes committed transactions to the engine in the background.
+//!
+//! Each call of `Writer::set_applied` queues a *checkpoint*. It stands for the changes up to that
+//! call, and for the *applied value*, the position in the raft log to which they belong.
 //!
 //! ```text
 //!  writer ── set_applied ──► checkpoints ──► persister ──► one atomic batch each ──► engine
@@ -10,9 +13,8 @@
 //! need much memory, it is split into several checkpoints, of which only the last has an applied
 //! value. The others are written before the transaction is complete.
 //!
-//! Guarantees: the committed state of the engine always belongs to one applied value and contains
-//! that value. Transactions are written in the order of their commits. A failed write loses no
-//! data.
+//! The committed state of the engine always belongs to one applied value, and contains that value.
+//! Transactions are written in the order of their commits. A failed write loses no data.
 
 mod rows;
 pub(crate) mod unwritten;
@@ -27,16 +29,18 @@ use crate::shared::checkpoints::{BATCH_BYTES, append};
 use crate::system_rows::APPLIED_KEY;
 use rows::encode_changes;
 
+/// Writes the checkpoints in order, until the store stops or the engine fails permanently.
 pub(crate) fn run(shared: &StoreInner) {
     let mut batch = Batch::new();
     let mut row = Vec::new();
-    // The engine contains parts of a transaction whose last part is missing.
+    // Whether the engine contains parts of a transaction whose last part is missing.
     let mut has_parts = false;
     while let Some(checkpoint) = shared
         .persister
         .next_checkpoint(shared.options.persist_delay)
     {
-        // A part needs additional syncs, so other transactions are written as one batch.
+        // Writing in parts needs additional syncs. So a complete checkpoint is written as one
+        // batch, unless its runs of deletions have many rows.
         let has_large_runs = checkpoint.run_rows >= shared.options.part_bytes;
         let mut at = shared.recent.read().first_unpersisted();
         loop {
@@ -47,6 +51,9 @@ pub(crate) fn run(shared: &StoreInner) {
                 usize::MAX
             };
             at = encode_changes(shared, at..checkpoint.end, until, &mut batch, &mut row);
+
+            // The system rows and the applied value go into the last batch of a complete
+            // checkpoint.
             let is_end = at == checkpoint.end;
             let applied = checkpoint.applied.as_ref().filter(|_| is_end);
             if let Some(applied) = applied {
@@ -57,6 +64,7 @@ pub(crate) fn run(shared: &StoreInner) {
                 }
                 batch.put(Keyspace::System, APPLIED_KEY, applied);
             }
+
             let write = || match applied {
                 None => shared.engine.write_part(&batch, false),
                 Some(_) if has_parts => shared.engine.write_part(&batch, true),
@@ -65,17 +73,22 @@ pub(crate) fn run(shared: &StoreInner) {
             if !write_with_retries(shared, &write) {
                 return shared.persister.set_ended(Some(checkpoint));
             }
+
             has_parts = applied.is_none();
             if is_end {
                 break;
             }
         }
-        // A compaction may start when the checkpoint counts as written.
+
+        // A compaction may start as soon as the checkpoint counts as written, and expects the
+        // recent events to know that. So they are updated first.
         shared.recent.write().mark_persisted(at);
         if shared.persister.succeeded(checkpoint) {
             shared.notify_health();
         }
         evict_recent_events(shared);
+
+        // The buffer of an unusually large batch is released.
         if batch.byte_len() > 2 * BATCH_BYTES {
             batch = Batch::new();
         }
@@ -96,6 +109,8 @@ fn evict_recent_events(shared: &StoreInner) {
     }
 }
 
+/// Repeats `write` while the disk is full, and reports each failure as the store's health. Returns
+/// false if the store stops, or if the engine has failed permanently.
 fn write_with_retries(
     shared: &StoreInner,
     write: &dyn Fn() -> Result<(), metastore_engine::Error>,

@@ -1,4 +1,5 @@
-//! Range requests and their results.
+//! A range request and its result, as the store takes and returns them. The caller converts etcd's
+//! `RangeRequest` to a [`Query`], and builds the response from the [`RangeResult`].
 
 use bytes::Bytes;
 use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -25,8 +26,8 @@ pub struct Query {
     /// sorts in ascending order.
     pub order: SortOrder,
     pub target: SortTarget,
-    /// Do not return values. Unless the keys are sorted by value, leases are not returned either,
-    /// as in etcd 3.7.
+    /// Whether to omit the values. Unless the keys are sorted by value, leases are omitted too, as
+    /// in etcd 3.7.
     pub keys_only: bool,
     pub count_only: bool,
     /// Exclude keys that were last changed before this revision; 0 for no bound. The four bounds do
@@ -61,8 +62,8 @@ impl Query {
         limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX)
     }
 
-    /// Returns whether the limit can end the scan, because the first keys of the range are those of
-    /// the result.
+    /// Returns whether a scan can stop at the limit, because the result consists of the first keys
+    /// of the range.
     pub fn stops_at_limit(&self) -> bool {
         self.target == SortTarget::Key && !self.has_revision_filters()
     }

@@ -1,4 +1,8 @@
-//! Reads at a revision.
+//! The reads of the store: ranges, counts, events and usage. Each module adds methods to
+//! `StoreInner`, which the public methods of `Store` and `Txn` call.
+//!
+//! A read locks the index only for short steps. Between the steps, a pin (see `revision_pins`)
+//! keeps compactions from removing the versions at its revision.
 
 pub(crate) mod count;
 pub(crate) mod events;

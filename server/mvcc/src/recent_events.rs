@@ -1,11 +1,13 @@
 //! The newest events, in the order of their revisions. Watchers read them, the persister writes
 //! them to the engine, and reads use them for values that the engine does not have yet.
 //!
-//! A large transaction is added in parts before it is committed; its first events may be evicted
-//! before that. Large deletions are added as runs, whose events do not exist yet.
+//! A large transaction is added in parts before it is committed, and its first events may be
+//! evicted before that. Large deletions are added as runs, whose events are created only when they
+//! are read. Each change has a *sequence number*, which counts the changes since the store was
+//! opened.
 //!
-//! Guarantees: contains all events that the engine does not have, and the newest of the others
-//! within a budget. Growth does not move existing events.
+//! The list contains all events that the engine does not have, and the newest of the others within
+//! a budget. It is stored in chunks, so that growth does not move existing events.
 
 use std::collections::VecDeque;
 
@@ -15,11 +17,11 @@ use crate::revision::Revision;
 
 /// Maximum number of events in a chunk.
 const CHUNK_EVENTS: usize = 256;
-/// A chunk with this size is complete. Only whole chunks are evicted, so those of large events must
-/// have few of them.
+/// A chunk of this size gets no more events. Only whole chunks are evicted, so a chunk must not
+/// hold many large events.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Maximum number of chunks that are kept for watchers. So small events do not fill the budget; the
-/// engine returns them quickly.
+/// Maximum number of chunks that are kept for watchers. It keeps small events from filling the
+/// whole budget, which is not worth it, because the engine returns them quickly.
 const MAX_CHUNKS: usize = 96;
 
 /// Events in order. The sequence number of an event never changes.
@@ -35,7 +37,7 @@ pub(crate) struct RecentEvents {
     bytes: usize,
 }
 
-/// Consecutive events, at least one. After it was evicted, drop it outside of locks.
+/// Consecutive events, at least one. An evicted chunk should be dropped outside of locks.
 #[derive(Debug)]
 pub(crate) struct Chunk {
     /// The sequence number of the first event.
@@ -82,7 +84,7 @@ impl Chunk {
         }
     }
 
-    /// Adds an event of `bytes`, or returns it if the chunk is complete.
+    /// Adds an event of `bytes`, or gives it back if the chunk is full or is a run.
     fn push(&mut self, event: Event, bytes: usize) -> Option<Event> {
         match &mut self.content {
             ChunkContent::Events(events)
@@ -122,7 +124,8 @@ impl Chunk {
         }
     }
 
-    /// Returns the changes from one on. `position` returns its index among the events.
+    /// Returns the changes of this chunk from the event on whose index `position` returns. A run is
+    /// always returned as a whole.
     fn changes_from(&self, position: impl FnOnce(&[Event]) -> usize) -> RecentChanges<'_> {
         match &self.content {
             ChunkContent::Events(events) => RecentChanges::Events(&events[position(events)..]),
@@ -169,7 +172,9 @@ impl RecentEvents {
         let bytes = size_of::<Chunk>() + run.memory_cost();
         self.next += u64::from(run.count);
         self.bytes += bytes;
-        // A deletion of scattered keys can have a single event between two runs.
+
+        // The last chunk gets no more events, and may be nearly empty: a deletion of scattered keys
+        // can have a single event between two runs.
         if let Some(last) = self.chunks.back_mut() {
             last.shrink();
         }
@@ -180,7 +185,8 @@ impl RecentEvents {
         });
     }
 
-    /// Every change passes through here on its way to watches and to the engine.
+    /// Asserts that revisions only grow. It is checked here because every change passes through
+    /// this list on its way to watches and to the engine.
     fn assert_is_new(&self, revision: Revision) {
         let newest = self.chunks.back();
         let next = newest.map_or(self.first_revision, Chunk::end_revision);
@@ -228,7 +234,7 @@ impl RecentEvents {
         }
     }
 
-    /// Returns whether the engine may not have all events of a run.
+    /// Returns whether there is a run whose events the engine may not have completely.
     pub(crate) fn has_unpersisted_run(&self) -> bool {
         let newest = self.chunks.iter().rev();
         newest
@@ -255,8 +261,8 @@ impl RecentEvents {
         self.evict_oldest()
     }
 
-    /// Removes and returns all runs up to main revision `main`, and everything before them, as far
-    /// as the engine has them.
+    /// Removes and returns all runs up to main revision `main`, and all chunks before them. It
+    /// stops at the first chunk that the engine does not have completely.
     pub(crate) fn evict_runs(&mut self, main: i64) -> Vec<Chunk> {
         let is_run = |chunk: &Chunk| matches!(&chunk.content, ChunkContent::Run(run) if run.start.main <= main);
         let count = self.chunks.iter().rposition(is_run).map_or(0, |at| at + 1);

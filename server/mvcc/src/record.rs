@@ -1,8 +1,9 @@
-//! The encoded `mvccpb.KeyValue`: the rows of the keyspace `Record`, which are returned to readers
-//! and watchers without conversion.
+//! The encoding of a record, which is a protobuf `mvccpb.KeyValue`. Records are the rows of the
+//! keyspace `Record`, and are returned to readers and watchers without conversion. This module
+//! encodes and decodes them without copying keys and values into a message.
 //!
-//! Guarantees: the encoding equals the one that etcd stores (fields in ascending order, without
-//! zero and empty ones), so that hashes are equal.
+//! The encoding equals the one that etcd stores, so that hashes are equal: fields are in ascending
+//! order, and zero and empty fields are omitted.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -62,8 +63,8 @@ impl<'a> KeyValue<'a> {
     }
 }
 
-/// Returns the position of the key in an encoding that starts with it. All encodings of this store
-/// do; for others it returns `None`.
+/// Returns the position of the key in a record. All records of this store start with their key; for
+/// other bytes the result is `None`.
 pub(crate) fn key_range(bytes: &[u8]) -> Option<Range<u32>> {
     let mut rest = bytes;
     let (&tag, after) = rest.split_first()?;
@@ -82,7 +83,7 @@ pub fn is_deletion(record: &[u8]) -> bool {
     key_range(record).is_some_and(|key| key.end as usize == record.len())
 }
 
-/// Appends the tag and the length of a key, which follows them.
+/// Appends the tag and the length of a key. The caller appends the key itself.
 pub(crate) fn put_key_header(out: &mut Vec<u8>, key_len: usize) {
     out.push(TAG_KEY);
     put_varint(out, key_len as u64);
@@ -93,8 +94,8 @@ pub(crate) fn deletion_len(key_len: usize) -> u32 {
     (1 + encoded_len_varint(key_len as u64) + key_len) as u32
 }
 
-/// Returns the length of a record with a key and a value of these lengths, and with these
-/// revisions, version and lease.
+/// Returns the length of a record with a key and a value of these lengths. `numbers` are its create
+/// revision, mod revision, version and lease.
 pub(crate) fn encoded_len(key_len: usize, value_len: usize, numbers: [i64; 4]) -> usize {
     let field = |number: u64| {
         if number == 0 {
@@ -120,7 +121,8 @@ pub(crate) fn put_element(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Removes the first element that [`put_element`] has written, and returns its bytes.
+/// Reads an element that [`put_element`] has written, advances `rest`, and returns the bytes of the
+/// element.
 pub(crate) fn take_element<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     *rest = rest.get(1..)?;
     take_bytes(rest)

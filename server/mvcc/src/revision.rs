@@ -1,4 +1,5 @@
-//! A revision and its encoding in the keys of `Record` and `Meta`.
+//! A revision, which identifies one change of one key. Its encoding is the key under which the
+//! engine stores that change, in the keyspaces `Record` and `Meta`.
 
 /// Identifies a change: `main` is the number of the transaction, `sub` the number of the change in
 /// it.
@@ -38,8 +39,8 @@ impl Revision {
         key
     }
 
-    /// Decodes the result of [`Revision::to_key`]. Returns `None` if it is invalid, or if no
-    /// revision can follow it.
+    /// Decodes the result of [`Revision::to_key`]. Returns `None` if the key is invalid, or if one
+    /// of its numbers is the maximum, so that the next revision would overflow.
     pub fn from_key(key: &[u8]) -> Option<Self> {
         let (main, sub) = key.split_at_checked(8)?;
         let main = i64::from_be_bytes(main.try_into().ok()?);

@@ -1,7 +1,10 @@
-//! Protects the data that readers at older revisions need from compaction.
+//! Pins protect the data that readers at older revisions need from compaction. A range read pins
+//! its revision, and watchers that are behind pin the events that they still need. The compaction
+//! thread waits for the pins below its revision before it removes anything.
 //!
-//! Guarantees: while a pin of revision R exists, no data that a read at R needs and no event from R
-//! on is removed, unless the compaction has waited for its timeout. After that the pin is invalid.
+//! While a pin of revision R exists, no data that a read at R needs and no event from R on is
+//! removed. The exception is a compaction that has waited for its whole timeout. It makes the pin
+//! invalid, and the reader then fails.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,10 +14,11 @@ use std::time::{Duration, Instant};
 use metastore_blocking::Condvar;
 use parking_lot::Mutex;
 
-/// What waits for a compaction. Pins of events then get only a part of the timeout.
+/// The kind of request that waits for a compaction. While one does, the compaction waits for pins
+/// of events only for a part of its timeout.
 #[derive(Debug, Clone, Copy)]
 pub enum CompactionWaiter {
-    /// A write to a full store.
+    /// A write to a full store, which waits for free space.
     Write,
     /// The client of a physical compaction. etcdctl gives up after five seconds.
     Client,
@@ -31,14 +35,19 @@ impl CompactionWaiter {
     }
 }
 
+/// The revision and the kind of a pin.
+type PinKey = (i64, PinKind);
+
+/// All pins of a store.
 #[derive(Debug)]
 pub(crate) struct Pins {
     /// The number of pins of each kind at each revision.
-    pinned: Mutex<BTreeMap<(i64, PinKind), usize>>,
+    pinned: Mutex<BTreeMap<PinKey, usize>>,
     released: Condvar,
     /// Pins below this revision are invalid, because a compaction may have removed data before it.
     revoked_below: AtomicI64,
-    /// The revision at which each kind of waiter has last waited.
+    /// For each kind of waiter, the store's revision when one has last reported that it waits. Pins
+    /// of events up to that revision get the shorter timeout.
     hurried_through: [AtomicI64; CompactionWaiter::ALL.len()],
 }
 
@@ -54,7 +63,7 @@ enum PinKind {
 #[derive(Debug)]
 pub struct Pin {
     pins: Arc<Pins>,
-    at: (i64, PinKind),
+    at: PinKey,
 }
 
 impl Pins {
@@ -68,8 +77,8 @@ impl Pins {
         }
     }
 
-    /// Pins a revision for a read. Call it under the index lock, which prevents changes of the
-    /// compaction revision.
+    /// Pins a revision for a read. The caller must hold the lock of the index, which prevents
+    /// changes of the compaction revision.
     pub(crate) fn pin(self: &Arc<Self>, at: i64) -> Pin {
         self.add((at, PinKind::Read))
     }
@@ -80,7 +89,7 @@ impl Pins {
         self.add((from, PinKind::Events))
     }
 
-    fn add(self: &Arc<Self>, at: (i64, PinKind)) -> Pin {
+    fn add(self: &Arc<Self>, at: PinKey) -> Pin {
         *self.pinned.lock().entry(at).or_default() += 1;
         Pin {
             pins: Arc::clone(self),
@@ -106,8 +115,10 @@ impl Pins {
         self.hurried_through[waiter as usize].fetch_max(revision, Ordering::Relaxed);
     }
 
-    /// Returns whether a compaction that has `waited` for a pin must go on waiting.
-    fn must_wait(&self, (at, kind): (i64, PinKind), waited: Duration, timeout: Duration) -> bool {
+    /// Returns whether a compaction must go on waiting for `pin`, after it has waited for the time
+    /// `waited`.
+    fn must_wait(&self, pin: PinKey, waited: Duration, timeout: Duration) -> bool {
+        let (at, kind) = pin;
         let is_overdue = |waiter: CompactionWaiter| {
             kind == PinKind::Events
                 && at <= self.hurried_through[waiter as usize].load(Ordering::Relaxed)
@@ -117,9 +128,9 @@ impl Pins {
     }
 
     /// Waits until there are no pins below `revision`, or until `timeout` has passed, and then
-    /// invalidates the remaining ones. There cannot be new reads, because the compaction revision
-    /// was raised before. Pins that are already invalid are ignored. Returns early if `stopped`
-    /// returns true.
+    /// invalidates the remaining ones. No new read can pin such a revision, because the compaction
+    /// revision was raised before. Pins that are already invalid are ignored. Returns early if
+    /// `stopped` returns true.
     pub(crate) fn wait_until_unpinned(
         &self,
         revision: i64,
@@ -130,6 +141,7 @@ impl Pins {
         let deadline = since + timeout;
         let first = self.complete_from().min(revision);
         let valid = (first, PinKind::Read)..(revision, PinKind::Read);
+
         let mut pinned = self.pinned.lock();
         while pinned
             .range(valid.clone())
@@ -139,6 +151,7 @@ impl Pins {
             let tick = deadline.min(Instant::now() + Duration::from_millis(100));
             self.released.wait_until(&mut pinned, tick);
         }
+
         self.revoked_below.fetch_max(revision, Ordering::SeqCst);
     }
 }

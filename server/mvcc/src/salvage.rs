@@ -1,8 +1,11 @@
-//! Copies the readable rows of a corrupt engine to an empty one.
+//! Copies the readable rows of a corrupt engine to an empty one, for `snapshot save --salvage`. The
+//! caller tries several sources with [`copy_rows`], applies the rest of the raft log to the copy,
+//! and finally calls [`remove_lost_values`].
 //!
-//! A row of `Meta` can be computed from its record. If the record is lost, that row still has
-//! everything but the value. A placeholder then replaces the value, so that later commands get
-//! their original revisions. [`remove_lost_values`] ends this.
+//! Each version of a key has a record and a row in `Meta`. A lost row of `Meta` is computed from
+//! the record. If the record is lost, the row in `Meta` still has everything but the value. The
+//! copy then gets a record with a placeholder as its value, so that later commands of the log get
+//! their original revisions.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -20,11 +23,12 @@ type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), Error>;
 /// What a copy is known to contain.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Completeness {
-    /// All revisions, at least as placeholders.
+    /// The copy has all revisions, although some may have a placeholder as their value.
     pub has_revisions: bool,
+    /// No value of the copy is a placeholder.
     pub has_values: bool,
     pub has_system_rows: bool,
-    /// The position in the log to which the rows belong.
+    /// The copy has the position in the log to which its rows belong.
     pub has_applied: bool,
 }
 
@@ -34,10 +38,11 @@ impl Completeness {
     }
 }
 
-/// Adds the rows of `source` that `target` lacks.
+/// Adds the rows of `source` that `target` lacks. `known` says what `target` already has, and is
+/// updated.
 ///
 /// # Errors
-/// The target has failed.
+/// Fails if the target fails. Unreadable rows of the source are no error.
 pub fn copy_rows(
     source: &SalvagedRows,
     target: &dyn Engine,
@@ -53,9 +58,11 @@ pub fn copy_rows(
                 write_placeholder(target, key, row)
             })?;
     }
+
     if !known.has_values {
         known.has_values = true;
-        // A lookup reads fewer blocks than a scan, so it can still succeed.
+        // Each lost value is looked up singly. A lookup reads fewer blocks than a scan, so it can
+        // succeed where the scan has failed.
         scan(target, Keyspace::Record, &[], &mut |key, record| {
             if KeyValue::decode(record).is_some_and(|kv| kv.value == PLACEHOLDER) {
                 match source.rows.get(Keyspace::Record, key) {
@@ -66,6 +73,7 @@ pub fn copy_rows(
             Ok(())
         })??;
     }
+
     if !known.has_system_rows {
         let mut add = |name: &[u8], value: &[u8]| match target.get(Keyspace::System, name)? {
             Some(_) => Ok(()),
@@ -74,6 +82,8 @@ pub fn copy_rows(
         let is_read = scan(&*source.rows, Keyspace::System, &[], &mut add)?.is_ok();
         let is_exact = source.is_complete[Keyspace::System as usize];
         known.has_system_rows = is_read && is_exact;
+
+        // The applied value is looked up singly too, in case the scan has failed before it.
         if let Ok(applied) = source.rows.get(Keyspace::System, APPLIED_KEY) {
             known.has_applied |= is_exact;
             applied.map_or(Ok(()), |applied| add(APPLIED_KEY, &applied))?;
@@ -82,10 +92,11 @@ pub fn copy_rows(
     Ok(())
 }
 
-/// Removes each placeholder with the earlier versions of its key. The history is then incomplete,
-/// so it is marked as compacted at `revision`. Returns the keys whose current value is lost. No
-/// store may use the engine.
+/// Removes each placeholder, together with the earlier versions of its key. The old revisions are
+/// then incomplete, so the store is marked as compacted at `revision`. Returns the keys whose
+/// current value is lost. No store may be using the engine.
 pub fn remove_lost_values(engine: &dyn Engine, revision: i64) -> Result<Vec<Vec<u8>>, Error> {
+    // For each key with a placeholder, the revision of its last one.
     let mut placeholders = BTreeMap::new();
     scan(engine, Keyspace::Record, &[], &mut |key, record| {
         if let Some(kv) = KeyValue::decode(record).filter(|kv| kv.value == PLACEHOLDER) {
@@ -93,6 +104,7 @@ pub fn remove_lost_values(engine: &dyn Engine, revision: i64) -> Result<Vec<Vec<
         }
         Ok(())
     })??;
+
     scan(engine, Keyspace::Meta, &[], &mut |key, row| {
         let changed = MetaRow::decode(row).map(|row| row.key).unwrap_or_default();
         if placeholders
@@ -104,10 +116,12 @@ pub fn remove_lost_values(engine: &dyn Engine, revision: i64) -> Result<Vec<Vec<
             batch.delete(Keyspace::Meta, key);
             engine.write(&batch)?;
         } else {
+            // The key has a version after its last placeholder, so its current value is not lost.
             placeholders.remove(changed);
         }
         Ok(())
     })??;
+
     write_system(engine, SCHEDULED_REVISION_KEY, &revision.to_be_bytes())?;
     Ok(placeholders.into_keys().collect())
 }
@@ -128,7 +142,8 @@ fn write_record(target: &dyn Engine, key: &[u8], record: &[u8]) -> Result<(), Er
     Ok(target.write(&batch)?)
 }
 
-/// Creates the record for a row of `Meta`, unless it exists. That of a deletion is complete.
+/// Creates the record for a row of `Meta`, unless the target has it already. A put gets the
+/// placeholder as its value. A deletion has no value, so nothing of it is lost.
 fn write_placeholder(target: &dyn Engine, key: &[u8], row: &[u8]) -> Result<(), Error> {
     if target.get(Keyspace::Meta, key)?.is_some() {
         return Ok(());
@@ -142,16 +157,19 @@ fn write_placeholder(target: &dyn Engine, key: &[u8], row: &[u8]) -> Result<(), 
         lease: row.lease,
         ..KeyValue::default()
     };
+
     if row.version > 0 {
-        (kv.mod_revision, kv.value) = (revision_of(key)?.main, PLACEHOLDER);
+        kv.mod_revision = revision_of(key)?.main;
+        kv.value = PLACEHOLDER;
     }
+
     let mut record = Vec::new();
     kv.encode(&mut record);
     write_record(target, key, &record)
 }
 
-/// Visits the committed rows of `Record` or `Meta`, and continues behind unreadable ones. Returns
-/// whether none is missing.
+/// Visits the committed rows of `Record` or `Meta`. After an unreadable row, it continues at the
+/// next readable revision. Returns whether no row is missing.
 fn scan_revisions(
     source: &SalvagedRows,
     space: Keyspace,
@@ -182,7 +200,8 @@ fn scan_revisions(
     Ok(is_complete)
 }
 
-/// Returns the first readable revision behind the unreadable ones that follow `bad`.
+/// Returns the first readable main revision after the unreadable ones that follow `bad`. It doubles
+/// the distance until it finds a readable revision, and then bisects.
 fn find_readable(mut bad: i64, is_readable: impl Fn(i64) -> bool) -> Option<i64> {
     let mut steps = (0..63).map_while(|shift| bad.checked_add(1 << shift));
     let mut good = steps.find(|main| is_readable(*main))?;
@@ -197,8 +216,8 @@ fn find_readable(mut bad: i64, is_readable: impl Fn(i64) -> bool) -> Option<i64>
     Some(good)
 }
 
-/// Visits the rows from `from` on. The outer error is that of `visit`, the inner one that of
-/// `rows`.
+/// Visits the rows from `from` on. The outer error comes from `visit`, and the inner one from
+/// reading `rows`.
 fn scan(
     rows: &(impl ReadRows + ?Sized),
     space: Keyspace,

@@ -1,7 +1,9 @@
-//! The state that readers, the writer and the threads of a store share.
+//! The state that the readers, the writer and the two threads of a store share. A [`StoreInner`] is
+//! one *content* of the store: everything that belongs to one engine. When a member installs a
+//! snapshot, the store gets a new one.
 //!
-//! Lock order: `index`, `recent`, then the locks inside `cursors`, `pins` and `persister`. Engine
-//! calls and callbacks are made without locks.
+//! Locks are taken in this order: `index`, `recent`, and then the locks inside `cursors`, `pins`
+//! and `persister`. The engine and the callbacks are called without these locks.
 
 pub(crate) mod checkpoints;
 pub(crate) mod compactor;
@@ -38,8 +40,10 @@ pub(crate) struct Listeners {
 pub(crate) struct StoreInner {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) options: Options,
-    /// Overrides `options`, and is kept when the content is replaced. Locked before `index`.
+    /// The sizes from `Store::resize`, which override `options`. They are kept when the content is
+    /// replaced. This lock is taken before that of `index`.
     pub(crate) changed_sizes: Arc<Mutex<Option<MemorySizes>>>,
+    /// The current value of [`Options::pending_bytes`].
     pub(crate) max_pending_bytes: AtomicUsize,
     pub(crate) index: RwLock<Index>,
     pub(crate) recent: RwLock<RecentEvents>,
@@ -49,7 +53,8 @@ pub(crate) struct StoreInner {
     /// Reads below this revision are rejected; -1 if never compacted. It is raised under the write
     /// lock of `index`.
     pub(crate) compact_revision: AtomicI64,
-    /// A copy of the size in `index`. It is set under its write lock.
+    /// A copy of the index's size that can be read without a lock. It is set under the write lock
+    /// of `index`.
     pub(crate) committed_bytes: AtomicU64,
     pub(crate) pins: Arc<Pins>,
     pub(crate) cursors: OpenCursors,
@@ -59,8 +64,9 @@ pub(crate) struct StoreInner {
     pub(crate) persister: Persister,
     pub(crate) compaction: Compactor,
     pub(crate) listeners: Arc<Listeners>,
-    /// The applied value in the engine when the store was opened.
+    /// The value of `Writer::set_applied` that the engine had when the store was opened.
     pub(crate) opened_applied: Option<Vec<u8>>,
+    /// The number of values that were read from the engine, for a metric.
     pub(crate) engine_reads: AtomicU64,
     pub(crate) metrics: Arc<StoreMetrics>,
 }
@@ -96,6 +102,7 @@ impl StoreInner {
         }
     }
 
+    /// Updates `committed_bytes`. The caller holds the write lock of the index.
     pub(crate) fn publish_size(&self, index: &Index) {
         self.committed_bytes
             .store(index.logical_bytes(), Ordering::Release);

@@ -1,5 +1,6 @@
-//! Computes how much a revision counts towards the quota, and how much disk space compacted
-//! revisions take.
+//! Defines the size of the store that counts towards the quota. It is a sum over the revisions, and
+//! so does not depend on the engine's files. This module also estimates how much disk space
+//! compacted revisions still take.
 
 use metastore_engine::StoredRecords;
 
@@ -16,9 +17,9 @@ pub fn revision_bytes(record_len: u32) -> u64 {
     u64::from(record_len) + REVISION_OVERHEAD
 }
 
-/// Estimates the disk space of the revisions that the files contain beyond the store's
+/// Estimates the disk space of compacted revisions: the share of the files that exceeds the store's
 /// `logical_bytes`. It assumes that all revisions compress equally well. Revisions that are not
-/// flushed yet lower the result.
+/// flushed yet make the result too low.
 pub(crate) fn reclaimable_bytes(stored: StoredRecords, logical_bytes: u64) -> u64 {
     let stored_bytes = EMPTY_STORE_BYTES + stored.value_bytes + stored.rows * REVISION_OVERHEAD;
     let share = stored_bytes.saturating_sub(logical_bytes) as f64 / stored_bytes as f64;

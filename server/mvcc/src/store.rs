@@ -1,4 +1,6 @@
-//! The handle for reads of the store.
+//! [`Store`], the handle through which all code but the writer uses the store: for ranges, events,
+//! hashes, snapshots, sizes and metrics. Most methods only pass the call to the store's current
+//! content, a [`StoreInner`].
 
 mod memory;
 mod usage;
@@ -33,8 +35,10 @@ const KEY_BYTES_PER_LOCK: usize = 1 << 20;
 /// The whole store at one point in time: all revisions that are not compacted, and all system rows.
 pub struct Snapshot {
     pub view: Box<dyn EngineSnapshot>,
+    /// The value of [`crate::Writer::set_applied`] to which the rows belong.
     pub applied: Option<Vec<u8>>,
-    /// `None` if the rows belong to no open store.
+    /// Counts this snapshot among the store's open ones. It is `None` if the rows belong to no open
+    /// store.
     pub(crate) _retention: Option<Arc<Retention>>,
 }
 
@@ -71,7 +75,8 @@ impl Store {
         self.shared().compact_revision()
     }
 
-    /// Returns the applied value that the engine contained when the store was opened.
+    /// Returns the applied value (see [`crate::Writer::set_applied`]) that the engine contained
+    /// when the store was opened.
     pub fn applied(&self) -> Option<Vec<u8>> {
         self.shared().opened_applied.clone()
     }
@@ -89,8 +94,8 @@ impl Store {
         RangeCursor::new(shared, query)
     }
 
-    /// Returns whether slow cursors and snapshots should be dropped: they delay a compaction, or
-    /// keep replaced content or more than
+    /// Returns whether slow cursors and snapshots should be dropped. That is the case if they delay
+    /// a compaction, if they keep a replaced content alive, or if they retain more than
     /// [`Options::retained_memory_bytes`](crate::Options::retained_memory_bytes).
     pub fn is_retaining_too_much(&self) -> bool {
         let shared = self.shared();
@@ -137,9 +142,9 @@ impl Store {
         self.shared().events(from, limits)
     }
 
-    /// Returns the next events of main revision `from.main`, from `from` on, and the revision of
-    /// the first event after them if there may be more. At least one event is returned if there is
-    /// any; the limits apply to the others.
+    /// Returns the next events of one main revision, starting at `from`. Also returns the revision
+    /// of the first event after them, if there may be more. At least one event is returned if there
+    /// is any; the limits apply to the others.
     pub fn revision_events(
         &self,
         from: Revision,
@@ -206,8 +211,8 @@ impl Store {
         self.shared().committed_bytes.load(Ordering::Acquire)
     }
 
-    /// Registers a callback for each step and the end of a compaction, and for a replaced content.
-    /// It must not block.
+    /// Registers a callback that is called after each step and at the end of a compaction, and when
+    /// the content is replaced. It must not block.
     pub fn on_space_freed(&self, callback: Arc<dyn Fn() + Send + Sync>) {
         self.shared().listeners.space_freed.write().push(callback);
     }
@@ -236,7 +241,8 @@ impl Store {
         scan_prefix(&*self.shared().engine, prefix, visit)
     }
 
-    /// Visits all keys with a lease in order. Used to rebuild the leases after a restart.
+    /// Calls `visit` with each key that has a lease and with that lease, in the order of the keys.
+    /// The state machine rebuilds its leases from this after a restart.
     pub fn leased_keys(&self, visit: &mut dyn FnMut(&[u8], i64)) {
         let mut from: Vec<u8> = Vec::new();
         loop {
@@ -263,6 +269,7 @@ impl Store {
                     }
                     ControlFlow::Continue(())
                 });
+
             for (key, lease) in &leased {
                 visit(key, *lease);
             }
@@ -291,8 +298,8 @@ impl Store {
         self.persisted_snapshot()
     }
 
-    /// As [`Store::snapshot`], but also after the store has stopped or its engine has failed. The
-    /// snapshot then has a copy of the changes that the engine lacks.
+    /// Does the same as [`Store::snapshot`], but also works after the store has stopped or its
+    /// engine has failed. The snapshot then has a copy of the changes that the engine lacks.
     pub fn snapshot_for_backup(&self) -> Result<Snapshot, Error> {
         self.snapshot().or_else(|error| {
             let shared = self.slot.load_full();
@@ -307,8 +314,8 @@ impl Store {
         shared.persister.has_backlog(shared.options.part_bytes)
     }
 
-    /// Returns a snapshot of the data that is already in the engine. Used if the disk is too full
-    /// for the rest, or if the caller cannot wait for it.
+    /// Returns a snapshot of the data that is already in the engine. A caller uses this if the disk
+    /// is too full for the pending changes, or if it cannot wait for them.
     pub fn persisted_snapshot(&self) -> Result<Snapshot, Error> {
         let shared = self.shared();
         Snapshot::new(&shared, shared.engine.committed_snapshot()?)
@@ -377,6 +384,7 @@ impl Collect for Store {
         let stored = engine.stored_records().unwrap_or_default();
         let size = self.logical_bytes();
         let cached_bytes = shared.index.read().cached_bytes();
+
         report! { scrape,
             Gauge "etcd_debugging_mvcc_current_revision" = self.revision(), "The current revision of store.";
             Gauge "etcd_debugging_mvcc_compact_revision" = self.compact_revision(), "The revision of the last compaction in store.";

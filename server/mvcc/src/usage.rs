@@ -1,4 +1,5 @@
-//! Groups of keys, and how much of the store they use.
+//! Defines how keys are grouped by their prefix, and the types that say how much of the store a
+//! group or a key uses. The index counts the usage, and quotas and usage reports read it.
 
 /// Maximum number of groups. Further ones are counted together.
 pub const MAX_GROUPS: usize = 4096;
@@ -11,10 +12,11 @@ const REGISTRY: &[u8] = b"/registry/";
 /// first one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Grouping {
-    /// By Kubernetes resource below `/registry/`, and other keys by this number of segments. If the
-    /// last of several segments is an API group, the resource after it belongs to the prefix, too.
+    /// Keys below `/registry/` are grouped by their Kubernetes resource, and other keys by this
+    /// number of segments. If the prefix has several segments and the last one is an API group, the
+    /// resource after it belongs to the prefix, too.
     Resources(usize),
-    /// All keys by this number of segments.
+    /// All keys are grouped by this number of segments.
     Segments(usize),
 }
 
@@ -25,8 +27,8 @@ impl Default for Grouping {
 }
 
 impl Grouping {
-    /// Returns the prefix of a key's group. A key with too few segments is in the group of those
-    /// that it has.
+    /// Returns the prefix of a key's group. If the key has too few segments, the prefix consists of
+    /// those that it has.
     pub fn prefix(self, key: &[u8]) -> &[u8] {
         self.split(key).0
     }
@@ -39,6 +41,7 @@ impl Grouping {
             Self::Resources(depth) => (depth, depth > 1),
             Self::Segments(depth) => (depth, false),
         };
+
         let mut end = 0;
         let mut remaining = depth;
         let mut may_extend = has_resources;
@@ -50,9 +53,12 @@ impl Grouping {
             let segment = &key[start..start + length];
             end = start + length + 1;
             remaining -= 1;
-            // Services and Endpoints are stored below `services/`.
+
+            // The resource is in the next segment if this one is an API group, whose name has a
+            // dot. The same holds for `services/`, below which Services and Endpoints are stored.
             if remaining == 0 && may_extend && (segment.contains(&b'.') || segment == b"services") {
-                (remaining, may_extend) = (1, false);
+                remaining = 1;
+                may_extend = false;
             }
         }
         (&key[..end], depth > 0)

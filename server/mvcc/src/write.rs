@@ -1,6 +1,11 @@
-//! The write transaction.
+//! The writer of the store and its write transactions. The state machine owns the [`Writer`], and
+//! begins a [`Txn`] for each command that it applies.
 //!
-//! Guarantees etcd's semantics (`server/storage/mvcc/kvstore_txn.go`): all writes of a transaction
+//! A transaction changes the index in place. Its commit moves its events to the recent events, and
+//! raises the store's revision, which makes the changes visible. The persister writes them to the
+//! engine after the next [`Writer::set_applied`].
+//!
+//! The semantics are etcd's (`server/storage/mvcc/kvstore_txn.go`): all writes of a transaction
 //! have the same main revision, and each has its own sub revision. Reads in the transaction see its
 //! writes; other readers see all or none of them.
 
@@ -25,7 +30,8 @@ use crate::shared::StoreInner;
 use crate::shared::checkpoints::{ChangeBytes, RunningRow, pending_cost};
 use crate::{Error, PrevKv, Query, RangeResult, Revision, Store, system_rows};
 
-/// Number of changes for which the next transaction keeps memory allocated.
+/// The buffer for the changes of the open transaction is kept for the next one, unless it has room
+/// for more than this number.
 const OPEN_KEPT: usize = 1024;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -38,6 +44,7 @@ pub struct DeleteResult {
     pub leased: LeasedKeys,
 }
 
+/// A key that [`Txn::visit`] has found. Its value is read only on request.
 pub struct VisitedKey<'a> {
     pub key: &'a [u8],
     pub meta: KeyMeta,
@@ -102,8 +109,8 @@ impl Writer {
         }
     }
 
-    /// Allows the persister to write the changes since the last checkpoint as a part of the next
-    /// one.
+    /// Lets the persister write the changes since the last checkpoint now, as an early part of the
+    /// next checkpoint.
     fn mark_part(&mut self) {
         let bytes = std::mem::take(&mut self.uncheckpointed.bytes.pending);
         let options = &self.shared.options;
@@ -116,20 +123,23 @@ impl Writer {
         );
     }
 
-    /// Sets the one row of `System` that changes with each checkpoint. Unlike with
-    /// [`Txn::put_system`], the engine receives only the last value of each batch.
+    /// Sets the one row of `System` that changes with each checkpoint. If several checkpoints are
+    /// written in one batch, the engine receives only the last value, whereas it receives every
+    /// [`Txn::put_system`].
     pub fn set_running_row(&mut self, name: &'static [u8], value: &[u8]) {
         self.running_row.set(name, value);
     }
 
-    /// Adds a checkpoint: all transactions so far belong to `applied`, an opaque log position, and
-    /// are written to the engine atomically with it. Transactions are not written before this call.
-    /// Waits while more than `Options::pending_bytes` are pending.
+    /// Adds a checkpoint: all transactions so far belong to the *applied value* `applied`, and are
+    /// written to the engine atomically with it. That value is a log position, which the store does
+    /// not interpret. Transactions are not written before this call. Waits while more than
+    /// `Options::pending_bytes` are pending.
     pub fn set_applied(&mut self, applied: &[u8]) {
         self.shared.persister.add_checkpoint(
             self.uncheckpointed.end,
             std::mem::take(&mut self.uncheckpointed.bytes),
-            (&mut self.system, &self.running_row),
+            &mut self.system,
+            &self.running_row,
             applied,
             self.shared.max_pending_bytes(),
         );
@@ -150,6 +160,7 @@ impl Writer {
             }
             shared.compact_revision.store(revision, Ordering::Release);
         }
+
         self.system.put(
             Keyspace::System,
             system_rows::SCHEDULED_REVISION_KEY,
@@ -183,7 +194,7 @@ impl Drop for Writer {
 /// The recent events since the last checkpoint.
 #[derive(Default)]
 struct UncheckpointedChanges {
-    /// The sequence number after the newest one.
+    /// The sequence number after the newest event.
     end: u64,
     bytes: ChangeBytes,
 }
@@ -210,11 +221,14 @@ impl UncheckpointedChanges {
 /// There is no rollback: dropping the transaction commits it too.
 pub struct Txn<'w> {
     writer: &'w mut Writer,
+    /// The main revision that the writes of this transaction get.
     main: i64,
+    /// The number of changes so far, which is the next sub revision.
     writes: u32,
     committed: bool,
     /// Size of the deletions that are not among the recent events yet.
     part_bytes: usize,
+    /// The number of keys that were deleted so far.
     deleted: usize,
     operations: OperationCounts,
 }
@@ -231,7 +245,7 @@ impl Txn<'_> {
             .shared
             .index
             .write()
-            .put((key, value), lease, revision, &mut writer.scratch)
+            .put(key, value, lease, revision, &mut writer.scratch)
     }
 
     /// Executes a range request that sees the writes of this transaction.
@@ -252,6 +266,7 @@ impl Txn<'_> {
         self.writer.shared.metrics.count_transaction(&counts);
     }
 
+    /// Returns the metadata of a key; `None` if it does not exist.
     pub fn meta(&self, key: &[u8]) -> Option<KeyMeta> {
         let index = self.writer.shared.index.read();
         let entry = index.tree.get(key)?;
@@ -304,6 +319,7 @@ impl Txn<'_> {
             self.revision(),
             Direction::Ascending,
         );
+
         let mut flow = ControlFlow::Continue(());
         let mut key = Vec::new();
         while !scan.is_done() && flow.is_continue() {
@@ -366,12 +382,15 @@ impl Txn<'_> {
         }
     }
 
+    /// Makes the writes visible, unless that has already happened or the transaction was abandoned.
     fn finish(&mut self) {
+        // This counts the remaining operations for the metrics.
         self.finish_compare_phase();
         if self.committed || self.writes == 0 {
             return;
         }
         self.committed = true;
+
         let writer = &mut *self.writer;
         let shared = &writer.shared;
         {
@@ -385,6 +404,7 @@ impl Txn<'_> {
             shared.publish_size(&index);
             shared.revision.store(self.main, Ordering::Release);
         }
+
         shared.notify_commit(self.main);
         if writer.uncheckpointed.bytes.pending >= shared.options.part_bytes {
             writer.mark_part();

@@ -1,4 +1,6 @@
-//! Reads the changes since the last compaction.
+//! Reads the changes between two compactions from the engine, one batch for each step of the
+//! compaction thread. The changed keys are the only ones that can have superseded versions. The
+//! scan also hashes the records, for the hash at the new compaction revision.
 
 use std::ops::ControlFlow;
 
@@ -16,16 +18,19 @@ const MAX_STEP_KEY_BYTES: usize = 1 << 20;
 
 /// Reads the changes since the last compaction in batches.
 pub(super) struct ChangeScan {
+    /// The revision of the previous compaction.
     from: i64,
+    /// The revision of this compaction.
     to: i64,
-    /// The revision at which the next batch starts.
+    /// The revision at which the next batch starts; `None` after the last batch.
     pub(super) next: Option<Revision>,
     /// Maximum number of rows in a batch.
     rows_max: usize,
     /// The keys that changed in the last batch, without duplicates.
     pub(super) keys: Vec<Box<[u8]>>,
     key_bytes: usize,
-    /// The deletions in the last batch that the previous compaction kept, and their keys.
+    /// The deletions in the last batch that were written at `from`, with their keys. The previous
+    /// compaction has kept them for watchers that start at its revision.
     pub(super) kept_deletions: Vec<(Box<[u8]>, Version)>,
     /// The hash of all changes after `from` so far, and the number of hashed bytes.
     pub(super) tail: u32,
@@ -37,8 +42,8 @@ impl ChangeScan {
         Self {
             from,
             to,
-            // The previous compaction kept deletions that were written at `from`. This one removes
-            // them.
+            // The scan includes revision `from`, because this compaction removes the deletions that
+            // the previous one has kept there.
             next: Some(Revision::start_of(from.max(0))),
             rows_max: rows_max.max(1),
             keys: Vec::new(),
@@ -54,9 +59,11 @@ impl ChangeScan {
         let Some(start) = self.next.take() else {
             return Ok(false);
         };
+
         self.keys.clear();
         self.key_bytes = 0;
         self.kept_deletions.clear();
+
         let mut rows = 0;
         let mut read = Ok(());
         let end = Revision::start_of(self.to + 1).to_key();
@@ -81,24 +88,29 @@ impl ChangeScan {
             },
         )?;
         read?;
+
         self.keys.sort_unstable();
         self.keys.dedup();
         Ok(true)
     }
 
+    /// Hashes one record, and notes the key that it changes. `key` is the record's revision.
     fn add_change(&mut self, key: &[u8], row: &[u8]) -> Result<(), Error> {
         let revision = Revision::from_key(key).ok_or_else(unreadable)?;
+
         if revision.main > self.from {
             let (tail, bytes) = hash_record(self.tail, revision, row);
             self.tail = tail;
             self.tail_bytes += bytes;
         }
-        // A restore raised the revision here; the record has no key.
+
+        // An empty record marks where a restore has raised the revision. It changes no key.
         if row.is_empty() {
             return Ok(());
         }
         let key = record::key_range(row).ok_or_else(unreadable)?;
         let key = &row[key.start as usize..key.end as usize];
+
         if revision.main == self.from && record::is_deletion(row) {
             let deletion = Version {
                 main: revision.main,

@@ -1,7 +1,10 @@
-//! Moves the cursors that a compaction passes from the index to a snapshot of the engine.
+//! Lets slow range reads continue while a compaction passes their revision. A cursor returns a long
+//! result in parts, and normally reads from the index. Before the compaction thread removes
+//! anything, it *detaches* each cursor below the compaction revision: it lists the revisions of the
+//! cursor's whole result, and gives the cursor a snapshot of the engine to read them from.
 //!
-//! Guarantees: such a cursor returns the same result, and does not delay the compaction. The memory
-//! and the disk space of all detached cursors are limited.
+//! A detached cursor returns the same result, and does not delay the compaction. The memory and the
+//! disk space of all detached cursors are limited.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,16 +19,18 @@ use crate::read::scan::Scan;
 use crate::shared::StoreInner;
 use crate::shared::open_cursors::{CursorSource, DetachedResult, OpenCursor, RetainedSnapshot};
 
-/// The snapshots may retain this multiple of the store's size, and always [`MIN_RETAINED_BYTES`].
+/// The snapshots of all detached cursors may retain this multiple of the store's size, or
+/// [`MIN_RETAINED_BYTES`] if that is more.
 const RETAINED_FACTOR: u64 = 4;
 const MIN_RETAINED_BYTES: u64 = 256 << 20;
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// For each cursor that did not fit, the number of keys that were free.
+/// The cursors whose result had too many keys, each with the number of keys that was available at
+/// the attempt. Such a cursor is tried again only when more are available.
 type Oversized = BTreeMap<*const OpenCursor, usize>;
 
-/// Detaches the cursors below `revision`, which the engine must contain. At a limit it waits for
-/// others to end, until `deadline`.
+/// Detaches the cursors below `revision`, which the engine must contain. If a limit is reached,
+/// this waits for other cursors to end, but no longer than until `deadline`.
 pub(super) fn detach_cursors(shared: &StoreInner, revision: i64, deadline: Instant) {
     let mut oversized = Oversized::new();
     loop {
@@ -44,7 +49,8 @@ pub(super) fn detach_cursors(shared: &StoreInner, revision: i64, deadline: Insta
     shared.cursors.is_at_limit.store(false, Relaxed);
 }
 
-/// Returns whether all cursors are detached.
+/// Detaches as many of the cursors below `revision` as the limits allow. Returns whether none is
+/// left.
 fn detach_within_limits(
     shared: &StoreInner,
     revision: i64,
@@ -54,6 +60,8 @@ fn detach_within_limits(
         let index = shared.index.read();
         (index.logical_bytes(), index.size().keys as usize)
     };
+
+    // The cursors that are already detached count towards the limits.
     let mut free_keys = keys.max(shared.options.detached_keys);
     let mut passed = Vec::new();
     let mut retained = Vec::new();
@@ -69,10 +77,12 @@ fn detach_within_limits(
             _ => {}
         }
     }
+
     let max_bytes = MIN_RETAINED_BYTES.max(RETAINED_FACTOR * bytes);
     if passed.is_empty() || shared.snapshots.combined_bytes(&retained, bytes) > max_bytes {
         return Ok(passed.is_empty());
     }
+
     let rows = shared.engine.snapshot()?;
     let retention = shared.snapshots.add(&shared.engine, bytes);
     let snapshot = Arc::new(RetainedSnapshot { rows, retention });
@@ -86,6 +96,7 @@ fn detach_within_limits(
             oversized.insert(id, free_keys);
             continue;
         };
+
         remaining -= 1;
         free_keys -= result.revisions.len();
         if let Some(source) = &mut *cursor.source.lock() {
@@ -95,7 +106,8 @@ fn detach_within_limits(
     Ok(remaining == 0)
 }
 
-/// Returns the result of a cursor, unless it has more than `max_keys`.
+/// Lists the revisions of a cursor's whole result. Returns `None` if there are more than
+/// `max_keys`.
 fn list_records(
     shared: &StoreInner,
     OpenCursor { query, at, .. }: &OpenCursor,
@@ -109,9 +121,11 @@ fn list_records(
     );
     let mut size = RangeSize::default();
     let mut revisions = Vec::new();
+
     while !scan.is_done() {
         scan.step(shared, usize::MAX, &mut |scanned| {
             let control = size.add(query, query.max_keys(), &scanned);
+            // `size` has counted the key only if it belongs to the result.
             if size.kv_count > revisions.len() {
                 revisions.push(scanned.version.revision());
             }
@@ -121,6 +135,7 @@ fn list_records(
             return Ok(None);
         }
     }
+
     revisions.shrink_to_fit();
     Ok(Some(DetachedResult {
         snapshot: snapshot.clone(),

@@ -1,12 +1,14 @@
-//! Neighbouring keys that a transaction has deleted one after the other.
+//! A run: neighbouring keys that a transaction has deleted one after the other. A large deletion
+//! stores runs among the recent events, instead of one event for each key.
 //!
 //! A request of a few bytes can delete every key. An event for each of them would need more memory
 //! than the keys have in the index, and more time than their deletion. A run stands for the events
 //! of many deletions. The persister, watchers and hashes create these events from the index when
 //! they need them.
 //!
-//! Guarantees: the events are the same as if they had been created by the transaction. This holds
-//! until a compaction at or after the run's revision; it evicts the run first.
+//! The events are the same as if the transaction had created them. A compaction at or after the
+//! run's revision removes the deletions from the index, so it first evicts the run from the recent
+//! events.
 
 use std::ops::ControlFlow;
 
@@ -20,12 +22,12 @@ use crate::revision::Revision;
 pub(crate) struct DeletionRun {
     /// The first deleted key.
     pub(crate) from: Box<[u8]>,
-    /// An upper bound of the keys.
+    /// The end of the range of the deleted keys, which is not a part of it.
     pub(crate) to: Box<[u8]>,
     /// The revision of the first deletion.
     pub(crate) start: Revision,
     pub(crate) count: u32,
-    /// Size of their rows in the engine.
+    /// The size of the rows that the deletions need in the engine.
     pub(crate) row_bytes: usize,
 }
 
@@ -79,6 +81,7 @@ impl Index {
     ) -> bool {
         let mut next = run.start.max(from);
         let end = run.end();
+
         let _ = self.tree.walk(
             &run.from,
             Some(&run.to),
@@ -87,8 +90,8 @@ impl Index {
                 for at in range {
                     let entry = &leaf.entries()[at];
                     let deletion = entry.before(end).map(|version| version.revision());
-                    // Other keys in the range were not deleted by this transaction, or not in this
-                    // run.
+                    // The range can contain other keys, which this transaction has not deleted or
+                    // has deleted in another run. Their revision is not the next one.
                     if deletion == Some(next) {
                         visit(leaf.key(at), next, entry);
                         next = next.next();

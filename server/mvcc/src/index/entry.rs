@@ -1,5 +1,6 @@
-//! The versions of one key in the index: the current one, and those that were superseded since the
-//! last compaction.
+//! An entry of the key index: the versions of one key. These are the current version, and those
+//! that were superseded since the last compaction. Writes add versions, reads select the one at
+//! their revision, and compactions remove the old ones.
 
 use std::sync::Arc;
 
@@ -42,6 +43,15 @@ impl Version {
             self.main
         }
     }
+}
+
+/// Limits which versions one step of a compaction removes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct GarbageBounds {
+    /// The main revision of the compaction.
+    pub(crate) at: i64,
+    /// Only versions that were written before this revision are removed.
+    pub(crate) below: Revision,
 }
 
 /// All versions of a key. Keep this type small: there may be tens of millions.
@@ -115,6 +125,7 @@ impl KeyVersions {
         }
     }
 
+    /// Makes `version` the current one. The caller updates the cached value.
     pub(crate) fn push_version(&mut self, version: Version, lease: i64) {
         debug_assert!(self.current.revision() < version.revision());
         let superseded = std::mem::replace(&mut self.current, version);
@@ -125,22 +136,25 @@ impl KeyVersions {
         }
     }
 
-    /// Removes up to `max` versions that a compaction at main revision `at` does not keep and that
-    /// were written before `below`, oldest first. Returns whether there are no more. If no version
-    /// is kept, `current` remains: see [`KeyVersions::is_garbage`].
+    /// Moves up to `max` superseded versions to `out`, oldest first: those within `bounds` that the
+    /// compaction does not keep. Returns whether no such version is left. `current` always remains,
+    /// even if the compaction does not keep it; [`KeyVersions::is_garbage`] detects that case.
     ///
-    /// A compaction keeps the newest version at or before `at`, and all later ones. It keeps a
-    /// deletion only if it was written at `at`, so that a watcher that starts there receives it
-    /// (etcd's `key_index.go`). Only the engine needs such a deletion.
+    /// A compaction keeps the newest version at or before its revision, and all later ones. If that
+    /// version is a deletion, it is kept only if it was written at exactly that revision, so that a
+    /// watcher that starts there receives it (etcd's `key_index.go`). Only the engine needs such a
+    /// deletion.
     pub(crate) fn drain_garbage(
         &mut self,
-        (at, below): (i64, Revision),
+        bounds: GarbageBounds,
         max: usize,
         out: &mut Vec<Version>,
     ) -> bool {
+        let GarbageBounds { at, below } = bounds;
         let Some(older) = &mut self.older else {
             return true;
         };
+
         let keep_from = if self.current.main <= at {
             self.current.revision()
         } else {
@@ -153,6 +167,7 @@ impl KeyVersions {
                 },
             }
         };
+
         let done = older.drain_before(keep_from.min(below), max, out);
         if older.is_empty() {
             self.older = None;
@@ -165,12 +180,12 @@ impl KeyVersions {
         version.is_some_and(|version| version.revision() == revision)
     }
 
-    /// Returns whether the key does not exist from a compaction at `at` on, and its last change was
-    /// made before `below`.
-    pub(crate) fn is_garbage(&self, (at, below): (i64, Revision)) -> bool {
+    /// Returns whether the compaction can remove the whole entry: its only version is a deletion
+    /// within `bounds`.
+    pub(crate) fn is_garbage(&self, bounds: GarbageBounds) -> bool {
         !self.is_live()
-            && self.current.main <= at
-            && self.current.revision() < below
+            && self.current.main <= bounds.at
+            && self.current.revision() < bounds.below
             && self.older.is_none()
     }
 }

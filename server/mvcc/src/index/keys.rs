@@ -1,13 +1,14 @@
-//! The sorted keys of one node in a compact format: their common prefix is stored once, followed by
-//! the suffixes.
+//! The sorted keys of one node of the key index, in a compact format: their common prefix is stored
+//! once, followed by the suffixes. Leaves store their keys in this format, and inner nodes their
+//! separators.
 //!
-//! For each key, the first eight bytes of its suffix are also stored as a big-endian number. A
-//! search compares the key with every eighth of these numbers, and then with eight adjacent ones.
-//! The memory accesses are independent, so for a node that is not in the processor's cache this
-//! takes as long as one access; a binary search takes as long as four. The rest of a suffix is
-//! compared only if numbers are equal.
+//! The first eight bytes of each suffix are also stored as a big-endian number, which is called its
+//! *head*. A search compares the key with every eighth head, and then with eight adjacent ones.
+//! These memory accesses do not depend on each other. So for a node that is not in the processor's
+//! cache, the search takes as long as one access, while a binary search takes as long as four. The
+//! rest of a suffix is compared only if the heads are equal.
 //!
-//! Guarantees: the result equals that of a binary search over the keys. A key needs its suffix and
+//! The result of a search equals that of a binary search over the keys. A key needs its suffix and
 //! twelve bytes, without a separate allocation.
 
 use std::cmp::Ordering;
@@ -17,8 +18,8 @@ use std::ops::Range;
 pub(crate) const MAX_KEYS: usize = 64;
 /// Number of heads that fill a line of the processor's cache.
 const LINE_HEADS: usize = 8;
-/// Maximum number of unused bytes after keys were removed, in addition to the size of the remaining
-/// keys.
+/// After keys were removed, the unused capacity of the buffer may exceed the size of the remaining
+/// keys by this number of bytes.
 const MAX_UNUSED_BYTES: usize = 1 << 10;
 
 /// Sorted keys without duplicates: at most [`MAX_KEYS`] and less than 4 GiB.
@@ -29,13 +30,13 @@ pub(crate) struct PackedKeys {
     shared: usize,
     /// The common prefix, followed by the suffixes of all keys in order.
     bytes: Vec<u8>,
-    /// The end of each suffix.
+    /// The offset in `bytes` at which each suffix ends.
     ends: [u32; MAX_KEYS],
     /// The first eight bytes of each suffix. Unused elements have the maximum value.
     heads: [u64; MAX_KEYS],
 }
 
-/// A stored key: its prefix and its suffix.
+/// A stored key, borrowed as two slices: the common prefix of its node, and its suffix.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PackedKey<'k> {
     shared: &'k [u8],
@@ -63,15 +64,18 @@ impl PackedKeys {
         let (Some(first), Some(last)) = (keys.clone().next(), keys.clone().next_back()) else {
             return packed;
         };
+
         let mut shared = shared_prefix(first, last);
         if keys.len() == 1 {
             // Keep some bytes in the suffixes, so that the next key can differ in them.
             shared = shared.saturating_sub(8);
         }
+
         let suffix_bytes: usize = keys.clone().map(|key| key.len() - shared).sum();
         packed.bytes.reserve_exact(shared + suffix_bytes);
         first.copy(0..shared, &mut packed.bytes);
         packed.shared = shared;
+
         for (at, key) in keys.enumerate() {
             let start = packed.bytes.len();
             key.copy(shared..key.len(), &mut packed.bytes);
@@ -86,7 +90,8 @@ impl PackedKeys {
         self.len
     }
 
-    /// Returns the total length of all keys. This limits how many bytes an insertion moves.
+    /// Returns the total length of all keys, each with the prefix. An insertion moves at most this
+    /// many bytes.
     pub(crate) fn whole_bytes(&self) -> usize {
         self.bytes.len() - self.shared + self.shared * self.len
     }
@@ -126,6 +131,8 @@ impl PackedKeys {
         let Some((start, rest)) = key.split_at_checked(self.shared) else {
             return Err(if key > shared { self.len } else { 0 });
         };
+
+        // The keys in `low..high` have the same head as `key`.
         let prefix = sort_prefix(rest);
         let (lines, _) = self.heads.as_chunks::<LINE_HEADS>();
         let line = lines[1..].iter().filter(|line| line[0] < prefix).count();
@@ -134,7 +141,9 @@ impl PackedKeys {
         while high < self.len && self.heads[high] == prefix {
             high += 1;
         }
-        // The prefix is compared only after a suffix matches.
+
+        // The suffixes of these keys decide. The common prefix of the node is compared only after
+        // that.
         while low < high {
             let middle = low.midpoint(high);
             match self.suffix(middle).cmp(rest) {
@@ -144,6 +153,7 @@ impl PackedKeys {
                 Ordering::Equal => break,
             }
         }
+
         match start.cmp(shared) {
             Ordering::Less => Err(0),
             Ordering::Greater => Err(self.len),
@@ -155,6 +165,7 @@ impl PackedKeys {
     /// keys.
     pub(crate) fn insert(&mut self, at: usize, key: &[u8]) {
         debug_assert!(self.len < MAX_KEYS);
+        // If the key lacks the common prefix, all keys are packed again.
         if self.len == 0 || !key.starts_with(&self.bytes[..self.shared]) {
             let new = std::iter::once(PackedKey::from(key));
             let before = self.iter().take(at);
@@ -162,6 +173,7 @@ impl PackedKeys {
             *self = Self::pack(keys.iter().copied());
             return;
         }
+
         let rest = &key[self.shared..];
         let start = self.start(at);
         if self.bytes.capacity() - self.bytes.len() < rest.len() {
@@ -295,7 +307,8 @@ impl PackedKey<'_> {
     }
 }
 
-/// Returns the shortest key that is greater than `left` and not greater than `right`.
+/// Returns the shortest key that is greater than `left` and not greater than `right`. An inner node
+/// stores it between two children.
 pub(crate) fn separator(left: PackedKey<'_>, right: PackedKey<'_>) -> Box<[u8]> {
     let end = (shared_prefix(left, right) + 1).min(right.len());
     let mut separator = Vec::with_capacity(end);
@@ -303,6 +316,7 @@ pub(crate) fn separator(left: PackedKey<'_>, right: PackedKey<'_>) -> Box<[u8]> 
     separator.into()
 }
 
+/// Returns the length of the common prefix of two keys.
 fn shared_prefix(a: PackedKey<'_>, b: PackedKey<'_>) -> usize {
     if a.shared.len() == b.shared.len() && a.shared == b.shared {
         let same = a.rest.iter().zip(b.rest).take_while(|(x, y)| x == y);
@@ -313,8 +327,8 @@ fn shared_prefix(a: PackedKey<'_>, b: PackedKey<'_>) -> usize {
     a.zip(b).take_while(|(x, y)| x == y).count()
 }
 
-/// Returns the first eight bytes as a number with the same order. Shorter keys are padded with
-/// zeros.
+/// Returns the first eight bytes as a number whose order never contradicts that of the keys.
+/// Shorter keys are padded with zeros.
 pub(crate) fn sort_prefix(rest: &[u8]) -> u64 {
     if let Some(bytes) = rest.first_chunk::<8>() {
         return u64::from_be_bytes(*bytes);

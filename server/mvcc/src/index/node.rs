@@ -1,9 +1,14 @@
-//! The nodes of the tree: leaves with up to 64 keys and their versions, inner nodes with up to 64
-//! children.
+//! The nodes of the key index's B+tree: leaves with up to 64 keys and their versions, and inner
+//! nodes with up to 64 children. `tree.rs` walks through the nodes; this module changes, splits and
+//! merges single nodes.
 //!
-//! Guarantees: a leaf stores in one bit per key whether it exists. Every node stores the main
-//! revision at which one of its keys was last created or deleted. A leaf has upper bounds for the
-//! size and the number of versions of its keys.
+//! A key is *live* if it exists, that is, its newest version is not a deletion. Nodes keep
+//! summaries with which readers can skip them:
+//!
+//! - A leaf has one bit for each key that says whether it is live, and an inner node counts the
+//!   live keys of each child.
+//! - Every node knows the main revision at which one of its keys was last created or deleted.
+//! - A leaf has upper bounds for the size and the number of versions of its keys.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
@@ -25,7 +30,7 @@ const MERGE_THRESHOLD_BYTES: usize = 24 << 10;
 
 #[derive(Debug)]
 pub(crate) enum Node {
-    /// Entries. A reader can keep a reference to a leaf; a writer then changes a copy.
+    /// A reader can keep a reference to a leaf. A writer then changes a copy.
     Leaf(Arc<Leaf>),
     Inner(Box<Inner>),
 }
@@ -43,13 +48,13 @@ pub(crate) struct Leaf {
     /// The newest main revision at which a key of the leaf was created or deleted. After an entry
     /// was removed, it can be greater than necessary.
     existence_changed_at: i64,
-    /// Bit i is set if the cached value of entry i was read since the last pass of the clock hand.
-    /// Readers set it.
+    /// Bit i is set if a reader has used the cached value of entry i since the eviction of the
+    /// value cache last visited this leaf. The eviction spares such values.
     read_marks: AtomicU64,
     /// The index after the last insertion. Keys that arrive in order are inserted here.
     next: usize,
-    /// Upper bounds for [`KeyVersions::live_record_len`] and [`KeyVersions::version_count`]. Writes
-    /// raise them, and readers lower them to the maximum.
+    /// Upper bounds for [`KeyVersions::live_record_len`] and [`KeyVersions::version_count`] of all
+    /// entries. Writes only raise them, and [`Leaf::recompute_bounds`] makes them exact again.
     record_len_bound: AtomicU32,
     version_count_bound: AtomicU32,
 }
@@ -91,12 +96,14 @@ fn below(at: usize) -> u64 {
     }
 }
 
+/// Inserts `bit` at position `at`, and moves the higher bits up.
 fn insert_bit(bits: u64, at: usize, bit: bool) -> u64 {
     let low = bits & below(at);
     let high = bits & !below(at);
     low | high << 1 | u64::from(bit) << at
 }
 
+/// Removes the bit at position `at`, and moves the higher bits down.
 fn remove_bit(bits: u64, at: usize) -> u64 {
     let low = bits & below(at);
     let high = bits & !below(at + 1);
@@ -104,6 +111,7 @@ fn remove_bit(bits: u64, at: usize) -> u64 {
 }
 
 impl Node {
+    /// Returns the number of existing keys below this node.
     pub(crate) fn live(&self) -> u64 {
         match self {
             Self::Leaf(leaf) => u64::from(leaf.live.count_ones()),
@@ -211,8 +219,8 @@ impl Leaf {
         self.version_count_bound.load(Relaxed)
     }
 
-    /// Sets the bounds to the maximum. No writer can interfere, because it changes a copy of a leaf
-    /// that is being read.
+    /// Lowers the bounds to the actual maximums. A reader can call this without a lock, because a
+    /// writer changes a copy of a leaf that is being read.
     pub(crate) fn recompute_bounds(&self) {
         let record_len = self.entries.iter().map(KeyVersions::live_record_len).max();
         let versions = self.entries.iter().map(KeyVersions::version_count).max();
@@ -245,8 +253,8 @@ impl Leaf {
         now as i64 - before as i64
     }
 
-    /// Deletes the existing keys with these bits in ascending order. `delete` must add a deletion
-    /// at main revision `main` to the versions of each.
+    /// Deletes the existing keys whose bits are set in `bits`, in ascending order. `delete` must
+    /// add a deletion at main revision `main` to the versions of each key.
     pub(crate) fn delete_keys(
         &mut self,
         bits: u64,
@@ -260,6 +268,7 @@ impl Leaf {
             rest &= rest - 1;
             delete(self.keys.get(at), &mut self.entries[at]);
         }
+
         self.live &= !bits;
         if bits != 0 {
             self.raise_bounds(0, self.version_count_bound().saturating_add(1));
@@ -276,14 +285,17 @@ impl Leaf {
     pub(crate) fn insert(&mut self, at: usize, key: &[u8], entry: KeyVersions) -> Split {
         if self.entries.len() < MAX_LEAF_ENTRIES {
             self.insert_here(at, key, entry);
+            // A leaf with long keys is split before it has the maximum number of entries.
             let is_heavy = self.keys.whole_bytes() > NODE_BYTES && self.entries.len() > 1;
             return is_heavy.then(|| {
                 let right = self.split_off(self.entries.len() / 2);
                 self.split(right)
             });
         }
-        // If keys are inserted in order, anywhere in the tree, they leave full leaves: the split
-        // moves only the entries after the insertion point to the new leaf.
+
+        // If keys are being inserted in order, anywhere in the tree, the split moves only the
+        // entries after the insertion point to the new leaf. So such insertions leave full leaves
+        // behind.
         let in_order = at == MAX_LEAF_ENTRIES || at == self.next && at >= MAX_LEAF_ENTRIES / 2;
         let middle = if in_order { at } else { MAX_LEAF_ENTRIES / 2 };
         let mut right = self.split_off(middle);
@@ -295,6 +307,7 @@ impl Leaf {
         Some(self.split(right))
     }
 
+    /// Returns the new right sibling of this leaf as a node, with the separator between them.
     fn split(&self, right: Self) -> (Box<[u8]>, Node) {
         let separator = separator(self.key(self.entries.len() - 1), right.key(0));
         (separator, Node::Leaf(Arc::new(right)))
@@ -315,6 +328,7 @@ impl Leaf {
             .max(entry.current.existence_changed_at());
         let read_marks = self.read_marks.get_mut();
         *read_marks = insert_bit(*read_marks, at, false);
+
         self.keys.insert(at, key);
         if self.entries.len() == self.entries.capacity() {
             self.entries.reserve_exact(8);
@@ -333,10 +347,12 @@ impl Leaf {
             read_marks: AtomicU64::new(read_marks.unbounded_shr(at as u32)),
             ..Self::default()
         };
+
         *read_marks &= below(at);
         self.live &= below(at);
         right.raise_bounds(self.record_len_bound(), self.version_count_bound());
         right.entries.extend(self.entries.drain(at..));
+
         if !right.entries.is_empty() {
             self.entries.shrink_to(at + 8);
             self.recompute_existence_changed_at();
@@ -416,10 +432,12 @@ impl Inner {
         self.children.insert(child + 1, right);
         self.live.insert(child + 1, right_live);
         self.separators.insert(child, &separator);
+
         let is_heavy = self.separators.whole_bytes() > NODE_BYTES && self.children.len() > 3;
         if self.children.len() <= MAX_CHILDREN && !is_heavy {
             return None;
         }
+
         // As in a leaf, insertions in order leave full nodes.
         let middle = match self.children.len() {
             count if child + 2 == count => count - 2,
@@ -447,6 +465,7 @@ impl Inner {
             self.separators.remove(at);
             return;
         }
+
         let left = child.saturating_sub(1);
         let last = child.min(self.children.len() - 2);
         if let Some(left) = (left..=last).find(|left| self.can_merge(*left)) {
@@ -456,11 +475,13 @@ impl Inner {
 
     /// Returns whether a child and its right neighbour are small enough to be merged.
     fn can_merge(&self, left: usize) -> bool {
-        let (left, right) = (&self.children[left], &self.children[left + 1]);
+        let right = &self.children[left + 1];
+        let left = &self.children[left];
         left.len() + right.len() <= MERGE_THRESHOLD
             && left.key_bytes() + right.key_bytes() <= MERGE_THRESHOLD_BYTES
     }
 
+    /// Merges child `left` with its right neighbour.
     fn merge(&mut self, left: usize) {
         let right = self.children.remove(left + 1);
         let separator = self.separators.get(left).to_boxed();
@@ -468,6 +489,7 @@ impl Inner {
         self.live[left] += self.live.remove(left + 1);
         self.existence_changed_at[left] =
             self.existence_changed_at[left].max(self.existence_changed_at.remove(left + 1));
+
         match (&mut self.children[left], right) {
             (Node::Leaf(leaf), Node::Leaf(right)) => {
                 Arc::make_mut(leaf).append_all(Arc::unwrap_or_clone(right));

@@ -1,8 +1,10 @@
-//! The superseded versions of one key, oldest first.
+//! The superseded versions of one key in the index, oldest first. A write appends the version that
+//! it replaces, reads at older revisions search the versions, and a compaction removes the oldest
+//! ones.
 //!
-//! Guarantees: appending takes O(1) and never copies many versions, finding one takes O(log n), and
-//! the cost of removing the oldest depends only on the number of removed versions. A key with a
-//! million versions is as fast as one with ten.
+//! Appending takes O(1) and never copies many versions, and finding a version takes O(log n). The
+//! cost of removing the oldest versions depends only on their number. So a key with a million
+//! versions is as fast as one with ten.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,7 +12,7 @@ use std::sync::Arc;
 use crate::index::entry::Version;
 use crate::revision::Revision;
 
-/// Up to this number, one small vector is cheaper than chunks.
+/// Up to this number of versions, one small vector is cheaper than chunks.
 const FEW: usize = 64;
 /// Number of versions in a chunk.
 const CHUNK: usize = 256;
@@ -25,8 +27,8 @@ pub(crate) enum OldVersions {
     Many(Chunks),
 }
 
-/// Chunks of versions. The first `skip` versions of the first chunk are removed. Clones share the
-/// chunks.
+/// Chunks of versions. The first `skip` versions of the first chunk count as removed. Clones share
+/// the chunks.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Chunks {
     chunks: VecDeque<Arc<Vec<Version>>>,
@@ -96,8 +98,8 @@ impl OldVersions {
         self.newest_where(|version| version.revision() < revision)
     }
 
-    /// Moves up to `max` versions that were written before `keep_from` to `out`. Returns whether
-    /// there are no more.
+    /// Moves up to `max` versions that were written before `keep_from` to `out`. Returns whether no
+    /// such version is left.
     pub(crate) fn drain_before(
         &mut self,
         keep_from: Revision,
@@ -125,8 +127,8 @@ impl OldVersions {
         }
     }
 
-    /// Returns the newest version for which `is_before` is true. All older versions must fulfil it
-    /// too.
+    /// Returns the newest version for which `is_before` is true. It must be true for all older
+    /// versions too.
     fn newest_where(&self, is_before: impl Fn(&Version) -> bool) -> Option<&Version> {
         let last_of = |versions: &'_ [Version]| {
             versions
@@ -169,6 +171,7 @@ impl Chunks {
             out.extend_from_slice(&rest[..count]);
             remaining -= count;
             self.skip += count;
+
             if self.skip < chunk.len() {
                 return garbage == count;
             }

@@ -1,9 +1,13 @@
-//! A B+tree of keys and their versions. It stores the number of existing keys in each subtree, so
-//! that it can count the keys before any key.
+//! The B+tree of the key index, which maps keys to their versions. It stores the number of live
+//! (existing) keys in each subtree, so that it can count the keys before any key. A deleted key
+//! stays in the tree until a compaction removes it.
 //!
-//! Guarantees: finding, inserting and counting take O(log n). Counting at an older revision visits
-//! only the leaves in which keys were created or deleted since then. A walk can skip subtrees
-//! without existing keys. Insertions in order leave full nodes.
+//! Finding, inserting and counting take O(log n). Counting at an older revision visits only the
+//! leaves in which keys were created or deleted since then. A walk can skip subtrees without
+//! existing keys. Insertions in order leave full nodes.
+//!
+//! Each function named `…_below` is the recursive part of a method of [`Tree`]. In these functions,
+//! a bound of `None` means that the range is open on that side within the node.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -28,12 +32,14 @@ pub(crate) enum SkipPolicy {
     Nothing,
 }
 
-/// Called by a walk with each leaf and the range of its entries that are in the requested range.
+/// The function that a walk calls with each leaf, and with the indexes of its entries that are in
+/// the requested range.
 pub(crate) type LeafVisitor<'v> = dyn FnMut(&Arc<Leaf>, Range<usize>) -> ControlFlow<()> + 'v;
-/// Called by an edit with the entry of the key, or with None if there is no entry. In that case it
-/// can return a new one.
+/// The function that [`Tree::edit`] calls with the entry of the key. If there is no entry, it gets
+/// `None`, and can return a new one.
 pub(crate) type EntryEditor<'e> = dyn FnMut(Option<&mut KeyVersions>) -> Option<KeyVersions> + 'e;
-/// Called by a deletion with a leaf and the range of its entries that are in the requested range.
+/// The function that a deletion calls with a leaf, and with the indexes of its entries that are in
+/// the requested range.
 pub(crate) type LeafEditor<'e> = dyn FnMut(&mut Leaf, Range<usize>) + 'e;
 
 impl Default for Tree {
@@ -56,6 +62,7 @@ impl Tree {
         while let Some((first, _)) = entries.peek() {
             let first = PackedKey::from(*first);
             separators.extend(last.map(|last| separator(last, first)));
+
             let mut keys = Vec::with_capacity(BULK_LEAF_ENTRIES);
             let mut leaf = Vec::with_capacity(BULK_LEAF_ENTRIES);
             let mut bytes = 0;
@@ -68,16 +75,19 @@ impl Tree {
                 keys.push(PackedKey::from(key));
                 leaf.push(entry);
             }
+
             last = keys.last().copied();
             let leaf = Leaf::from_sorted(keys.iter().copied(), leaf);
             nodes.push(Node::Leaf(Arc::new(leaf)));
         }
+
         while nodes.len() > 1 {
             (nodes, separators) = next_level(nodes, separators);
         }
         nodes.pop().map_or_else(Self::default, |root| Self { root })
     }
 
+    /// Returns the number of existing keys.
     pub(crate) fn live(&self) -> u64 {
         self.root.live()
     }
@@ -196,12 +206,15 @@ impl Tree {
     }
 
     /// Counts the keys with `from <= key < to` that existed at main revision `at`. Without `to`
-    /// there is no upper bound. Subtrees in which no key was created or deleted since `at` are
-    /// counted here; the leaves of the others are visited in ascending order. If `visit` breaks,
-    /// the result includes everything before that leaf.
+    /// there is no upper bound.
+    ///
+    /// The returned number covers only the subtrees in which no key was created or deleted since
+    /// `at`. The other leaves are passed to `visit` in ascending order, and the caller counts their
+    /// keys. If `visit` breaks, the number covers everything before that leaf.
     pub(crate) fn count_live_at(
         &self,
-        (from, to): (&[u8], Option<&[u8]>),
+        from: &[u8],
+        to: Option<&[u8]>,
         at: i64,
         visit: &mut LeafVisitor<'_>,
     ) -> (u64, ControlFlow<()>) {
@@ -213,10 +226,12 @@ impl Tree {
             counted_entries += u64::from(leaf.live_entry_bits(range.start, range.end).count_ones());
             ControlFlow::Continue(())
         };
+
         let mut counted_subtrees = 0;
         let flow = count_below(
             &self.root,
-            (Some(from), to),
+            Some(from),
+            to,
             at,
             &mut counted_subtrees,
             &mut count_or_visit,
@@ -236,11 +251,14 @@ impl Tree {
     }
 }
 
+/// Groups the nodes of one level under new parents. `separators` has the key between each two
+/// nodes. Returns the parents and the separators between them.
 fn next_level(nodes: Vec<Node>, separators: Vec<Box<[u8]>>) -> (Vec<Node>, Vec<Box<[u8]>>) {
     let mut parents = Vec::with_capacity(nodes.len() / MAX_CHILDREN + 1);
     let mut parent_separators = Vec::with_capacity(nodes.len() / MAX_CHILDREN);
     let mut nodes = nodes.into_iter().peekable();
     let mut separators = separators.into_iter();
+
     while nodes.peek().is_some() {
         let children: Vec<_> = nodes.by_ref().take(MAX_CHILDREN).collect();
         let inner_separators: Vec<_> = separators.by_ref().take(children.len() - 1).collect();
@@ -250,11 +268,13 @@ fn next_level(nodes: Vec<Node>, separators: Vec<Box<[u8]>>) -> (Vec<Node>, Vec<B
             inner_separators,
             children,
         ))));
+
         parent_separators.extend(separators.next());
     }
     (parents, parent_separators)
 }
 
+/// What an edit has changed in a subtree. The parent updates its summaries with it.
 struct EditResult {
     /// The change of the number of existing keys.
     live: i64,
@@ -325,6 +345,7 @@ fn delete_below(
             if range.is_empty() || leaf.live_entry_bits(range.start, range.end) == 0 {
                 return None;
             }
+
             let leaf = Arc::make_mut(leaf);
             let live = |leaf: &Leaf| leaf.live_entry_bits(0, leaf.entries().len()).count_ones();
             let before = live(leaf);
@@ -372,9 +393,11 @@ fn remove_below(node: &mut Node, key: &[u8]) -> Option<KeyVersions> {
     }
 }
 
+/// The reason for which a walk has ended early.
 enum WalkEnd {
-    /// It reached the end of the range.
+    /// The walk has reached the end of the range.
     Range,
+    /// The visitor has stopped the walk.
     Visitor,
 }
 
@@ -426,11 +449,13 @@ fn walk_below(
     ControlFlow::Continue(())
 }
 
-/// Does the same as [`walk_below`], but counts subtrees within the range in which no key was
-/// created or deleted since `at`, instead of visiting them.
+/// Does the same as [`walk_below`], but does not visit a subtree that is completely within the
+/// range if none of its keys was created or deleted since `at`. It adds the existing keys of such a
+/// subtree to `counted`.
 fn count_below(
     node: &Node,
-    (from, to): (Option<&[u8]>, Option<&[u8]>),
+    from: Option<&[u8]>,
+    to: Option<&[u8]>,
     at: i64,
     counted: &mut u64,
     visit: &mut LeafVisitor<'_>,
@@ -438,11 +463,13 @@ fn count_below(
     let Node::Inner(inner) = node else {
         return walk_below(node, from, to, SkipPolicy::Nothing, visit);
     };
+
     let first = from.map_or(0, |key| inner.child_of(key));
     for child in first..inner.children.len() {
         if child > first && inner.is_past_end(child, to) {
             return ControlFlow::Break(WalkEnd::Range);
         }
+
         let from = from.filter(|_| child == first);
         let ends_inside = to.is_none_or(|to| {
             inner
@@ -453,7 +480,7 @@ fn count_below(
             *counted += inner.live[child];
             continue;
         }
-        count_below(&inner.children[child], (from, to), at, counted, visit)?;
+        count_below(&inner.children[child], from, to, at, counted, visit)?;
     }
     ControlFlow::Continue(())
 }

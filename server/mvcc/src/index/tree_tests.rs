@@ -274,7 +274,7 @@ fn write(tree: &mut Tree, key: &[u8], main: i64, live: bool) {
 fn count_at(tree: &Tree, from: &[u8], to: Option<&[u8]>, at: i64) -> (u64, usize) {
     let mut visited = 0;
     let mut counted = 0;
-    let (counted_subtrees, _) = tree.count_live_at((from, to), at, &mut |leaf, range| {
+    let (counted_subtrees, _) = tree.count_live_at(from, to, at, &mut |leaf, range| {
         let live = leaf.entries()[range].iter();
         counted += live.filter(|entry| entry.live_at(at).is_some()).count() as u64;
         visited += 1;

@@ -1,7 +1,8 @@
-//! The usage of each group and of the tracked prefixes, which every change of the index updates.
+//! The usage of each group of keys and of each tracked prefix (`Options::tracked_prefixes`). Every
+//! change of the index updates this table, so that quotas and usage reports need no scan.
 //!
-//! Guarantees: each revision is counted in exactly one group, so the groups add up to the size of
-//! the store.
+//! Each revision is counted in exactly one group, so the groups add up to the size of the store. A
+//! *slot* is the index of a group in the list of usages.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +11,20 @@ use crate::index::keys::PackedKey;
 use crate::size::revision_bytes;
 use crate::usage::{Group, Grouping, MAX_GROUPS, MAX_PREFIX_BYTES, Usage};
 
-/// The slot of the groups beyond [`MAX_GROUPS`].
+/// The slot in which all groups beyond [`MAX_GROUPS`] are counted together.
 const OTHER: usize = 0;
 
 #[derive(Debug)]
 pub(crate) struct UsageTable {
     grouping: Grouping,
+    /// The slot of each group, by its prefix.
     slots: BTreeMap<Box<[u8]>, usize>,
+    /// The usage in each slot.
     groups: Vec<Usage>,
+    /// The slots of groups that have ended, which can be used again.
     free: Vec<usize>,
-    /// The slot of all keys that start with `last_prefix`. Neighbouring writes are usually in the
-    /// same group.
+    /// The slot of all keys that start with `last_prefix`. It saves a lookup, because consecutive
+    /// writes are usually in the same group.
     last_slot: Option<usize>,
     last_prefix: Vec<u8>,
     tracked: Vec<(Box<[u8]>, Usage)>,
@@ -55,6 +59,7 @@ impl UsageTable {
     ) {
         let bytes = revision_bytes(version.record_len);
         let superseded = superseded.filter(|old| old.is_live());
+
         self.update(key, |usage| {
             usage.writes += 1;
             if version.is_live() {
@@ -71,8 +76,8 @@ impl UsageTable {
         });
     }
 
-    /// Counts the removal of a superseded version or a deletion. A group ends with its last
-    /// revision.
+    /// Counts the removal of a superseded version or a deletion. When the last revision of a group
+    /// is removed, the group gives up its slot.
     pub(crate) fn count_removal(&mut self, key: &[u8], version: &Version) {
         let bytes = revision_bytes(version.record_len);
         let slot = self.update(key.into(), |usage| usage.history_bytes -= bytes);
@@ -84,7 +89,8 @@ impl UsageTable {
         }
     }
 
-    /// Forgets the writes so far, which have only loaded the index.
+    /// Resets the numbers of writes. The store calls this after loading the index, because the
+    /// loaded versions are not new writes.
     pub(crate) fn reset_writes(&mut self) {
         self.groups.iter_mut().for_each(|usage| usage.writes = 0);
         self.tracked
@@ -105,7 +111,8 @@ impl UsageTable {
         named.chain(other).map(group).collect()
     }
 
-    /// Returns the usage of a group. If it has no slot, that is the usage of all such groups.
+    /// Returns the usage of a group. For a group without a slot, it returns the common usage of all
+    /// such groups.
     pub(crate) fn group(&self, prefix: &[u8]) -> Usage {
         self.groups[self.slots.get(prefix).copied().unwrap_or(OTHER)]
     }
@@ -134,13 +141,17 @@ impl UsageTable {
         slot
     }
 
+    /// Returns the slot of a key's group, and assigns one to a new group. Remembers the slot for
+    /// the next key.
     fn find_slot(&mut self, key: PackedKey<'_>) -> usize {
         self.last_prefix.clear();
         key.copy(0..key.len().min(MAX_PREFIX_BYTES), &mut self.last_prefix);
         let (prefix, is_complete) = self.grouping.split(&self.last_prefix);
+
         let slot = match self.slots.get(prefix) {
             Some(slot) => *slot,
-            // While other groups have revisions, this one may be among them.
+            // As long as the slot `OTHER` counts any revisions, some may belong to this group. So
+            // the group gets no slot of its own.
             None if self.has_other() || self.slots.len() == MAX_GROUPS => OTHER,
             None => {
                 let slot = self.free.pop().unwrap_or_else(|| {
@@ -151,6 +162,7 @@ impl UsageTable {
                 slot
             }
         };
+
         self.last_prefix.truncate(prefix.len());
         self.last_slot = is_complete.then_some(slot);
         slot

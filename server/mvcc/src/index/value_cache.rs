@@ -1,20 +1,23 @@
-//! The cached values of current keys.
+//! The cache for the values of current keys. Each value is stored in its entry of the index; this
+//! module keeps the total within a budget. Puts and reads add values, and evict others in turn.
 //!
-//! Guarantees that new values take the cache beyond its budget by at most an eighth and one value.
+//! Eviction uses the clock algorithm. The *clock hand* moves from leaf to leaf, and evicts the
+//! values that were not read since its last visit. New values take the cache beyond its budget by
+//! at most an eighth and one value.
 
 use std::sync::Arc;
 
 use super::Index;
 use crate::revision::Revision;
 
-/// Limits the size of cached values with a clock hand that moves from leaf to leaf.
+/// The size of the cached values, and the state of their eviction.
 #[derive(Debug, Default)]
 pub(super) struct Cache {
     bytes: usize,
     budget: usize,
     /// The key from which the clock hand continues.
     hand: Box<[u8]>,
-    /// Evicted values. A background thread frees them.
+    /// Evicted values. The persister's thread frees them, so that the writer does not have to.
     evicted: Vec<Arc<[u8]>>,
 }
 
@@ -27,11 +30,13 @@ impl Cache {
     }
 }
 
-/// Above this number, the writer frees evicted values itself.
+/// At this number of evicted values, the writer frees them itself.
 const MAX_EVICTED_VALUES: usize = 64 << 10;
-/// The clock hand visits one further leaf for each so many bytes of a new value.
+/// For a new value, the clock hand visits one leaf, and one more for each this many bytes of the
+/// value.
 const BYTES_PER_VISIT: usize = 1 << 10;
-/// Limits the time for which one value holds the lock of the index.
+/// Maximum number of leaves that are visited for one value. It limits the time for which the index
+/// is locked.
 const MAX_VISITS: usize = 64;
 
 impl Index {
@@ -44,8 +49,8 @@ impl Index {
         self.cache.bytes + bytes <= self.cache.budget
     }
 
-    /// Returns whether a new value is cached. None is while the eviction lags far behind, because
-    /// the clock hand passes leaves that have nothing to evict.
+    /// Returns whether a new value may be cached. It may not while the eviction lags far behind,
+    /// which happens when the clock hand passes leaves that have nothing to evict.
     pub(super) fn admits_value(&self) -> bool {
         let budget = self.cache.budget;
         self.is_cache_enabled() && self.cache.bytes <= budget.saturating_add(budget / 8)
@@ -55,8 +60,8 @@ impl Index {
         self.cache.bytes = self.cache.bytes + added - removed;
     }
 
-    /// Evicts values if the cache exceeds its budget. The effort follows the size of a new value,
-    /// whether or not that was admitted.
+    /// Evicts values if the cache exceeds its budget. The number of visited leaves grows with
+    /// `value_bytes`, the size of a new value, whether or not that value was cached.
     #[inline]
     pub(super) fn evict_for(&mut self, value_bytes: usize) {
         let mut visits = (1 + value_bytes / BYTES_PER_VISIT).min(MAX_VISITS);
@@ -104,6 +109,7 @@ impl Index {
         let Some(leaf) = Arc::get_mut(leaf) else {
             return;
         };
+
         let read_marks = leaf.take_read_marks();
         let mut freed = 0;
         for at in 0..leaf.entries().len() {
@@ -114,16 +120,18 @@ impl Index {
                 self.cache.evicted.push(value);
             }
         }
+
         self.cache.bytes -= freed;
         self.limit_evicted();
     }
 
-    /// Returns the evicted values. Drop them outside of the lock.
+    /// Takes the evicted values. The caller should drop them after it has unlocked the index.
     pub(crate) fn take_evicted(&mut self) -> Vec<Arc<[u8]>> {
         std::mem::take(&mut self.cache.evicted)
     }
 
-    /// Returns the values to the index after more were added.
+    /// Gives back the list from [`Index::take_evicted`], after the caller has added more values to
+    /// it.
     pub(crate) fn put_evicted(&mut self, values: Vec<Arc<[u8]>>) {
         self.cache.evicted = values;
         self.limit_evicted();

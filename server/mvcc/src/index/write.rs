@@ -1,4 +1,8 @@
-//! Writes to the index: the effect of a put or a deletion on a key.
+//! Writes to the index: the effect of a put or a deletion on a key. The write transaction calls
+//! these functions while it holds the lock of the index. Each write adds a version to the key,
+//! updates the sums and the value cache, and appends an event to the open transaction.
+//!
+//! A large deletion creates no events. It records a run for each leaf instead (see `deletion_run`).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,6 +17,7 @@ use crate::record::{self, KeyValue};
 use crate::revision::Revision;
 use crate::size::revision_bytes;
 
+/// The metadata of an existing key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyMeta {
     pub create_revision: i64,
@@ -39,19 +44,20 @@ impl KeyMeta {
 pub struct PutResult {
     /// The metadata before the put; `None` if the key did not exist.
     pub meta: Option<KeyMeta>,
-    /// The replaced key-value. [`crate::Txn::resolve`] returns it.
+    /// Refers to the replaced key-value, which [`crate::Txn::replaced_kv`] returns.
     pub prev: ReplacedKv,
 }
 
 /// Refers to the key-value that a put of the open transaction replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplacedKv {
+    /// The revision of the put.
     pub(crate) by: Revision,
-    /// The sequence number of the replaced change, if it belongs to the same transaction.
+    /// The sub revision of the replaced change, if it belongs to the same transaction.
     pub(crate) txn_sub: Option<u32>,
 }
 
-/// Keys and their former leases.
+/// Deleted keys, each with the lease that it had.
 pub type LeasedKeys = Vec<(Box<[u8]>, i64)>;
 
 /// The version that a write replaces.
@@ -64,7 +70,8 @@ struct ReplacedVersion {
 }
 
 impl ReplacedVersion {
-    /// Returns the version that a write at `revision` replaces.
+    /// Returns the version that a write at `revision` replaces, and takes its cached value out of
+    /// the entry.
     fn of(entry: &mut KeyVersions, revision: Revision) -> Self {
         let rewritten = entry.current.main == revision.main;
         Self {
@@ -79,12 +86,13 @@ impl ReplacedVersion {
         KeyMeta::of(&self.version, self.lease)
     }
 
-    /// Returns the sequence number of the replaced change, if it belongs to this transaction.
+    /// Returns the sub revision of the replaced change, if it belongs to this transaction.
     fn replaced_in_txn(&self) -> Option<u32> {
         self.outside.is_some().then_some(self.version.sub)
     }
 
-    /// Moves the value to the event. Cloning the `Arc` would have to wait for its memory.
+    /// Returns the previous key-value for the event. The value is moved, because cloning the `Arc`
+    /// would have to wait until the processor has loaded its memory.
     fn into_prev(self) -> PrevKv {
         match (self.outside, self.value) {
             (Some(prev), _) => prev,
@@ -99,7 +107,8 @@ impl Index {
     /// Writes a key at `revision`, which must be the greatest one. `scratch` is a reusable buffer.
     pub(crate) fn put(
         &mut self,
-        (key, value): (&[u8], &[u8]),
+        key: &[u8],
+        value: &[u8],
         lease: i64,
         revision: Revision,
         scratch: &mut Vec<u8>,
@@ -128,6 +137,7 @@ impl Index {
             }
         });
         let (kv, version) = written.expect("an edit calls back");
+
         self.tip = revision.main;
         if replaced.is_none() {
             self.count_key(key);
@@ -143,11 +153,13 @@ impl Index {
             .map_or(0, |value| value.len());
         self.count_cached(if caches { kv.len() } else { 0 }, uncached);
         self.evict_for(kv.len());
+
         let live = replaced
             .as_ref()
             .filter(|replaced| replaced.version.is_live());
         let meta = live.map(ReplacedVersion::meta);
         let txn_sub = live.and_then(ReplacedVersion::replaced_in_txn);
+
         // If this revision creates the key, watchers receive no previous value, even if the same
         // revision deleted the key first.
         let replaced = replaced.filter(|_| version.create != revision.main);
@@ -159,6 +171,7 @@ impl Index {
             prev: replaced.map_or(PrevKv::None, ReplacedVersion::into_prev),
             lease,
         });
+
         PutResult {
             meta,
             prev: ReplacedKv {
@@ -168,6 +181,7 @@ impl Index {
         }
     }
 
+    /// Deletes a single key, if it exists.
     pub(crate) fn delete_key(&mut self, key: &[u8], deletion: &mut Deletion<'_>) {
         let mut sizes = DeletedSizes::default();
         let Self {
@@ -198,7 +212,7 @@ impl Index {
     }
 
     /// Deletes the first of `keys`, which are in ascending order, and those that follow it in the
-    /// same leaf. Returns the rest.
+    /// same leaf. Returns the keys that are left for later calls.
     pub(crate) fn delete_first_keys<'b, 'k>(
         &mut self,
         keys: &'b [&'k [u8]],
@@ -207,6 +221,7 @@ impl Index {
         let Some(first) = keys.first() else {
             return keys;
         };
+
         let mut remaining = keys;
         let found = self.delete_in_leaf(first, None, deletion, &mut |leaf, range| {
             let mut bits = 0;
@@ -220,7 +235,7 @@ impl Index {
                         bits |= leaf.live_entry_bits(at, at + 1);
                         next = at + 1;
                     }
-                    // The key may be in another leaf.
+                    // The key is greater than all keys of this leaf, so it may be in a later one.
                     Err(at) if at == leaf.entries().len() => break,
                     Err(_) => {}
                 }
@@ -228,11 +243,12 @@ impl Index {
             }
             bits
         });
+
         if found { remaining } else { &[] }
     }
 
-    /// Deletes the keys that `select` chooses, in the first leaf that has existing keys from `from`
-    /// to before `to`. Returns false if there is no such leaf.
+    /// Deletes keys in the first leaf that has existing keys with `from <= key < to`. `select`
+    /// returns the bits of the entries to delete. Returns false if there is no such leaf.
     fn delete_in_leaf(
         &mut self,
         from: &[u8],
@@ -245,6 +261,7 @@ impl Index {
         let Self {
             tree, open, usage, ..
         } = self;
+
         let found = tree.delete_in_first_leaf(from, to, &mut |leaf, range| {
             let bits = select(leaf, range);
             let main = deletion.next.main;
@@ -256,7 +273,8 @@ impl Index {
                 let start = deletion.next;
                 leaf.delete_keys(bits, main, &mut |key, entry| {
                     let replaced = deletion.delete(key, entry, &mut sizes, usage);
-                    // The writer does not wait until the memory of the value is freed.
+                    // The value joins the evicted ones, so that the writer does not spend time
+                    // freeing it.
                     values.extend(replaced.value);
                 });
                 deletion.run = Some(DeletionRun {
@@ -264,6 +282,7 @@ impl Index {
                     to: to.into(),
                     start,
                     count: bits.count_ones(),
+                    // Each deletion has one row in `Record` and one in `Meta`.
                     row_bytes: 2 * sizes.added as usize,
                 });
             } else {
@@ -272,6 +291,7 @@ impl Index {
                 });
             }
         });
+
         self.put_evicted(values);
         self.finish_deletion(deletion, &sizes);
         found
@@ -285,8 +305,9 @@ impl Index {
     }
 }
 
-/// A step of a deletion in a transaction.
+/// The state of one step of a deletion in a transaction. A step deletes keys of one leaf.
 pub(crate) struct Deletion<'a> {
+    /// The revision that the next deleted key gets.
     pub(crate) next: Revision,
     /// Whether the deletions in one leaf form a run instead of having events.
     pub(crate) uses_runs: bool,
@@ -294,7 +315,7 @@ pub(crate) struct Deletion<'a> {
     pub(crate) run: Option<DeletionRun>,
     /// A lease that is being revoked; 0 for none.
     pub(crate) revoked: i64,
-    /// Receives the deleted keys that have another lease.
+    /// Receives the deleted keys that had a lease other than `revoked`.
     pub(crate) leased: &'a mut LeasedKeys,
     pub(crate) scratch: &'a mut Vec<u8>,
 }
@@ -313,6 +334,7 @@ impl Deletion<'_> {
         if entry.lease != 0 && entry.lease != self.revoked {
             self.leased.push((key.to_boxed(), entry.lease));
         }
+
         let replaced = ReplacedVersion::of(entry, revision);
         let version = Version {
             main: revision.main,
@@ -322,6 +344,7 @@ impl Deletion<'_> {
             record_len: record::deletion_len(key.len()),
         };
         entry.push_version(version, 0);
+
         usage.count_write(key, &version, Some(&replaced.version));
         sizes.count += 1;
         sizes.added += revision_bytes(version.record_len);
@@ -343,6 +366,8 @@ impl Deletion<'_> {
     }
 }
 
+/// Returns the encoded key-value and the version of a put. `old` is the key's newest version before
+/// it.
 fn encode(
     key: &[u8],
     value: &[u8],
@@ -355,6 +380,7 @@ fn encode(
         Some(old) => (old.create, old.version + 1),
         None => (revision.main, 1),
     };
+
     scratch.clear();
     let kv = KeyValue {
         key,
@@ -365,6 +391,7 @@ fn encode(
         lease,
     };
     kv.encode(scratch);
+
     let version = Version {
         main: revision.main,
         create,

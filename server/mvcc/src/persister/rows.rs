@@ -1,4 +1,5 @@
-//! Encodes recent changes as rows of the engine.
+//! Encodes recent changes as rows of the engine, for the batches of the persister. Each change
+//! becomes a record in `Record` and an index row in `Meta`, both with its revision as the key.
 
 use std::ops::Range;
 
@@ -14,8 +15,9 @@ use crate::shared::StoreInner;
 /// Number of changes that are encoded per lock of `recent`.
 const CHANGES_PER_LOCK: usize = 64;
 
-/// Adds recent changes to a batch until it has `bytes`. Returns the sequence number of the next
-/// change.
+/// Adds the recent changes with the sequence numbers `changes` to a batch, and stops early when the
+/// batch has `bytes`. Returns the sequence number of the first change that it has not added. `row`
+/// is a reusable buffer.
 pub(super) fn encode_changes(
     shared: &StoreInner,
     changes: Range<u64>,
@@ -43,13 +45,16 @@ pub(super) fn encode_changes(
                 }
             }
         };
+
+        // A run is encoded from the index, which must not be locked while `recent` is.
         encode_run(shared, &run, batch, row);
         at += u64::from(run.count);
     }
     at
 }
 
-/// Adds the deletions of a run to a batch.
+/// Adds the deletions of a run to a batch. A run has no events, so its keys are read from the
+/// index.
 fn encode_run(shared: &StoreInner, run: &DeletionRun, batch: &mut Batch, row: &mut Vec<u8>) {
     let mut record = Vec::new();
     let mut key_buffer = Vec::new();
@@ -65,6 +70,7 @@ fn encode_run(shared: &StoreInner, run: &DeletionRun, batch: &mut Batch, row: &m
             record_len: record.len() as u32,
         };
         meta.encode(row);
+
         let key = revision.to_key();
         batch.put(Keyspace::Record, &key, &record);
         batch.put(Keyspace::Meta, &key, row);
@@ -80,6 +86,7 @@ fn encode_change(event: &Event, batch: &mut Batch, row: &mut Vec<u8>) {
             KeyValue::decode(record).map_or((0, 0), |kv| (kv.create_revision, kv.version))
         }
     };
+
     row.clear();
     let meta = MetaRow {
         key: event.key(),
@@ -89,6 +96,7 @@ fn encode_change(event: &Event, batch: &mut Batch, row: &mut Vec<u8>) {
         record_len: record.len() as u32,
     };
     meta.encode(row);
+
     let key = event.revision.to_key();
     batch.put(Keyspace::Record, &key, record);
     batch.put(Keyspace::Meta, &key, row);

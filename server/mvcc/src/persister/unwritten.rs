@@ -1,5 +1,6 @@
-//! A view of all applied data after the persister has ended: the engine's rows, and over them those
-//! that it did not get.
+//! A view of all applied data after the persister has ended, for example because the engine has
+//! failed. It lays the rows that the persister could not write over those of the engine.
+//! `Store::snapshot_for_backup` uses it, so that such a member can still be backed up.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
@@ -13,11 +14,12 @@ use crate::system_rows::APPLIED_KEY;
 
 struct Overlay {
     written: Box<dyn EngineSnapshot>,
-    /// The rows of each keyspace; `None` for a deleted one.
+    /// The rows of each keyspace that the engine lacks. The value is `None` for a deleted row.
     unwritten: [BTreeMap<Vec<u8>, Option<Vec<u8>>>; 3],
 }
 
-/// Returns the rows that the engine would have after `checkpoint`.
+/// Returns the rows that the engine would have after `checkpoint`, which is the merge of all
+/// checkpoints that were not written.
 pub(crate) fn view_after(
     shared: &StoreInner,
     checkpoint: Checkpoint,
@@ -25,12 +27,15 @@ pub(crate) fn view_after(
     let Some(applied) = checkpoint.applied else {
         return shared.engine.committed_snapshot();
     };
+
     let mut batch: Batch = checkpoint.system;
     batch.put(Keyspace::System, APPLIED_KEY, &applied);
     let changes = shared.recent.read().first_unpersisted()..checkpoint.end;
     encode_changes(shared, changes, usize::MAX, &mut batch, &mut Vec::new());
+
     let mut overlay = Overlay {
-        // The checkpoint completes a transaction of which the engine has parts.
+        // This snapshot includes the parts of an unfinished transaction, because the checkpoint can
+        // contain the rest of it.
         written: shared.engine.snapshot()?,
         unwritten: Default::default(),
     };
@@ -72,6 +77,9 @@ impl ReadRows for Overlay {
             .filter_map(|(key, value)| Some((key.as_slice(), value.as_deref()?)))
             .take_while(|(key, _)| to.is_none_or(|to| *key < to))
             .peekable();
+
+        // For each row of the engine, this visits the unwritten rows before it, and then the row
+        // itself unless it was replaced or deleted.
         let mut merge = |key: &[u8], value: &[u8]| {
             while let Some((key, value)) = newer.next_if(|(next, _)| *next < key) {
                 visit(key, value)?;
@@ -81,6 +89,7 @@ impl ReadRows for Overlay {
             }
             ControlFlow::Continue(())
         };
+
         let mut flow = ControlFlow::Continue(());
         self.written.scan(space, from, to, &mut |key, value| {
             flow = merge(key, value);

@@ -1,8 +1,9 @@
-//! Counts the keys of a range at a revision.
+//! Counts the keys of a range at a revision. Every range request needs this for the field `count`
+//! of its response.
 //!
-//! Guarantees: takes O(log n) at the newest revision. At an older revision it also reads the leaves
-//! in which keys were created or deleted since then, a few per lock. Updates of existing keys do
-//! not make it slower.
+//! Counting takes O(log n) at the newest revision. At an older revision it also reads the leaves of
+//! the index in which keys were created or deleted since then, a few for each lock. Updates of
+//! existing keys do not make it slower.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -14,11 +15,11 @@ use crate::index::{Index, Leaf};
 use crate::revision_pins::Pin;
 use crate::shared::StoreInner;
 
-/// Number of leaves that are cloned per lock.
+/// Number of leaves that are collected for each lock of the index.
 const LEAVES_PER_LOCK: usize = 32;
 
-/// Returns the count at `at` if the index alone is sufficient: at the newest revision, or for a
-/// single key.
+/// Returns the count at revision `at` if one lookup in the locked index gives it: at the newest
+/// revision, or for a single key. Otherwise the caller must use [`StoreInner::count_at`].
 pub(crate) fn count_from_index(index: &Index, key_range: KeyRange<&[u8]>, at: i64) -> Option<i64> {
     if key_range.is_single_key() {
         let live = index
@@ -40,7 +41,8 @@ fn count_latest(index: &Index, key_range: KeyRange<&[u8]>) -> i64 {
 }
 
 impl StoreInner {
-    /// Returns the count at `at`, which `pin` protects. The caller must not hold a lock.
+    /// Returns the count at revision `at`, which `pin` protects from compaction. The caller must
+    /// not hold a lock.
     pub(crate) fn count_at(
         &self,
         key_range: KeyRange<&[u8]>,
@@ -50,6 +52,8 @@ impl StoreInner {
         let mut count = 0;
         let mut resume: Option<Vec<u8>> = None;
         loop {
+            // The tree counts the subtrees that have not changed since `at`, and hands over the
+            // other leaves.
             let mut leaves: Vec<(Arc<Leaf>, Range<usize>)> = Vec::new();
             let mut next = None;
             let mut collect = |leaf: &Arc<Leaf>, range: Range<usize>| {
@@ -62,16 +66,17 @@ impl StoreInner {
             };
             let from = resume.as_deref().unwrap_or(key_range.from);
             let index = self.index.read();
-            let (counted, _) =
-                index
-                    .tree
-                    .count_live_at((from, key_range.bound()), at, &mut collect);
+            let (counted, _) = index
+                .tree
+                .count_live_at(from, key_range.bound(), at, &mut collect);
             drop(index);
+
             count += counted as i64;
             for (leaf, range) in leaves {
                 let live = leaf.entries()[range].iter();
                 count += live.filter(|entry| entry.live_at(at).is_some()).count() as i64;
             }
+
             if !pin.is_valid() {
                 return Err(self.compacted_error());
             }

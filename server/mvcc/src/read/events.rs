@@ -1,7 +1,8 @@
-//! Returns the events since a revision: from memory, or from the engine if they are older.
+//! Returns the events since a revision, for watchers. The newest events come from the recent events
+//! in memory, and older ones are created from the records in the engine.
 //!
-//! Guarantees: returns events in order, without gaps, up to the committed revision. A revision is
-//! only split if the caller allows it.
+//! The events are in order and without gaps, up to the committed revision. A revision is only split
+//! if the caller allows it.
 
 use std::ops::ControlFlow;
 
@@ -18,25 +19,30 @@ use crate::shared::StoreInner;
 /// Number of changes that are copied, or of keys that are looked up, per lock.
 const CHANGES_PER_LOCK: usize = 128;
 
+/// Collects the events of one result, and applies the limits.
 struct EventCollector {
     events: Vec<Event>,
     limits: EventLimits,
     /// Whether the result may end in the middle of a revision.
     splits: bool,
     bytes: usize,
-    /// The main revision that is being collected, and the number of events before it.
+    /// The main revision that is being collected.
     main: i64,
+    /// The number of events before that revision.
     before: usize,
 }
 
+/// The reason for which reading the recent events has ended.
 enum CollectEnd {
     /// The end or a limit was reached; this is the revision of the next event.
     At(Revision),
-    /// The change at this revision was evicted meanwhile.
+    /// The change at this revision has left the recent events meanwhile, and must be read from the
+    /// engine.
     Evicted(Revision),
 }
 
 impl StoreInner {
+    /// See [`crate::Store::events`].
     pub(crate) fn events(&self, from: i64, limits: &EventLimits) -> Result<Events, Error> {
         let revision = self.revision();
         let from = from.max(1);
@@ -51,8 +57,8 @@ impl StoreInner {
         })
     }
 
-    /// Returns events of main revision `from.main` from `from` on until a limit is reached, and the
-    /// revision of the next one if there may be more.
+    /// Returns the events of one main revision, starting at `from`, until a limit is reached. Also
+    /// returns the revision of the next event if there may be more.
     pub(crate) fn revision_events(
         &self,
         from: Revision,
@@ -65,8 +71,9 @@ impl StoreInner {
         Ok((collector.events, (next < end).then_some(next)))
     }
 
-    /// Returns an error if the events from main revision `from` on are compacted or, if the caller
-    /// accepts compacted ones, may be removed.
+    /// Returns an error if the events from main revision `from` on are compacted. If the caller
+    /// accepts compacted events, it is an error only if the compaction may already have removed
+    /// them.
     fn check_events(&self, from: i64, limits: &EventLimits) -> Result<(), Error> {
         let first = if limits.compacted {
             self.pins.complete_from()
@@ -135,15 +142,19 @@ impl StoreInner {
                     }
                 }
             };
+
+            // The events of a run of deletions are created from the index, now that `recent` is
+            // unlocked.
             if run.start >= end {
                 return CollectEnd::At(end);
             }
             let mut events = Vec::with_capacity(run.count as usize);
             if !self.append_run_events(&run, next, &mut events) {
-                // The compaction that has removed the deletions from the index evicted the run
-                // before.
+                // A compaction has removed the deletions from the index. It has evicted the run
+                // before that, so the next attempt reads from the engine.
                 return CollectEnd::Evicted(next);
             }
+
             for event in events {
                 if let ControlFlow::Break(at) = collector.add(event) {
                     return CollectEnd::At(at);
@@ -184,7 +195,7 @@ impl StoreInner {
         let end = to.to_key();
         self.engine
             .scan(Keyspace::Record, &start, Some(&end), &mut |key, row| {
-                // A restore raised the revision here; the record has no key.
+                // An empty record marks where a restore has raised the revision. It changes no key.
                 if row.is_empty() {
                     return ControlFlow::Continue(());
                 }
@@ -198,6 +209,7 @@ impl StoreInner {
         if let Some(key) = corrupt {
             return Err(Error::Corrupt(format!("record {key:02x?} is unreadable")));
         }
+
         // The result is incomplete if a compaction started meanwhile.
         self.check_events(from.main, &collector.limits)?;
         if collector.limits.with_prev
@@ -208,7 +220,8 @@ impl StoreInner {
         Ok(next)
     }
 
-    /// Sets the location of the previous key-value in events from the engine.
+    /// Sets `prev` of events from the engine, by looking up the previous version of their keys in
+    /// the index.
     pub(crate) fn set_prev_kvs(&self, events: &mut [Event]) {
         for chunk in events.chunks_mut(CHANGES_PER_LOCK) {
             let index = self.index.read();
@@ -236,8 +249,8 @@ impl EventCollector {
         }
     }
 
-    /// Adds the next event. If a limit excludes it, returns the revision of the first event after
-    /// the result.
+    /// Adds the next event. If a limit excludes it, breaks with the revision of the first event
+    /// that is not in the result.
     fn add(&mut self, event: Event) -> ControlFlow<Revision> {
         let revision = event.revision;
         let is_next_main = revision.main != self.main;
@@ -245,14 +258,17 @@ impl EventCollector {
         if is_full && !self.events.is_empty() && (is_next_main || self.splits) {
             return ControlFlow::Break(revision);
         }
+
         if is_next_main {
             self.main = revision.main;
             self.before = self.events.len();
         }
+        // A revision with too many events is left out completely.
         if !self.splits && self.events.len() - self.before == self.limits.revision_events {
             self.events.truncate(self.before);
             return ControlFlow::Break(Revision::start_of(revision.main));
         }
+
         self.bytes += event.kv.len();
         self.events.push(event);
         ControlFlow::Continue(())
@@ -273,6 +289,7 @@ pub(crate) fn stored_event(revision: Revision, row: &[u8]) -> Option<Event> {
             lease: 0,
         });
     }
+
     let decoded = KeyValue::decode(row)?;
     let created = decoded.create_revision == revision.main;
     Some(Event {

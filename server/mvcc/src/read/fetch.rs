@@ -1,4 +1,6 @@
-//! Reads key-values that are not cached in the index: from the recent events, or from the engine.
+//! Reads key-values by their revision. A read finds the revision of a key in the index, and comes
+//! here if the value is not cached there. The value is then among the recent events, in the open
+//! transaction, or in the engine.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -47,8 +49,8 @@ impl Fetched {
 }
 
 impl StoreInner {
-    /// Returns the key-values that were written at some revisions, in the same order. The result is
-    /// `None` if a revision does not exist or is a deletion.
+    /// Returns the key-values that were written at some revisions, in the same order. An element is
+    /// `None` if its revision does not exist or is a deletion.
     pub(crate) fn fetch(&self, revisions: &[Revision]) -> Result<Vec<Option<Fetched>>, Error> {
         let mut values: Vec<Option<Fetched>> = vec![None; revisions.len()];
         let mut missing: Vec<usize> = Vec::new();
@@ -66,6 +68,8 @@ impl StoreInner {
         if missing.is_empty() {
             return Ok(values);
         }
+
+        // The engine expects its keys in ascending order.
         missing.sort_unstable_by_key(|at| revisions[*at]);
         self.engine_reads
             .fetch_add(missing.len() as u64, Ordering::Relaxed);
@@ -73,6 +77,7 @@ impl StoreInner {
             missing.iter().map(|at| revisions[*at].to_key()).collect();
         let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
         let stored = self.engine.get_many(Keyspace::Record, &keys)?;
+
         for (at, stored) in missing.into_iter().zip(stored) {
             values[at] = stored
                 .filter(|kv| !record::is_deletion(kv))
@@ -81,7 +86,8 @@ impl StoreInner {
         Ok(values)
     }
 
-    /// Looks up changes of the open transaction. Only that transaction can request them.
+    /// Fills in the values that the open transaction has written. Only that transaction can request
+    /// them.
     fn fetch_uncommitted(&self, revisions: &[Revision], values: &mut [Option<Fetched>]) {
         let committed = self.revision();
         if revisions.iter().all(|revision| revision.main <= committed) {

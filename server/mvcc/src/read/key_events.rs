@@ -1,7 +1,8 @@
-//! Returns the events of some keys from their versions in the index.
+//! Returns the events of some keys from their versions in the index. Watchers of a few keys use
+//! this to catch up, instead of scanning the events of all keys in the engine.
 //!
-//! Guarantees: the events are the same as those of the keys in a scan of the history. The cost
-//! depends on the number of keys and of their events, not on the changes of other keys.
+//! The result is the same as the events of these keys in such a scan. The cost depends on the
+//! number of keys and of their events, not on the changes of other keys.
 
 use std::ops::ControlFlow;
 
@@ -20,23 +21,25 @@ const MAX_KEYS: usize = 1 << 16;
 /// Number of keys that can be checked in the time in which one revision is scanned.
 const KEYS_PER_REVISION: usize = 16;
 
-/// The oldest versions from a revision on.
+/// The oldest versions that the requested keys have from the first requested revision on.
 struct OldestVersions {
-    /// Each with its key if it is a deletion.
+    /// Each version comes with its key if it is a deletion. The key of a put is read with its
+    /// record.
     versions: Vec<(Version, Vec<u8>)>,
     /// Versions from this main revision on are not included.
     end: i64,
 }
 
 impl OldestVersions {
-    /// Sorts the versions, and keeps the whole revisions that are within the limits. The first one
-    /// may exceed that of the bytes.
+    /// Sorts the versions, keeps the whole revisions that are within the limits, and lowers `end`
+    /// to the first other one. The first revision may exceed the limit for bytes.
     fn truncate(&mut self, limits: &EventLimits) {
         self.versions
             .sort_unstable_by_key(|(version, _)| version.revision());
-        // Ranges can overlap.
+        // A version can occur twice, because ranges can overlap.
         self.versions
             .dedup_by_key(|(version, _)| version.revision());
+
         let mut bytes = 0;
         let mut main = 0;
         for (count, (version, _)) in self.versions.iter().enumerate() {
@@ -49,6 +52,7 @@ impl OldestVersions {
             bytes += version.record_len as usize;
             main = version.main;
         }
+
         let end = self.end;
         self.versions.retain(|(version, _)| version.main < end);
     }
@@ -63,7 +67,8 @@ impl StoreInner {
         limits: &EventLimits,
     ) -> Result<Option<Events>, Error> {
         let revision = self.revision();
-        // Only the engine has the deletions at the compaction revision.
+        // The index is complete only after the compaction revision. The deletions at exactly that
+        // revision are only in the engine.
         let is_in_index = || from > self.compact_revision();
         if from > revision || !is_in_index() {
             return Ok(None);
@@ -71,12 +76,14 @@ impl StoreInner {
         let Some(oldest) = self.oldest_versions(ranges, from, revision + 1, limits) else {
             return Ok(None);
         };
+
         let puts = oldest
             .versions
             .iter()
             .filter(|(version, _)| version.is_live());
         let revisions: Vec<_> = puts.map(|(version, _)| version.revision()).collect();
         let mut records = self.fetch(&revisions)?.into_iter();
+
         let mut scratch = Vec::new();
         let events = oldest.versions.iter().map(|(version, key)| {
             let at = version.revision();
@@ -100,6 +107,9 @@ impl StoreInner {
         {
             self.set_prev_kvs(events);
         }
+
+        // There is no result if the first revision alone exceeds the limits, or if a compaction has
+        // passed `from` meanwhile.
         if oldest.end == from || !is_in_index() {
             return Ok(None);
         }
@@ -110,8 +120,9 @@ impl StoreInner {
         }))
     }
 
-    /// Returns the oldest versions of the ranges in `[from, end)`; `None` if a scan of the history
-    /// is cheaper.
+    /// Returns the oldest versions that the keys in `ranges` have in the main revisions
+    /// `[from, end)`. Returns `None` if there are so many keys that a scan of all events is
+    /// cheaper.
     fn oldest_versions(
         &self,
         ranges: &[KeyRange<&[u8]>],
@@ -122,6 +133,7 @@ impl StoreInner {
         let mut max_keys = ((end - from) as usize)
             .saturating_mul(KEYS_PER_REVISION)
             .min(MAX_KEYS);
+
         let mut oldest = OldestVersions {
             versions: Vec::new(),
             end,
@@ -148,6 +160,7 @@ impl StoreInner {
             });
             flow.continue_value()?;
         }
+
         oldest.truncate(limits);
         Some(oldest)
     }

@@ -1,7 +1,9 @@
-//! Visits the leaves of the index with all their versions, in steps.
+//! Visits the leaves of the index with all their versions, in steps. Usage reports and the search
+//! for the events of some keys use this; a read at one revision uses `scan` instead.
 //!
-//! Guarantees: the lock is held only while leaves are selected. Each key that stays in the index is
-//! visited once, but not all at the same revision.
+//! The index is locked only while leaves are selected. Each key that stays in the index is visited
+//! once, but writes can happen between the steps, so the keys are not all seen at the same
+//! revision.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -11,7 +13,7 @@ use metastore_proto::{KeyRange, RangeEnd};
 use crate::index::{Leaf, SkipPolicy};
 use crate::shared::StoreInner;
 
-/// Number of leaves that are checked per lock, and that are selected.
+/// Maximum numbers of leaves that are checked and that are selected for each lock of the index.
 const CHECKED_PER_LOCK: usize = 512;
 const SELECTED_PER_LOCK: usize = 16;
 
@@ -33,6 +35,7 @@ impl StoreInner {
             .is_single_key()
             .then(|| [key_range.from, &[0]].concat());
         let to = single_end.as_deref().or(key_range.bound());
+
         let mut next = Some(key_range.from.to_vec());
         while let Some(from) = next.take() {
             let mut leaves = Vec::new();
@@ -53,6 +56,7 @@ impl StoreInner {
                 .read()
                 .tree
                 .walk(&from, to, SkipPolicy::Nothing, &mut collect);
+
             for (leaf, range) in leaves {
                 visit(&leaf, range)?;
             }

@@ -1,4 +1,9 @@
-//! Executes range requests (etcd's `server/etcdserver/txn/range.go`).
+//! Executes range requests (etcd's `server/etcdserver/txn/range.go`), for `Store::range` and for
+//! the ranges of a write transaction.
+//!
+//! A scan of the index finds the keys in steps, and [`RangeResultBuilder`] encodes them as they
+//! appear in the response. After each step it reads the values that are not cached. Results that
+//! are not sorted by key are built in `sort`.
 
 use std::sync::Arc;
 
@@ -32,8 +37,9 @@ pub(crate) struct ReadRevision {
 }
 
 impl StoreInner {
-    /// Determines the revisions of a read. Call it under the index lock. `txn_revision` is the
-    /// revision of an open transaction that reads.
+    /// Determines the revisions of a read, and checks that the requested one is available. The
+    /// caller must hold the lock of the index. If the reader is the open write transaction,
+    /// `txn_revision` is its revision.
     pub(crate) fn resolve_read_revision(
         &self,
         revision: i64,
@@ -68,6 +74,7 @@ impl StoreInner {
         let key_range = KeyRange::decode(&query.key, &query.end);
         let index = self.index.read();
         let read_revision = self.resolve_read_revision(query.revision, txn_revision)?;
+
         let count = match count_from_index(&index, key_range, read_revision.at) {
             Some(count) => count,
             None => {
@@ -76,6 +83,7 @@ impl StoreInner {
                 self.count_at(key_range, read_revision.at, &pin)?
             }
         };
+
         Ok(RangeResult {
             count,
             revision: read_revision.current,
@@ -96,6 +104,7 @@ impl StoreInner {
         let mut builder = RangeResultBuilder::new(&query, TAG_PREV_KVS);
         let mut scan = Scan::new(KeyRange::decode(key, end), revision, query.direction());
         let mut buffers = Vec::new();
+
         while !scan.is_done() {
             scan.step(self, builder.keys_to_scan(), &mut |scanned| {
                 builder.push_key(&scanned)
@@ -113,6 +122,8 @@ impl StoreInner {
     fn range_by_key(&self, query: &Query, txn_revision: Option<i64>) -> Result<RangeResult, Error> {
         let key_range = KeyRange::decode(&query.key, &query.end);
         let mut builder = RangeResultBuilder::new(query, TAG_RANGE_KVS);
+        // The first step and the count share one lock of the index, which is all that a short range
+        // needs.
         let (read_revision, mut scan, count) = {
             let index = self.index.read();
             let read_revision = self.resolve_read_revision(query.revision, txn_revision)?;
@@ -124,6 +135,7 @@ impl StoreInner {
                 count_from_index(&index, key_range, read_revision.at),
             )
         };
+
         scan.visit_keys(&mut |scanned| builder.push_key(&scanned));
         builder.fetch_missing_values(self, &scan)?;
         while !scan.is_done() {
@@ -132,11 +144,13 @@ impl StoreInner {
             })?;
             builder.fetch_missing_values(self, &scan)?;
         }
+
         let count = match (count, scan.pin()) {
             (Some(count), _) => count,
             (None, Some(pin)) => self.count_at(key_range, read_revision.at, pin)?,
             (None, None) => unreachable!("a scan of more than one key keeps its revision"),
         };
+
         Ok(RangeResult {
             kvs: builder.out,
             kv_count: builder.kv_count,
@@ -147,14 +161,18 @@ impl StoreInner {
     }
 }
 
+/// Encodes the keys of a scan as the elements of a repeated field, and applies the limit and the
+/// filters of the query.
 pub(crate) struct RangeResultBuilder<'q> {
     query: &'q Query,
+    /// The protobuf tag of the repeated field.
     tag: u8,
     limit: usize,
     pub(crate) out: Vec<u8>,
     pub(crate) kv_count: usize,
     pub(crate) more: bool,
     missing_values: Vec<MissingValue>,
+    /// Reusable buffers for one encoded key-value and for one key.
     scratch: Vec<u8>,
     key: Vec<u8>,
 }
@@ -164,10 +182,12 @@ const SIZE_SAMPLE_KEYS: usize = 32;
 /// Maximum number of bytes that are reserved because of the estimate.
 const MAX_RESERVED_BYTES: usize = 512 << 10;
 
-/// A position in the result whose key-value must be read from elsewhere.
+/// A key-value of the result that is not cached, and must be inserted after it was read.
 struct MissingValue {
+    /// The offset in `out` at which it belongs.
     at: usize,
     revision: Revision,
+    /// Whether it is the current version of its key. Only such values are cached.
     is_current: bool,
 }
 
@@ -195,7 +215,8 @@ impl<'q> RangeResultBuilder<'q> {
         builder
     }
 
-    /// Returns how many keys must be scanned if all of them match the filters.
+    /// Returns how many keys must still be scanned if all of them match the filters. One more than
+    /// the limit shows whether there are more.
     pub(crate) fn keys_to_scan(&self) -> usize {
         (self.limit - self.kv_count).saturating_add(1)
     }
@@ -217,10 +238,12 @@ impl<'q> RangeResultBuilder<'q> {
             self.more = true;
             return ScanControl::Stop;
         }
+
         if self.kv_count == SIZE_SAMPLE_KEYS {
             self.reserve();
         }
         self.kv_count += 1;
+
         let before = self.out.len();
         if self.query.keys_only {
             self.scratch.clear();
@@ -257,7 +280,8 @@ impl<'q> RangeResultBuilder<'q> {
         }
     }
 
-    /// Reads the missing values of the last step. The caller must not hold a lock.
+    /// Reads the missing values of the last step, and inserts them into the result. The caller must
+    /// not hold a lock.
     pub(crate) fn fetch_missing_values(
         &mut self,
         shared: &StoreInner,
@@ -273,11 +297,14 @@ impl<'q> RangeResultBuilder<'q> {
             .map(|missing_value| missing_value.revision)
             .collect();
         let fetched = shared.fetch(&revisions)?;
+
         let tail = self.out.split_off(start);
         let mut copied = 0;
         let mut current_values = Vec::new();
         for (missing_value, kv) in self.missing_values.drain(..).zip(fetched) {
             let Some(kv) = kv else {
+                // If the pin is invalid, a compaction has removed the value. Otherwise the store is
+                // corrupt.
                 scan.check_pin(shared)?;
                 return Err(shared.missing_value_error(missing_value.revision));
             };
@@ -290,14 +317,16 @@ impl<'q> RangeResultBuilder<'q> {
             }
         }
         self.out.extend_from_slice(&tail[copied..]);
+
+        // Only a read of a single key may evict other values.
         shared.cache_fetched_values(current_values, self.query.end.is_empty());
         Ok(())
     }
 }
 
 impl StoreInner {
-    /// Adds values to the cache. They evict other values only if `may_evict` is true; otherwise
-    /// they use free space.
+    /// Adds values to the cache, unless the index is locked. They evict other values only if
+    /// `may_evict` is true; otherwise they only use free space.
     pub(crate) fn cache_fetched_values(&self, fetched: Vec<(Revision, Fetched)>, may_evict: bool) {
         let mut fetched = fetched.into_iter().peekable();
         while fetched.peek().is_some() {
@@ -314,7 +343,8 @@ impl StoreInner {
                     index.cache_value(key, revision, Arc::clone(&kv));
                 }
             }
-            // Without writes, no other thread would free the values that these have evicted.
+            // The evicted values are freed here. The persister frees them only after writes, and
+            // there may be none.
             let evicted = index.take_evicted();
             drop(index);
             drop(evicted);

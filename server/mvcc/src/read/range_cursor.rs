@@ -1,4 +1,12 @@
-//! Returns a long result in several parts, all at one revision.
+//! A cursor returns the result of a range request in several parts, all at one revision. The API
+//! uses it for long lists, so that they need not be in memory at once.
+//!
+//! A cursor reads its parts in one of three ways:
+//!
+//! - Normally each part continues a scan of the index.
+//! - When a compaction passes the cursor's revision, the compaction thread *detaches* the cursor.
+//!   The remaining parts are then read from a snapshot of the engine.
+//! - A count, or a result that is not sorted by key, is read at once and then split.
 
 use std::sync::Arc;
 
@@ -20,12 +28,15 @@ use crate::{Error, Query, RangeResult, SortTarget};
 /// revision, it continues on a snapshot of the engine, so drop it when it is not needed.
 pub struct RangeCursor {
     shared: Arc<StoreInner>,
+    /// The query and the source of its keys, which the compaction thread can replace.
     open: Arc<OpenCursor>,
     /// The revision for the header.
     revision: i64,
     count: i64,
+    /// The number and the size of the key-values that were already returned.
     sent: usize,
     sent_bytes: u64,
+    /// The key at which the scan of the index continues.
     resume: Option<Vec<u8>>,
     /// A result that had to be read at once, until its last part is returned.
     whole: Option<RangeResult>,
@@ -42,9 +53,11 @@ impl RangeCursor {
         if !is_read_at_once(&open.query) {
             shared.cursors.add(&open);
         }
+
         let key_range = KeyRange::decode(&open.query.key, &open.query.end);
         let count = count_from_index(&index, key_range, at);
         drop(index);
+
         let count = match count {
             Some(count) => count,
             None => shared.count_at(key_range, at, &pin)?,
@@ -82,10 +95,12 @@ impl RangeCursor {
             Some(CursorSource::Index(pin)) => self.read_index(pin, byte_budget)?,
             Some(CursorSource::Detached(result)) => self.read_detached(&result, byte_budget)?,
         };
+
         self.sent += part.kv_count;
         self.sent_bytes += part.kvs.len() as u64;
         if is_last {
-            // A snapshot is released without the lock.
+            // The binding keeps the source alive until the lock is released, so that a snapshot is
+            // not dropped under the lock.
             let _source = self.open.source.lock().take();
         }
         Ok(Some(RangeResult {
@@ -96,7 +111,7 @@ impl RangeCursor {
     }
 
     /// Returns the size of the parts that [`RangeCursor::next`] has not returned yet. Before the
-    /// first one, the keys must be sorted by key.
+    /// first part was read, this is valid only for a result that is sorted by key.
     pub fn remaining(&self) -> Result<RangeSize, Error> {
         let query = &self.open.query;
         match self.open.source() {
@@ -127,8 +142,8 @@ impl RangeCursor {
         self.whole.is_none() && self.open.source.lock().is_none()
     }
 
-    /// Returns the next part of a result, and whether it is the last one. Keeps the result
-    /// otherwise.
+    /// Returns the next part of a result that was read at once, and whether it is the last one. If
+    /// not, the result is kept for the next call.
     fn split(&mut self, whole: RangeResult, byte_budget: usize) -> (RangeResult, bool) {
         let mut part = RangeResult::default();
         let mut rest = &whole.kvs[self.sent_bytes as usize..];
@@ -151,12 +166,13 @@ impl RangeCursor {
             key_range,
             *at,
             query.direction(),
-            (self.resume.clone(), pin),
+            self.resume.clone(),
+            pin,
             step_bytes,
         )
     }
 
-    /// Returns the next part, and whether it is the last one.
+    /// Reads the next part from the index. Also returns whether it is the last one.
     fn read_index(&mut self, pin: Pin, byte_budget: usize) -> Result<(RangeResult, bool), Error> {
         let mut builder = RangeResultBuilder::after(&self.open.query, TAG_RANGE_KVS, self.sent);
         let mut scan = self.scan(pin, byte_budget);
@@ -167,6 +183,7 @@ impl RangeCursor {
             })?;
             builder.fetch_missing_values(&self.shared, &scan)?;
         }
+
         let part = RangeResult {
             kvs: builder.out,
             kv_count: builder.kv_count,
@@ -178,6 +195,8 @@ impl RangeCursor {
         Ok((part, is_last))
     }
 
+    /// Reads the next part from the snapshot of a detached cursor. Also returns whether it is the
+    /// last one.
     fn read_detached(
         &self,
         result: &DetachedResult,
@@ -189,6 +208,7 @@ impl RangeCursor {
             if read_bytes >= byte_budget {
                 return Ok((part, false));
             }
+
             let missing = || self.shared.missing_value_error(*revision);
             let record = result
                 .snapshot
@@ -196,12 +216,15 @@ impl RangeCursor {
                 .get(Keyspace::Record, &revision.to_key())?;
             let mut record = record.ok_or_else(missing)?;
             read_bytes += record.len();
+
             if self.open.query.keys_only {
                 let whole = std::mem::take(&mut record);
                 let mut kv = KeyValue::decode(&whole).ok_or_else(missing)?;
-                (kv.value, kv.lease) = (&[], 0);
+                kv.value = &[];
+                kv.lease = 0;
                 kv.encode(&mut record);
             }
+
             put_element(&mut part.kvs, TAG_RANGE_KVS, &record);
             part.kv_count += 1;
         }

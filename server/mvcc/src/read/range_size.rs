@@ -1,4 +1,5 @@
-//! Determines the size of a range's result from the index, before any value is read.
+//! Determines the size of a range's result from the index, before any value is read. The API needs
+//! the size to reserve memory for a response in advance.
 
 use metastore_proto::KeyRange;
 
@@ -23,6 +24,8 @@ pub struct RangeSize {
 }
 
 impl RangeSize {
+    /// Counts a scanned key if it passes the filters of the query. Stops the scan at the first key
+    /// beyond `limit`.
     pub(crate) fn add(
         &mut self,
         query: &Query,
@@ -37,6 +40,7 @@ impl RangeSize {
             self.more = true;
             return ScanControl::Stop;
         }
+
         let bytes = element_len(if query.keys_only && query.target != SortTarget::Value {
             encoded_len(
                 scanned.key.len(),
@@ -46,6 +50,7 @@ impl RangeSize {
         } else {
             version.record_len as usize
         });
+
         self.bytes += bytes;
         self.kv_count += 1;
         self.largest = self.largest.max(bytes);
@@ -54,8 +59,8 @@ impl RangeSize {
 }
 
 impl StoreInner {
-    /// Measures the next `limit` matching keys of a scan. Stops after about `max_entries` entries
-    /// of the index; then the scan is not done.
+    /// Measures the next `limit` matching keys of a scan. It stops early after about `max_entries`
+    /// entries of the index, which the caller recognises because the scan is not done.
     pub(crate) fn measure(
         &self,
         query: &Query,
@@ -87,6 +92,7 @@ impl StoreInner {
         if query.count_only {
             return Ok(Some(0));
         }
+
         let key_range = KeyRange::decode(&query.key, &query.end);
         let mut scan = {
             let _index = self.index.read();
@@ -95,6 +101,9 @@ impl StoreInner {
             scan.pin_revision(self);
             scan
         };
+
+        // If the result is sorted by something else than the key, any keys of the range can be in
+        // it. So all of them are measured.
         let is_sorted = query.target != SortTarget::Key;
         let limit = if is_sorted {
             usize::MAX
@@ -102,6 +111,7 @@ impl StoreInner {
             query.max_keys()
         };
         let size = self.measure(query, &mut scan, limit, max_entries)?;
+
         let keys = size.kv_count.min(query.max_keys()) as u64;
         let sorting = u64::from(is_sorted) * keys * SORTED_KEY_BYTES;
         Ok(scan

@@ -1,9 +1,10 @@
-//! Scans a range at one revision, in steps. Each step holds the index lock only while it looks up
-//! the leaves.
+//! Scans a range of the index at one revision, in steps. All reads of ranges are built on this.
+//! Each step takes references to some leaves while it holds the lock of the index, and visits their
+//! keys after it has released the lock. A writer changes a copy of such a leaf.
 //!
-//! Guarantees: every key that existed at the revision is visited once, in order. No lock is held
-//! while keys are visited, so a suspended reader never blocks others. A pin protects the revision
-//! from compaction.
+//! Every key that existed at the revision is visited once, in order. No lock is held while keys are
+//! visited, so a suspended reader never blocks others. A pin keeps compactions from removing the
+//! versions at the revision.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -30,8 +31,10 @@ pub(crate) struct ScannedKey<'a> {
     pub(crate) value: Option<&'a Arc<[u8]>>,
 }
 
+/// The answer of a visitor for one key.
 pub(crate) enum ScanControl {
-    /// Continue. The visitor has copied this number of bytes.
+    /// The scan continues. The visitor has copied this number of bytes, which count towards the
+    /// limit of the step.
     Continue(usize),
     Stop,
 }
@@ -42,6 +45,7 @@ pub(crate) type KeyVisitor<'v> = dyn FnMut(ScannedKey<'_>) -> ScanControl + 'v;
 #[derive(Debug)]
 pub(crate) struct Scan<'k> {
     key_range: KeyRange<&'k [u8]>,
+    /// The main revision that is read.
     at: i64,
     direction: Direction,
     /// After the first step: the next key of an ascending scan, or the exclusive upper bound of a
@@ -71,12 +75,13 @@ impl<'k> Scan<'k> {
         }
     }
 
-    /// Continues a scan of the same range.
+    /// Continues a scan of the same range. `resume` is the result of [`Scan::suspend`].
     pub(crate) fn resumed(
         key_range: KeyRange<&'k [u8]>,
         at: i64,
         direction: Direction,
-        (resume, pin): (Option<Vec<u8>>, Pin),
+        resume: Option<Vec<u8>>,
+        pin: Pin,
         step_bytes: usize,
     ) -> Self {
         Self {
@@ -87,6 +92,7 @@ impl<'k> Scan<'k> {
         }
     }
 
+    /// Returns the position from which [`Scan::resumed`] continues.
     pub(crate) fn suspend(self) -> Option<Vec<u8>> {
         self.resume
     }
@@ -107,7 +113,7 @@ impl<'k> Scan<'k> {
         }
     }
 
-    /// Pins the revision. Call it under the index lock.
+    /// Pins the revision. The caller must hold the lock of the index.
     pub(crate) fn pin_revision(&mut self, shared: &StoreInner) {
         if self.pin.is_none() {
             self.pin = Some(shared.pins.pin(self.at));
@@ -126,8 +132,9 @@ impl<'k> Scan<'k> {
         Ok(())
     }
 
-    /// Executes the first half of a step, under the index lock: clones the references to the
-    /// leaves. Pins the revision if the engine or another step may be necessary.
+    /// Executes the first half of a step, under the lock of the index: clones the references to the
+    /// leaves. It also pins the revision, unless it reads a single key whose value is cached, which
+    /// needs neither the engine nor another step.
     pub(crate) fn collect_leaves(
         &mut self,
         shared: &StoreInner,
@@ -135,6 +142,7 @@ impl<'k> Scan<'k> {
         max_keys: usize,
     ) -> Result<(), Error> {
         self.check_pin(shared)?;
+
         if self.key_range.is_single_key() {
             if let Some((leaf, at)) = index.tree.find(self.key_range.from) {
                 let entry = &leaf.entries()[at];
@@ -145,12 +153,16 @@ impl<'k> Scan<'k> {
             }
             return Ok(());
         }
+
         self.pin_revision(shared);
+        // A subtree without existing keys can be skipped only at the newest revision, because its
+        // keys may have existed earlier.
         self.skip_policy = if self.at >= index.tip {
             SkipPolicy::DeadSubtrees
         } else {
             SkipPolicy::Nothing
         };
+
         let mut entries = 0;
         let leaves = &mut self.leaves;
         let mut collect = |leaf: &Arc<Leaf>, range: Range<usize>| {
@@ -161,6 +173,7 @@ impl<'k> Scan<'k> {
             leaves.push((Arc::clone(leaf), range));
             ControlFlow::Continue(())
         };
+
         let from = self.key_range.from;
         let to = self.key_range.bound();
         let resume = self.resume.take();
@@ -176,6 +189,7 @@ impl<'k> Scan<'k> {
                     .walk_reverse(from, to, self.skip_policy, &mut collect)
             }
         };
+
         if flow.is_break()
             && let Some((leaf, range)) = self.leaves.last()
         {
@@ -202,6 +216,8 @@ impl<'k> Scan<'k> {
                     Direction::Descending => bits.ilog2(),
                 } as usize;
                 bits &= !(1 << at);
+
+                // The step has copied enough, so the next one starts with this key.
                 if bytes == 0 {
                     let key = leaf.key(at);
                     self.resume = Some(match self.direction {
@@ -210,6 +226,7 @@ impl<'k> Scan<'k> {
                     });
                     return;
                 }
+
                 match self.visit_entry(leaf, at, visit) {
                     ScanControl::Continue(copied) => bytes = bytes.saturating_sub(copied),
                     ScanControl::Stop => {
@@ -219,6 +236,7 @@ impl<'k> Scan<'k> {
                 }
             }
         }
+
         self.done = self.resume.is_none();
     }
 
@@ -227,6 +245,8 @@ impl<'k> Scan<'k> {
         let Some(version) = entry.live_at(self.at) else {
             return ScanControl::Continue(0);
         };
+        // The cached value belongs to the key's current version, which can be newer than the scan's
+        // revision.
         let is_current = entry.current.main <= self.at;
         let value = entry.value.as_ref().filter(|_| is_current);
         if value.is_some() {

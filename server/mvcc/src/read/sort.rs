@@ -1,7 +1,9 @@
-//! Sorts results by other criteria than the key.
+//! Executes the range requests that are sorted by something else than the key: by version, create
+//! revision, mod revision or value. It scans the whole range into a buffer, and regularly drops the
+//! keys that can no longer be within the limit.
 //!
-//! Guarantees: the same order and limits as in etcd; equal elements are ordered by key. The limit
-//! also bounds the memory usage. etcd's sort is unstable, so clients cannot depend on its order of
+//! The order and the limit are the same as in etcd, and the limit also bounds the memory. Equal
+//! elements are ordered by key. etcd's sort is unstable, so clients cannot depend on its order of
 //! equal elements.
 
 use std::cmp::Ordering;
@@ -20,8 +22,8 @@ use crate::{Error, Query, RangeResult, SortOrder, SortTarget};
 
 /// Number of values that are read at once.
 const FETCH_BATCH: usize = 256;
-/// Keys beyond the limit are removed when the values of all keys have this size, in addition to
-/// twice that of the result.
+/// Keys beyond the limit are dropped when the values in the buffer exceed twice the size of the
+/// result by this number of bytes.
 const MAX_EXTRA_BYTES: usize = 4 << 20;
 
 struct SortedKey {
@@ -30,8 +32,9 @@ struct SortedKey {
     revision: Revision,
     create: i64,
     version: i64,
-    /// Set only if the result has no values.
+    /// The key itself is stored only if the result has no values. Otherwise it is a part of `kv`.
     key: Box<[u8]>,
+    /// The encoded key-value, if it was cached or has already been read.
     kv: Option<Arc<[u8]>>,
 }
 
@@ -39,14 +42,18 @@ struct SortedKey {
 struct SortBuffer<'q> {
     query: &'q Query,
     keys: Vec<SortedKey>,
+    /// The number of scanned keys that have passed the filters.
     matched: u64,
-    /// Total size of the values in `keys`, and the size at which keys beyond the limit are removed.
+    /// Total size of the values in `keys`.
     value_bytes: usize,
+    /// The value of `value_bytes` above which keys beyond the limit are dropped.
     max_value_bytes: usize,
-    /// Stop after this number of keys, if etcd applies the limit before it sorts.
+    /// The number of keys after which the scan stops, if etcd applies the limit before it sorts.
+    /// Otherwise it is `u64::MAX`.
     scan_limit: u64,
     /// Maximum number of keys in the result.
     limit: usize,
+    /// Whether no value is needed, neither for the result nor for sorting.
     keys_only: bool,
 }
 
@@ -69,6 +76,7 @@ impl StoreInner {
                 count_from_index(&index, key_range, read_revision.at),
             )
         };
+
         while !scan.is_done() {
             scan.step(self, usize::MAX, &mut |scanned| buffer.push(&scanned))?;
             if query.target == SortTarget::Value {
@@ -76,8 +84,10 @@ impl StoreInner {
             }
             buffer.prune();
         }
+
         buffer.finish();
         let kvs = buffer.encode(self, &scan)?;
+
         let count = match (count, scan.pin()) {
             (Some(count), _) => count,
             (None, Some(pin)) => self.count_at(key_range, read_revision.at, pin)?,
@@ -120,6 +130,7 @@ impl<'q> SortBuffer<'q> {
         if self.matched == self.scan_limit {
             return ScanControl::Stop;
         }
+
         self.keys.push(SortedKey {
             position: self.matched,
             revision: version.revision(),
@@ -133,6 +144,7 @@ impl<'q> SortBuffer<'q> {
             kv: scanned.value.filter(|_| !self.keys_only).cloned(),
         });
         self.matched += 1;
+
         ScanControl::Continue(if self.keys_only {
             scanned.key.len()
         } else if self.query.target == SortTarget::Value {
@@ -143,6 +155,7 @@ impl<'q> SortBuffer<'q> {
         })
     }
 
+    /// Reads the values of all keys that have none yet, so that the keys can be sorted by value.
     fn fetch_values(&mut self, shared: &StoreInner, scan: &Scan<'_>) -> Result<(), Error> {
         let mut missing: Vec<&mut SortedKey> = self
             .keys
@@ -161,8 +174,8 @@ impl<'q> SortBuffer<'q> {
         Ok(())
     }
 
-    /// Removes keys beyond the limit, when there are as many of them as the limit, or their values
-    /// are large.
+    /// Drops the keys that are beyond the limit in the sort order, if they outnumber the others or
+    /// their values are large.
     fn prune(&mut self) {
         let has_many = self.keys.len() / 2 > self.limit.max(FETCH_BATCH);
         let is_large = self.keys.len() > self.limit && self.value_bytes > self.max_value_bytes;
@@ -183,6 +196,7 @@ impl<'q> SortBuffer<'q> {
         self.keys.truncate(self.limit);
     }
 
+    /// Encodes the result. It reads the values that are still missing, a batch at a time.
     fn encode(&self, shared: &StoreInner, scan: &Scan<'_>) -> Result<Vec<u8>, Error> {
         let mut out = Vec::new();
         let mut scratch = Vec::new();
@@ -193,6 +207,7 @@ impl<'q> SortBuffer<'q> {
                 }
                 continue;
             }
+
             let missing: Vec<_> = chunk.iter().filter(|key| key.kv.is_none()).collect();
             let revisions: Vec<_> = missing.iter().map(|key| key.revision).collect();
             let mut fetched = shared.fetch(&revisions)?.into_iter();

@@ -1,4 +1,6 @@
-//! Answers the questions about usage for which the index has no sums. Reads no values.
+//! Answers the questions about usage for which the index has no sums: which keys are the largest,
+//! how large the groups of another grouping are, and which compaction frees enough space. Usage
+//! reports and the quota ask them. Each answer walks through the index, but reads no values.
 
 use std::cell::Cell;
 use std::ops::ControlFlow;
@@ -26,7 +28,8 @@ impl Ranking {
         Self { keys, count }
     }
 
-    /// Adds a key if its score is above `threshold`, and raises that when the ranking is full.
+    /// Adds a key if its score is above `threshold`. Once the ranking is full, `threshold` is
+    /// raised to the lowest score in it.
     fn offer(&mut self, threshold: &Cell<u32>, score: u32, leaf: &Leaf, at: usize) {
         if score <= threshold.get() || self.count == 0 {
             return;
@@ -51,11 +54,13 @@ impl Ranking {
 }
 
 impl StoreInner {
-    /// Returns the largest keys, and those with the most revisions. Reads only the leaves whose
-    /// bounds are high enough.
+    /// Returns the `count` largest keys, and the `count` keys with the most revisions. It reads
+    /// only the leaves whose upper bounds show that they may have such a key.
     pub(crate) fn top_keys(&self, count: usize) -> [Vec<KeyUsage>; 2] {
         let mut largest = Ranking::new(count);
         let mut rewritten = Ranking::new(count);
+
+        // The scores that a key must exceed to enter each ranking.
         let record_len = Cell::new(0);
         let versions = Cell::new(1);
         let select = |leaf: &Leaf| {
@@ -63,6 +68,7 @@ impl StoreInner {
                 && (leaf.record_len_bound() > record_len.get()
                     || leaf.version_count_bound() > versions.get())
         };
+
         let _ = self.visit_leaves(ALL_KEYS, &select, &mut |leaf, range| {
             leaf.recompute_bounds();
             for at in range {
@@ -92,6 +98,8 @@ impl StoreInner {
     pub(crate) fn revision_that_frees(&self, bytes: u64) -> i64 {
         let mut low = self.compact_revision().max(0) + 1;
         let mut high = self.revision();
+        // Each pass sums up what the revisions in each interval free, and narrows the search to the
+        // interval in which the sum reaches `bytes`.
         while low < high {
             let width = (high - low) / INTERVALS + 1;
             let mut freed = vec![0; INTERVALS as usize];
@@ -100,6 +108,7 @@ impl StoreInner {
                     freed[((revision - low).max(0) / width) as usize] += bytes;
                 }
             });
+
             let mut sum = 0;
             let Some(interval) = freed.iter().position(|freed| {
                 sum += freed;
@@ -113,8 +122,8 @@ impl StoreInner {
         high
     }
 
-    /// Visits each old revision and deletion, with the first revision whose compaction removes it,
-    /// and with its size.
+    /// Calls `visit` for each superseded version and each deletion, with the lowest revision whose
+    /// compaction removes it, and with its size.
     fn visit_history(&self, visit: &mut dyn FnMut(i64, u64)) {
         let select = |leaf: &Leaf| leaf.version_count_bound() > 1;
         let _ = self.visit_leaves(ALL_KEYS, &select, &mut |leaf, range| {
@@ -122,6 +131,7 @@ impl StoreInner {
                 let mut versions = entry.since(0).peekable();
                 while let Some(version) = versions.next() {
                     let superseded = versions.peek().map(|next| next.main);
+                    // A compaction at exactly the revision of a deletion keeps it.
                     let deleted = (!version.is_live()).then_some(version.main + 1);
                     if let Some(revision) = superseded.into_iter().chain(deleted).min() {
                         visit(revision, revision_bytes(version.record_len));

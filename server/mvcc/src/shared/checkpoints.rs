@@ -1,5 +1,13 @@
-//! The queue of checkpoints between the writer and the thread in `persister.rs`, and its
-//! backpressure.
+//! The queue between the writer and the persister, whose thread is in `persister.rs`.
+//!
+//! Each call of `Writer::set_applied` adds a *checkpoint*: the changes up to that call, with the
+//! *applied value*, which is their position in the raft log. The changes themselves stay among the
+//! recent events, and a checkpoint only names the sequence number at which they end. Small
+//! checkpoints are merged while they wait. A *part* is a checkpoint without an applied value, which
+//! lets the persister start on a large transaction early.
+//!
+//! The queue also applies backpressure: the writer waits while too many bytes are pending, that is,
+//! not written to the engine yet.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -24,18 +32,21 @@ const CHANGE_OVERHEAD: usize = 100;
 /// one.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoint {
-    /// Its number. A merged checkpoint has the number of the newest one, a part that of the
-    /// previous checkpoint.
+    /// Checkpoints are numbered in order. A merged checkpoint has the number of the newest one in
+    /// it, and a part has that of the previous checkpoint.
     number: u64,
-    /// It includes all changes below this sequence number of `recent`.
+    /// The checkpoint includes all recent events below this sequence number.
     pub(crate) end: u64,
+    /// The changes of the keyspace `System`.
     pub(crate) system: Batch,
     /// The row of `Writer::set_running_row`. A merge keeps only its newest value.
     pub(crate) running_row: RunningRow,
-    /// `None` for a part.
+    /// The applied value; `None` for a part.
     pub(crate) applied: Option<Vec<u8>>,
+    /// What the checkpoint counts towards the pending bytes.
     bytes: usize,
-    /// Size of the rows of runs, which is not a part of `bytes`.
+    /// The size of the rows that its runs of deletions need in the engine. It is not included in
+    /// `bytes`.
     pub(crate) run_rows: usize,
 }
 
@@ -53,6 +64,7 @@ impl RunningRow {
     }
 }
 
+/// The sizes of the changes since the last checkpoint.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ChangeBytes {
     /// Size of the changes that have events.
@@ -66,15 +78,16 @@ pub(crate) struct ChangeBytes {
 #[derive(Debug, Default)]
 struct PersisterState {
     checkpoints: VecDeque<Checkpoint>,
-    /// The numbers of the newest checkpoint, and of the newest one in the engine.
+    /// The number of the newest checkpoint.
     newest_checkpoint: u64,
+    /// The number of the newest checkpoint that is in the engine.
     written_checkpoint: u64,
-    /// The number of a checkpoint that is written without a delay.
+    /// The number of a checkpoint for which a compaction waits. It is written without a delay.
     awaited_checkpoint: u64,
     /// The applied value in the engine.
     applied: Option<Vec<u8>>,
     pending_bytes: usize,
-    /// Size of the rows of pending runs, which is not a part of `pending_bytes`.
+    /// The sum of [`Checkpoint::run_rows`] in the queue. It is not included in `pending_bytes`.
     pending_run_rows: usize,
     /// Whether the thread waits for a notification.
     idle: bool,
@@ -83,6 +96,7 @@ struct PersisterState {
     stop: bool,
     /// Whether the thread has ended, so that `checkpoints` has all that the engine lacks.
     has_ended: bool,
+    /// The number of failed writes, by which a waiting caller recognises a new failure.
     attempts: u64,
     failure: Option<Error>,
     health: Health,
@@ -121,14 +135,16 @@ impl Persister {
         }
     }
 
-    /// Adds a checkpoint with all changes below `end`. `changes` are the sizes of those since the
-    /// last one. Takes the `system` rows, which are empty afterwards, and the applied value. Waits
-    /// while more than `bound` bytes are pending.
+    /// Adds a checkpoint with all changes below the sequence number `end`, or merges it into the
+    /// last one. `changes` are the sizes of the changes since the previous checkpoint. The rows of
+    /// `system` are moved, so it is empty afterwards. Waits while more than `bound` bytes are
+    /// pending.
     pub(crate) fn add_checkpoint(
         &self,
         end: u64,
         changes: ChangeBytes,
-        (system, running_row): (&mut Batch, &RunningRow),
+        system: &mut Batch,
+        running_row: &RunningRow,
         applied: &[u8],
         bound: usize,
     ) {
@@ -138,6 +154,7 @@ impl Persister {
         let number = state.newest_checkpoint;
         state.pending_bytes += bytes;
         state.pending_run_rows += changes.run_rows;
+
         let fits = state.checkpoints.back().is_some_and(|last| {
             let rows = last.run_rows + changes.run_rows;
             last.applied.is_some() && last.bytes + bytes + rows <= BATCH_BYTES
@@ -149,6 +166,7 @@ impl Persister {
         last.merge(number, end, bytes, system, applied);
         last.running_row.set(running_row.name, &running_row.value);
         last.run_rows += changes.run_rows;
+
         if state.idle || state.pending_bytes >= IMMEDIATE_WRITE_BYTES || state.is_awaited() {
             state.idle = false;
             self.wakeup.notify_one();
@@ -158,9 +176,9 @@ impl Persister {
         }
     }
 
-    /// Adds a part: the changes below `end` can be written to the engine before the next checkpoint
-    /// is complete. Waits until the previous parts are written. If the engine's disk is full, it
-    /// waits only while more than `bound` bytes are pending.
+    /// Adds a part, so that the changes below `end` can be written to the engine before the next
+    /// checkpoint is complete. Waits until the previous parts are written. If the engine's disk is
+    /// full, it waits only while more than `bound` bytes are pending.
     pub(crate) fn mark_part(&self, end: u64, bytes: usize, options: &Options, bound: usize) {
         let mut state = self.state.lock();
         let number = state.newest_checkpoint;
@@ -171,9 +189,11 @@ impl Persister {
             bytes,
             ..Checkpoint::default()
         });
+
         state.idle = false;
         state.urgent = true;
         self.wakeup.notify_one();
+
         while state.pending_bytes > options.part_bytes.max(bytes)
             && !state.stop
             && state.health == Health::Healthy
@@ -185,11 +205,13 @@ impl Persister {
         }
     }
 
+    /// Returns whether more than `bytes` are pending.
     pub(crate) fn has_pending(&self, bytes: usize) -> bool {
         self.state.lock().pending_bytes > bytes
     }
 
-    /// Returns whether the engine still has to write more than `bytes`.
+    /// Returns whether more than `bytes` must still be written to the engine, including the rows of
+    /// runs.
     pub(crate) fn has_backlog(&self, bytes: usize) -> bool {
         let state = self.state.lock();
         state.pending_bytes + state.pending_run_rows > bytes
@@ -219,6 +241,8 @@ impl Persister {
             if state.stop {
                 return Err(Error::Stopped);
             }
+            // An earlier failure is returned only if it is permanent. Otherwise the next attempt
+            // may succeed.
             match &state.failure {
                 Some(failure) if state.attempts > attempts || state.health_failed() => {
                     return Err(failure.clone());
@@ -236,8 +260,8 @@ impl Persister {
         self.state.lock().newest_checkpoint + 1
     }
 
-    /// Waits until checkpoint `number` is written to the engine. It does not have to exist yet.
-    /// Returns false if the persister stops or fails first.
+    /// Waits until checkpoint `number` is written to the engine. That checkpoint does not have to
+    /// exist yet. Returns false if the persister is stopped first.
     pub(crate) fn wait_for_checkpoint(&self, number: u64) -> bool {
         let mut state = self.state.lock();
         state.awaited_checkpoint = number;
@@ -267,8 +291,8 @@ impl Persister {
         self.progress.notify_all();
     }
 
-    /// Returns the next checkpoint to write, after waiting for more changes to join it. Returns
-    /// `None` when the persister stops.
+    /// Returns the next checkpoint to write. It first waits up to `gather` for more changes to be
+    /// merged into it, unless the write is urgent. Returns `None` when the persister stops.
     pub(crate) fn next_checkpoint(&self, gather: Duration) -> Option<Checkpoint> {
         let mut state = self.state.lock();
         while state.checkpoints.is_empty() && !state.stop {
@@ -277,6 +301,7 @@ impl Persister {
             self.wakeup.wait(&mut state);
         }
         state.idle = false;
+
         let deadline = Instant::now() + gather;
         while !state.stop
             && !state.urgent
@@ -303,12 +328,14 @@ impl Persister {
             checkpoint.number,
             state.written_checkpoint
         );
+
         state.written_checkpoint = checkpoint.number;
         state.pending_bytes -= checkpoint.bytes;
         state.pending_run_rows -= checkpoint.run_rows;
         if checkpoint.applied.is_some() {
             state.applied = checkpoint.applied;
         }
+
         state.failure = None;
         self.progress.notify_all();
         std::mem::replace(&mut state.health, Health::Healthy) != Health::Healthy
@@ -324,6 +351,7 @@ impl Persister {
             Health::Failed(error.to_string())
         };
         let mut state = self.state.lock();
+
         state.attempts += 1;
         state.counts.write_errors += 1;
         state.failure = Some(error);
@@ -353,6 +381,7 @@ impl Persister {
         while !state.has_ended {
             self.progress.wait(&mut state);
         }
+
         let mut merged = Checkpoint::default();
         for next in &state.checkpoints {
             if let Some(applied) = &next.applied {
@@ -362,7 +391,8 @@ impl Persister {
         Some(merged)
     }
 
-    /// Waits before the next attempt. Returns false if there is none.
+    /// Waits before a failed write is repeated. Returns false if it must not be repeated, because
+    /// the persister is stopped or the engine has failed permanently.
     pub(crate) fn wait_to_retry(&self) -> bool {
         let mut state = self.state.lock();
         let deadline = Instant::now() + RETRY_INTERVAL;
@@ -376,16 +406,20 @@ impl Persister {
 }
 
 impl PersisterState {
+    /// Returns whether the checkpoint for which a compaction waits exists, and is not written yet.
     fn is_awaited(&self) -> bool {
         (self.written_checkpoint + 1..=self.newest_checkpoint).contains(&self.awaited_checkpoint)
     }
 
+    /// Returns whether the engine has failed permanently. A full disk is no permanent failure.
     fn health_failed(&self) -> bool {
         matches!(self.health, Health::Failed(_) | Health::Corrupt(_))
     }
 }
 
 impl Checkpoint {
+    /// Extends this checkpoint by a newer one. The rows of `system` are moved, so it is empty
+    /// afterwards.
     fn merge(&mut self, number: u64, end: u64, bytes: usize, system: &mut Batch, applied: &[u8]) {
         self.number = number;
         self.end = end;
@@ -402,6 +436,7 @@ impl Checkpoint {
     }
 }
 
+/// Appends the operations of `other` to `batch`.
 pub(crate) fn append(batch: &mut Batch, other: &Batch) {
     for operation in other.operations() {
         match operation {

@@ -1,5 +1,6 @@
-//! The schedule, progress and hashes of the compactions that the thread in `compaction.rs`
-//! executes.
+//! The schedule, the progress and the hashes of a store's compactions. The writer schedules a
+//! compaction here, the thread in `compaction.rs` takes and executes it, and requests wait here for
+//! its end or look up its hash.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -12,13 +13,27 @@ use crate::compaction_hashes::{CompactionHash, CompactionHashes, HashCompletenes
 
 type DoneCallback = Box<dyn FnOnce() + Send>;
 
+/// A compaction that the thread has to execute.
+pub(crate) struct CompactionTask {
+    /// The revision of the last finished compaction.
+    pub(crate) finished: i64,
+    /// The revision at which to compact.
+    pub(crate) scheduled: i64,
+    /// The checkpoint of the persister that must be in the engine before the compaction starts.
+    pub(crate) checkpoint: u64,
+}
+
 #[derive(Default)]
 struct CompactorState {
+    /// The revision of the newest scheduled compaction.
     scheduled: i64,
-    /// The checkpoint that must be in the engine before the compaction starts.
+    /// The checkpoint of the persister that writes `scheduled` to the engine. The compaction starts
+    /// only after that.
     checkpoint: u64,
+    /// The revision of the last finished compaction.
     finished: i64,
     stop: bool,
+    /// The callbacks of [`Compactor::on_done`], each with the revision for which it waits.
     waiting: Vec<(i64, DoneCallback)>,
     /// Whether the previous compaction was finished when the current one was scheduled.
     is_previous_finished: bool,
@@ -33,6 +48,7 @@ struct CompactorState {
 pub(crate) struct Compactor {
     state: Mutex<CompactorState>,
     changed: Condvar,
+    /// The number of revisions that compactions have removed.
     removed: AtomicU64,
 }
 
@@ -68,6 +84,8 @@ impl Compactor {
         self.state.lock().finished >= revision
     }
 
+    /// Calls `done` when the compaction at `revision` has finished; at once if it already has, or
+    /// if the store is stopped.
     pub(crate) fn on_done(&self, revision: i64, done: DoneCallback) {
         let mut state = self.state.lock();
         if state.finished < revision && !state.stop {
@@ -100,14 +118,17 @@ impl Compactor {
         self.state.lock().stop
     }
 
-    /// Returns the next task: the finished and the scheduled revision, and the checkpoint to wait
-    /// for. Returns `None` when the store stops.
-    pub(crate) fn next(&self) -> Option<(i64, i64, u64)> {
+    /// Waits until a compaction is scheduled, and returns it. Returns `None` when the store stops.
+    pub(crate) fn next(&self) -> Option<CompactionTask> {
         let mut state = self.state.lock();
         while state.scheduled <= state.finished && !state.stop {
             self.changed.wait(&mut state);
         }
-        (!state.stop).then_some((state.finished, state.scheduled, state.checkpoint))
+        (!state.stop).then_some(CompactionTask {
+            finished: state.finished,
+            scheduled: state.scheduled,
+            checkpoint: state.checkpoint,
+        })
     }
 
     /// Records that a compaction failed partway. It will be finished, but its hash is lost.
@@ -133,8 +154,9 @@ impl Compactor {
         !state.stop
     }
 
-    /// Returns the hash at `revision` if one of the last compactions finished there. Waits if the
-    /// next compaction is just completing that hash.
+    /// Returns the hash at `revision` if one of the last compactions finished there. If that hash
+    /// is incomplete and the next compaction is already scheduled, this waits until the thread has
+    /// completed or dropped it.
     pub(crate) fn hash_at(&self, revision: i64) -> Option<CompactionHash> {
         let mut state = self.state.lock();
         loop {
@@ -158,11 +180,13 @@ impl Compactor {
         self.state.lock().hashes.last_incomplete()
     }
 
+    /// Completes the hash from [`Compactor::unfinished_hash`], or drops it if `hash` is `None`.
     pub(crate) fn finish_hash(&self, hash: Option<u32>) {
         self.state.lock().hashes.complete_last(hash);
         self.changed.notify_all();
     }
 
+    /// Records the end of a compaction, and calls the callbacks that have waited for it.
     pub(crate) fn finish(&self, revision: i64, hash: CompactionHash) {
         let mut state = self.state.lock();
         state.finished = revision;
@@ -170,12 +194,14 @@ impl Compactor {
         if state.is_previous_finished {
             state.hashes.add(hash);
         }
+
         let waiting = std::mem::take(&mut state.waiting);
         let (ready, waiting): (Vec<_>, Vec<_>) = waiting
             .into_iter()
             .partition(|(target, _)| *target <= revision);
         state.waiting = waiting;
         drop(state);
+
         for (_, callback) in ready {
             callback();
         }

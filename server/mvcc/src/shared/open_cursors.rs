@@ -1,4 +1,7 @@
-//! The long results that are being read, and the source of their key-values.
+//! The list of open cursors. A cursor (`RangeCursor`) returns a long result in parts, and registers
+//! here so that the compaction thread can find it. Before a compaction passes the cursor's
+//! revision, that thread *detaches* the cursor: it changes the source of its key-values from the
+//! index to a snapshot of the engine.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
@@ -21,13 +24,15 @@ pub(crate) struct OpenCursors {
 /// The part of a cursor that compactions see.
 pub(crate) struct OpenCursor {
     pub(crate) query: Query,
+    /// The revision that the cursor reads.
     pub(crate) at: i64,
-    /// `None` after the last part.
+    /// The source of the remaining key-values; `None` after the last part.
     pub(crate) source: Mutex<Option<CursorSource>>,
 }
 
 #[derive(Clone)]
 pub(crate) enum CursorSource {
+    /// The cursor scans the index, and the pin keeps compactions from removing its revision.
     Index(Pin),
     Detached(Arc<DetachedResult>),
 }
@@ -35,21 +40,26 @@ pub(crate) enum CursorSource {
 /// A whole result that no longer needs the index.
 pub(crate) struct DetachedResult {
     pub(crate) snapshot: Arc<RetainedSnapshot>,
-    /// The keys of its records, in the order of the result.
+    /// The revisions of its records, in the order of the result.
     pub(crate) revisions: Vec<Revision>,
+    /// The encoded size of the result.
     pub(crate) bytes: u64,
+    /// Whether the range has more keys than the limit.
     pub(crate) more: bool,
 }
 
+/// A snapshot of the engine, which counts among the open snapshots until it is dropped.
 pub(crate) struct RetainedSnapshot {
     pub(crate) rows: Box<dyn EngineSnapshot>,
     pub(crate) retention: Arc<Retention>,
 }
 
 impl OpenCursors {
-    /// Call it under the index lock, so that each later compaction finds the cursor.
+    /// Registers a cursor. The caller must hold the lock of the index, so that each later
+    /// compaction finds the cursor.
     pub(crate) fn add(&self, cursor: &Arc<OpenCursor>) {
         let mut cursors = self.cursors.lock();
+        // The entries of dropped cursors are removed before the list would grow.
         if cursors.len() == cursors.capacity() {
             cursors.retain(|cursor| cursor.strong_count() > 0);
         }

@@ -1,4 +1,7 @@
-//! Estimates how much old data the engine's snapshots for lists and backups retain.
+//! Estimates how much old data the open snapshots of the engine retain. Backups and slow lists read
+//! from such snapshots. While one is open, the engine cannot free the revisions that compactions
+//! remove. The store uses the estimate to limit further snapshots, and to report when slow readers
+//! should be dropped.
 
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -7,7 +10,7 @@ use std::sync::{Arc, Weak};
 use metastore_engine::{Engine, Kind};
 use parking_lot::Mutex;
 
-/// Shared by the current content of a store and all that it has replaced.
+/// The open snapshots of a store, including those of engines that the store has replaced since.
 #[derive(Default)]
 pub(crate) struct OpenSnapshots {
     snapshots: Mutex<Vec<Weak<Retention>>>,
@@ -15,15 +18,17 @@ pub(crate) struct OpenSnapshots {
     removed_bytes: AtomicU64,
 }
 
-/// Counts a snapshot until it is dropped.
+/// The entry of one snapshot. The snapshot counts as open until this value is dropped.
 pub(crate) struct Retention {
     engine: Weak<dyn Engine>,
-    /// The size of the store in it, which is the most that it can retain.
+    /// The size of the store when the snapshot was taken, which is the most that it can retain.
     bytes: u64,
+    /// The value of [`OpenSnapshots::removed_bytes`] when the snapshot was taken.
     removed_before: u64,
 }
 
 impl OpenSnapshots {
+    /// Registers a snapshot of `engine`, in which the store has the size `bytes`.
     pub(crate) fn add(&self, engine: &Arc<dyn Engine>, bytes: u64) -> Arc<Retention> {
         let mut snapshots = self.snapshots.lock();
         let retention = Arc::new(Retention {
@@ -40,13 +45,16 @@ impl OpenSnapshots {
         self.removed_bytes.fetch_add(bytes, Relaxed);
     }
 
-    /// Returns the most that `snapshots` and a new one of `bytes` can retain together. Each adds
-    /// only what was written since the previous one.
+    /// Returns the most that `snapshots` and a new one of `bytes` can retain together. Snapshots
+    /// share their common data, so each adds only what was written since the previous one.
     pub(crate) fn combined_bytes(&self, snapshots: &[Arc<Retention>], bytes: u64) -> u64 {
+        // The size of the store and all that was removed before add up to all that was ever
+        // written.
         let old = snapshots.iter().map(|old| (old.removed_before, old.bytes));
         let all = old.chain([(self.removed_bytes.load(Relaxed), bytes)]);
         let mut all = Vec::from_iter(all.map(|(removed, bytes)| (removed + bytes, bytes)));
         all.sort_unstable_by_key(|&(written, bytes)| (written, Reverse(bytes)));
+
         let mut combined = 0;
         let mut written_before = 0;
         for (written, bytes) in all {
@@ -56,8 +64,8 @@ impl OpenSnapshots {
         combined
     }
 
-    /// Returns whether they retain another engine than the `current` one, or more than `max_memory`
-    /// bytes in memory.
+    /// Returns whether a snapshot retains another engine than the `current` one, or all snapshots
+    /// together retain more than `max_memory` bytes of the memory engine.
     pub(crate) fn retain_too_much(&self, current: &Arc<dyn Engine>, max_memory: u64) -> bool {
         let mut retained = 0;
         for snapshot in self.snapshots.lock().iter().filter_map(Weak::upgrade) {

@@ -1,4 +1,5 @@
-//! Changes the limits of memory while the store is in use.
+//! Changes the memory limits of the store and its engine while they are in use. The node calls
+//! [`Store::resize`] with the new sizes.
 
 use std::sync::atomic::Ordering;
 
@@ -7,8 +8,10 @@ use parking_lot::RwLockWriteGuard;
 use super::Store;
 use crate::MemorySizes;
 
-/// The clock hand starts anywhere, and spares a value that was read once. Later writes evict what
-/// readers still use then.
+/// Maximum number of times that the eviction of the value cache (its clock hand) reaches the start
+/// of the index. The first round is incomplete, because the hand starts anywhere, and a value that
+/// was read is spared once. Values that readers still use after the last round are evicted by later
+/// writes.
 const MAX_EVICTION_ROUNDS: usize = 3;
 
 impl Store {
@@ -24,10 +27,12 @@ impl Store {
         self.apply_changed_sizes();
     }
 
+    /// Applies the sizes of the last [`Store::resize`] to the current content, if there are any.
     pub(crate) fn apply_changed_sizes(&self) {
         let shared = self.slot.load_full();
         let changed = shared.changed_sizes.lock();
         let Some(sizes) = *changed else { return };
+
         shared.engine.set_memory_budget(sizes.engine_bytes);
         shared
             .max_pending_bytes
@@ -37,6 +42,9 @@ impl Store {
             .write()
             .set_cache_budget(sizes.value_cache_bytes);
         drop(changed);
+
+        // The cache shrinks one leaf at a time, so that readers and the writer get the lock in
+        // between.
         let mut rounds = 0;
         while rounds < MAX_EVICTION_ROUNDS {
             let mut index = shared.index.write();

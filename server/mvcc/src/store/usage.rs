@@ -1,4 +1,5 @@
-//! The questions about what fills the store.
+//! The methods of [`Store`] that say what fills the store: the usage of groups, prefixes and single
+//! keys. The node calls them for its quotas and for usage reports.
 
 use super::Store;
 use crate::largest_groups::largest_first;
@@ -18,15 +19,15 @@ impl Store {
         largest_first(groups)
     }
 
-    /// Returns the largest groups of any grouping, in order. Reads the whole index. `writes` is the
-    /// number of revisions. The history lacks the deletions at the revision of the last compaction,
-    /// which only the engine has.
+    /// Returns the largest groups of any grouping, largest first. It reads the whole index. In the
+    /// result, `writes` is the number of revisions, and `history_bytes` lacks the deletions at the
+    /// revision of the last compaction, which only the engine has.
     pub fn scan_groups(&self, grouping: Grouping) -> Vec<Group> {
         self.slot.load_full().scan_groups(grouping)
     }
 
-    /// Returns the usage of the group with this prefix. Groups beyond [`crate::MAX_GROUPS`] have
-    /// their common usage.
+    /// Returns the usage of the group with this prefix. For a group beyond [`crate::MAX_GROUPS`],
+    /// it returns the common usage of all such groups.
     pub fn group_usage(&self, prefix: &[u8]) -> Usage {
         self.shared().index.read().usage.group(prefix)
     }
@@ -41,24 +42,26 @@ impl Store {
         self.shared().index.read().usage.tracked(prefix)
     }
 
-    /// Returns up to `count` of the largest keys, and of the keys with the most revisions, in
-    /// descending order.
+    /// Returns two lists of up to `count` keys, each in descending order: the largest keys, and the
+    /// keys with the most revisions.
     pub fn top_keys(&self, count: usize) -> [Vec<KeyUsage>; 2] {
         self.slot.load_full().top_keys(count)
     }
 
     /// Returns the lowest revision whose compaction frees `bytes`, or the newest one if none does.
-    /// Reads the index of all keys with a history.
+    /// It reads the index entries of all keys that have old revisions.
     pub fn revision_that_frees(&self, bytes: u64) -> i64 {
         self.slot.load_full().revision_that_frees(bytes)
     }
 
-    /// Returns how a put of a value with `value_len` bytes would change the current data. Revisions
-    /// and versions that need another byte do not count.
+    /// Returns how a put of a value with `value_len` bytes would change the current data. It
+    /// ignores that the new revision or version of an existing key may need one more byte in the
+    /// record.
     pub fn growth(&self, key: &[u8], value_len: usize, lease: i64) -> Growth {
         let shared = self.shared();
         let index = shared.index.read();
         let size = |numbers| revision_bytes(encoded_len(key.len(), value_len, numbers) as u32);
+
         match index.tree.get(key).filter(|entry| entry.is_live()) {
             None => Growth {
                 keys: 1,

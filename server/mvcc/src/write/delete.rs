@@ -1,7 +1,9 @@
-//! Deletions in a write transaction.
+//! The deletions of a write transaction: of a range, and of the keys of a revoked lease. Either can
+//! cover millions of keys.
 //!
-//! Guarantees: the index is locked only for short steps, so that reads at older revisions continue.
-//! Memory does not grow with the number of deleted keys, except for their entries in the index.
+//! The index is locked only for short steps, so that reads at older revisions continue. Memory does
+//! not grow with the number of deleted keys, except for their entries in the index: a large
+//! deletion records runs instead of events, and lets the persister write its changes in parts.
 
 use metastore_proto::KeyRange;
 use parking_lot::RwLockWriteGuard;
@@ -30,8 +32,8 @@ impl Txn<'_> {
         Ok(DeleteResult { leased, ..deleted })
     }
 
-    /// Does the same as [`Txn::delete_range`], but passes the deleted keys with a lease to
-    /// `detach`, some at a time.
+    /// Does the same as [`Txn::delete_range`], but does not collect the deleted keys that had a
+    /// lease. It passes them to `detach` instead, some at a time.
     pub fn delete_range_with(
         &mut self,
         key: &[u8],
@@ -45,6 +47,7 @@ impl Txn<'_> {
             let shared = &self.writer.shared;
             deleted.kvs = shared.previous_kvs(key, end, self.revision())?;
         }
+
         let key_range = KeyRange::decode(key, end);
         let mut has_more = true;
         while has_more {
@@ -77,6 +80,7 @@ impl Txn<'_> {
             if chunk.is_empty() {
                 return deleted.count;
             }
+
             self.operations.deletions += chunk.len() as u64;
             let mut rest = &chunk[..];
             while !rest.is_empty() {
@@ -88,8 +92,9 @@ impl Txn<'_> {
         }
     }
 
-    /// Deletes keys while the index is locked once. `delete` deletes those of one leaf, and returns
-    /// false if there are no more. Returns whether there may be more.
+    /// Deletes about [`KEYS_PER_LOCK`] keys while the index is locked once, and returns whether
+    /// there may be more. `delete` deletes the keys of one leaf, and returns false if there are no
+    /// more. `revoked` is the lease that is being revoked, or 0.
     fn delete_step(
         &mut self,
         revoked: i64,
@@ -101,6 +106,7 @@ impl Txn<'_> {
         let mut index = writer.shared.index.write();
         let first = self.writes;
         let mut has_more = true;
+
         while has_more && self.writes - first < KEYS_PER_LOCK {
             let events = index.open.len();
             let mut deletion = Deletion {
@@ -115,13 +121,17 @@ impl Txn<'_> {
                 scratch: &mut writer.scratch,
             };
             has_more = delete(&mut index, &mut deletion);
+
             let end = deletion.next.sub;
             let run = deletion.run;
             let count = end - self.writes;
             self.writes = end;
             self.deleted += count as usize;
             result.count += i64::from(count);
+
             if let Some(run) = run {
+                // The earlier events of the transaction must reach the recent events before the
+                // run.
                 let mut recent = writer.shared.recent.write();
                 writer.uncheckpointed.append(&mut index, &mut recent);
                 writer.uncheckpointed.append_run(run, &mut recent);
@@ -131,7 +141,9 @@ impl Txn<'_> {
                 self.part_bytes += events.map(pending_cost).sum::<usize>();
             }
         }
-        // The size of a request limits its puts, but not its deletions.
+
+        // The size of a request limits its puts, but not its deletions. So many deletions are
+        // handed to the persister before the transaction ends.
         let is_part = self.part_bytes + writer.uncheckpointed.bytes.pending >= options.part_bytes;
         if is_part {
             self.part_bytes = 0;
@@ -139,7 +151,9 @@ impl Txn<'_> {
                 .uncheckpointed
                 .append(&mut index, &mut writer.shared.recent.write());
         }
-        // Otherwise this thread could lock the index again before waiting readers.
+
+        // The lock is released fairly. Otherwise this thread could take it again before the waiting
+        // readers.
         RwLockWriteGuard::unlock_fair(index);
         if is_part {
             writer.mark_part();
