@@ -1,13 +1,14 @@
-//! The active alarms (etcd: `server/etcdserver/api/v3alarm`).
+//! The table of active alarms (etcd: `server/etcdserver/api/v3alarm`). Alarm commands of the log
+//! change it, and requests read it through the `StateView`.
 //!
-//! Guarantees: a member has at most one alarm of each kind; alarms are listed by kind and member.
-//! Their effect is defined in `apply/admission.rs`.
+//! A member has at most one alarm of each kind, and alarms are listed by kind and member.
+//! `apply/admission.rs` defines which commands an alarm blocks.
 
 use std::collections::BTreeSet;
 
 use metastore_proto::etcdserverpb::{AlarmMember, AlarmType};
 
-/// The active alarms as pairs of kind and member.
+/// The active alarms, as pairs of the kind (an [`AlarmType`]) and the member's id.
 #[derive(Debug, Default)]
 pub(crate) struct Alarms {
     raised: BTreeSet<(i32, u64)>,

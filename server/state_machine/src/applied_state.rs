@@ -1,4 +1,6 @@
-//! The raft data in a snapshot of the engine, which can be that of another member.
+//! Reads what raft needs to know about a state from a snapshot of its engine, without starting a
+//! state machine: its position in the log, its membership, its origin and its history. The state
+//! can be that of another member.
 
 use metastore_engine::Keyspace;
 use metastore_mvcc::{ReadSystemRows, Snapshot};

@@ -1,8 +1,9 @@
-//! Applies entries of the raft log: their commands in order, each after its admission checks.
+//! Applies entries of the raft log. The `raft` crate calls [`StateMachine::apply`] for each
+//! committed entry. The commands of the entry are executed in order, each after its admission
+//! checks, by the submodule for its kind.
 //!
-//! Guarantees: every command has an outcome, unless the member stops with a [`FatalError`]. A
-//! rejected command has changed nothing. The new state does not depend on whether a client waits
-//! for the responses. Each kind of command has a separate module.
+//! Every command has an outcome, unless the member stops with a [`FatalError`]. A rejected command
+//! has changed nothing. The new state does not depend on whether a client waits for the responses.
 
 mod admission;
 mod alarm;
@@ -31,14 +32,15 @@ use crate::{
 type ApplyResult = Result<AppliedCommand, ApplyError>;
 
 impl StateMachine {
-    /// Applies an entry. Returns one outcome for each command if `with_outcomes` is true, that is,
-    /// clients of this member may wait for them; otherwise none.
+    /// Applies an entry. The caller sets `with_outcomes` if clients of this member may be waiting
+    /// for the responses, and then gets one outcome for each command. Otherwise the result is
+    /// empty.
     ///
     /// An entry at or below [`StateMachine::applied`] is skipped and has no outcomes.
     ///
     /// # Errors
-    /// The member must stop: the store failed, or a newer version wrote the entry. All later calls
-    /// fail too.
+    /// Fails if the store has failed, or if a newer version wrote the entry. The member must then
+    /// stop, and all later calls fail too.
     pub fn apply(
         &mut self,
         position: LogPosition,
@@ -56,6 +58,7 @@ impl StateMachine {
                 known: ENTRY_FORMAT,
             }));
         }
+
         let mut outcomes = Vec::with_capacity(if with_outcomes {
             entry.commands.len()
         } else {
@@ -77,6 +80,7 @@ impl StateMachine {
                 outcomes.push(outcome);
             }
         }
+
         self.set_applied(position);
         Ok(outcomes)
     }
@@ -91,12 +95,15 @@ impl StateMachine {
         for check in ADMISSION_CHECKS {
             check(self, command)?;
         }
+
         let Some(request) = &command.request else {
-            // The other members may support this command. If this member continued, its state would
-            // differ from theirs.
+            // The request is empty if a newer version has proposed a kind that this one cannot
+            // decode. The other members may execute it, so this member's state would differ from
+            // theirs if it continued.
             let index = position.index;
             return Err(ApplyError::Fatal(FatalError::UnknownCommand { index }));
         };
+
         match request {
             Request::Put(request) => put::apply(self, request, with_outcomes),
             Request::DeleteRange(request) => delete_range::apply(self, request, with_outcomes),

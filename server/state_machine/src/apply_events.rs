@@ -1,9 +1,10 @@
-//! A bounded queue of events for the leader's background tasks. Applying the log fills it; the node
-//! reads it.
+//! A bounded queue that tells the node which leases, alarms and members the log has changed. The
+//! state machine fills it while it applies entries, and the node reads it for the leader's
+//! background tasks, such as the expiry of leases. These are not the events of watches.
 //!
-//! Guarantees: events are in the order of the log, and the state that they describe is already
-//! visible. If the reader is too slow, the queue is cleared, and the reader is notified that it
-//! must read the [`crate::StateView`] instead.
+//! Events are in the order of the log, and the state that they describe is already visible. If the
+//! reader is too slow, the queue is cleared, and the reader is notified that it must read the
+//! [`crate::StateView`] instead.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use parking_lot::Mutex;
 /// Maximum number of events in the queue.
 const MAX_QUEUED_EVENTS: usize = 1 << 16;
 
-/// A change that may require an action.
+/// A change to which a background task may have to react.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ApplyEvent {
     LeaseGranted {
@@ -38,7 +39,8 @@ pub enum ApplyEvent {
 pub struct DrainedEvents {
     /// The events since the last call, oldest first.
     pub events: Vec<ApplyEvent>,
-    /// Whether events before these were dropped. If so, read the current state from the view.
+    /// Whether events before these were dropped. If so, the reader must get the current state from
+    /// the [`crate::StateView`].
     pub lost: bool,
 }
 
@@ -59,8 +61,8 @@ impl ApplyEvents {
         std::mem::take(&mut self.queue.lock().waiting)
     }
 
-    /// Sets the function that is called when the queue becomes non-empty, and calls it immediately
-    /// if there are events. It replaces the previous one and must not block.
+    /// Sets the function that is called when the queue becomes non-empty, and calls it at once if
+    /// the queue is not empty now. The function replaces the previous one, and must not block.
     pub fn set_waker(&self, waker: Arc<dyn Fn() + Send + Sync>) {
         let waiting = {
             let mut queue = self.queue.lock();
@@ -72,11 +74,14 @@ impl ApplyEvents {
         }
     }
 
-    /// Moves `events` to the queue.
+    /// Moves `events` to the queue. If they do not fit, all events are dropped and marked as lost.
+    /// Further events are then dropped too, until the reader has drained the queue and so knows of
+    /// the loss.
     pub(crate) fn publish(&self, events: &mut Vec<ApplyEvent>) {
         if events.is_empty() {
             return;
         }
+
         let waker = {
             let mut queue = self.queue.lock();
             let was_empty = queue.waiting.events.is_empty() && !queue.waiting.lost;
@@ -90,6 +95,7 @@ impl ApplyEvents {
             }
             was_empty.then(|| queue.waker.clone()).flatten()
         };
+
         events.clear();
         if let Some(waker) = waker {
             waker();

@@ -1,9 +1,10 @@
-//! Users, roles and their permissions (etcd: `server/auth/store.go`).
+//! The state of authentication: users, roles and their permissions (etcd: `server/auth/store.go`).
+//! Commands of the log change it in `apply/auth.rs`, and every request is checked against it.
 //!
-//! Guarantees: the state depends only on the log. A change creates a new state with a higher
-//! revision; existing references to the old state stay valid. The two states share all users and
-//! roles that are equal, so a change takes O(log n). The permissions of a user are computed at the
-//! first request after a change.
+//! The state depends only on the log. A change creates a new [`Auth`] with a higher revision, and
+//! existing references to the old one stay valid. The two share all users and roles that are equal,
+//! so a change takes O(log n). The permissions of a user are computed at its first request after a
+//! change.
 
 mod permission;
 mod range_permissions;
@@ -31,11 +32,12 @@ pub struct Auth {
     pub(crate) revision: u64,
     pub(crate) users: RedBlackTreeMapSync<String, Arc<AuthUser>>,
     pub(crate) roles: RedBlackTreeMapSync<String, Arc<Role>>,
-    /// The users with each role, which does not have to exist.
+    /// The names of the users that have each role. The role itself does not have to exist.
     pub(crate) holders: RedBlackTreeMapSync<String, RedBlackTreeSetSync<String>>,
 }
 
-/// A user, with its permissions after they were first needed.
+/// A user, with the combined permissions of its roles. They are computed when they are first
+/// needed.
 #[derive(Debug)]
 pub(crate) struct AuthUser {
     pub(crate) user: User,
@@ -83,7 +85,7 @@ impl Auth {
         self.users.get(name).map(|auth_user| &auth_user.user)
     }
 
-    /// Returns all users by name.
+    /// Returns all users, ordered by name.
     pub fn users(&self) -> impl Iterator<Item = (&str, &User)> {
         let users = self.users.iter();
         users.map(|(name, auth_user)| (name.as_str(), &auth_user.user))
@@ -93,7 +95,7 @@ impl Auth {
         self.roles.get(name).map(|role| &**role)
     }
 
-    /// Returns all roles by name.
+    /// Returns all roles, ordered by name.
     pub fn roles(&self) -> impl Iterator<Item = (&str, &Role)> {
         let roles = self.roles.iter();
         roles.map(|(name, role)| (name.as_str(), &**role))
@@ -159,21 +161,25 @@ impl Auth {
         }
     }
 
-    /// Returns the permissions of a caller, or None if everything is allowed.
+    /// Returns the permissions of a caller, or `None` if everything is allowed. Fails if the caller
+    /// is not authenticated, is unknown, or was authenticated before the last change.
     fn permissions_of(&self, caller: Option<&Caller>) -> Result<Option<&RangePermissions>, Error> {
         if !self.enabled {
             return Ok(None);
         }
+
         let caller = caller.filter(|caller| caller.auth_revision != 0);
         let caller = caller.ok_or(Error::UserEmpty)?;
         if caller.auth_revision < self.revision {
             return Err(Error::OldAuthRevision);
         }
+
         let auth_user = self.users.get(&caller.user);
         let auth_user = auth_user.ok_or(Error::PermissionDenied)?;
         if auth_user.is_root {
             return Ok(None);
         }
+
         Ok(Some(auth_user.permissions.get_or_init(|| {
             let roles = auth_user.user.roles.iter();
             let roles = roles.filter_map(|role| self.roles.get(role));
@@ -181,7 +187,7 @@ impl Auth {
         })))
     }
 
-    /// Returns the users with a role by name.
+    /// Returns the users that have a role, ordered by name.
     pub(crate) fn holders(&self, role: &str) -> impl Iterator<Item = (&str, &User)> {
         let names = self.holders.get(role).into_iter().flatten();
         names.filter_map(move |name| Some((name.as_str(), self.user(name)?)))
@@ -228,7 +234,7 @@ impl Auth {
         self.roles.insert_mut(name, Arc::new(role));
     }
 
-    /// Removes a role. Its users must lose it, too.
+    /// Removes a role. The caller must also remove it from its users.
     pub(crate) fn remove_role(&mut self, name: &str) {
         self.roles.remove_mut(name);
     }

@@ -1,4 +1,6 @@
-//! The reasons why commands are rejected.
+//! The reasons why the state machine rejects a command. All members reject it for the same reason,
+//! and the client gets that reason as its error. Errors that stop the member are in
+//! `fatal_error.rs`.
 
 /// The reason why a command was rejected. A rejected command has changed nothing. The `api` crate
 /// translates it to etcd's messages and codes.
@@ -15,7 +17,7 @@ pub enum Error {
     /// The TTL exceeds [`crate::MAX_LEASE_TTL_SECONDS`].
     #[error("too large lease ttl")]
     LeaseTtlTooLarge,
-    /// The key of a put is empty. The API rejects such requests before.
+    /// The key of a put is empty. The API already rejects such a request before it is proposed.
     #[error("key is not provided")]
     EmptyKey,
     /// A put cannot keep the value or lease of a key that does not exist.
@@ -59,8 +61,8 @@ pub enum Error {
     /// Tokens are only available while authentication is enabled.
     #[error("authentication is not enabled")]
     AuthNotEnabled,
-    /// The user root and its role cannot be removed while authentication is enabled; a range must
-    /// not be empty.
+    /// The request would remove the user root or its role while authentication is enabled, or would
+    /// grant a permission for an invalid range.
     #[error("invalid auth management")]
     InvalidAuthManagement,
     /// Users or roles have changed since the caller authenticated.

@@ -1,7 +1,9 @@
 //! Exports all state except the keys from a snapshot, and imports it into an engine that no store
-//! uses yet. Backups and etcd's database format are built on it.
+//! uses yet: members, alarms, leases, users and roles. Backups, restores and the conversion from
+//! and to etcd's database format use these functions. The crate `mvcc` does the same for the keys.
 //!
-//! Guarantees: a state machine can start with the imported state.
+//! The functions named `put_…` add system rows to a batch for the engine. A state machine can start
+//! with the imported state.
 
 use std::ops::ControlFlow;
 
@@ -15,11 +17,14 @@ use prost::Message;
 use crate::lease::Lease;
 use crate::{FatalError, LogPosition, ROOT_ROLE, system_rows};
 
+/// The members, the cluster version and the alarms in a snapshot.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ClusterState {
+    /// The last log entry that the state includes.
     pub applied: Option<LogPosition>,
     /// The members by ascending id.
     pub members: Vec<Member>,
+    /// The ids of the removed members.
     pub removed: Vec<u64>,
     /// The version that all members supported.
     pub cluster_version: Option<String>,
@@ -66,6 +71,7 @@ impl AuthState {
             })?;
             Ok::<_, FatalError>(rows)
         };
+
         let auth = system_rows::read_auth(snapshot)?;
         Ok(Self {
             enabled: auth.is_enabled(),
@@ -84,6 +90,7 @@ impl AuthState {
             options: Some(UserAddOptions { no_password: true }),
             ..User::default()
         };
+
         let row = (name.as_bytes().to_vec(), user.encode_to_vec());
         if self.users.contains(&row) {
             return;
@@ -91,11 +98,12 @@ impl AuthState {
         self.users
             .retain(|(user_name, _)| user_name != name.as_bytes());
         self.users.push(row);
-        // A revision that is too great is rejected when the state is loaded.
+        // The sum must not wrap around. A revision that is too great is rejected when the state is
+        // loaded.
         self.revision = self.revision.saturating_add(1);
     }
 
-    /// Adds the rows to a batch and deletes all previous ones.
+    /// Adds the rows of this state to a batch, and deletes all previous users and roles.
     pub fn put_into(&self, batch: &mut Batch) {
         for (prefix, rows) in [
             (system_rows::AUTH_USER, &self.users),
@@ -106,6 +114,7 @@ impl AuthState {
                 batch.put(Keyspace::System, &[prefix, name].concat(), row);
             }
         }
+
         let revision = self.revision.to_be_bytes();
         batch.put(Keyspace::System, system_rows::AUTH_REVISION, &revision);
         if self.enabled {
@@ -116,6 +125,7 @@ impl AuthState {
     }
 }
 
+/// Deletes all system rows whose name starts with `prefix`.
 fn clear(batch: &mut Batch, prefix: &[u8]) {
     batch.delete_range(Keyspace::System, prefix, &prefix_end(prefix));
 }
@@ -199,6 +209,7 @@ pub fn put_initial_cluster(
 ) {
     let id = initial_cluster.cluster_id.to_be_bytes();
     batch.put(Keyspace::System, system_rows::CLUSTER_ID, &id);
+
     for member in &initial_cluster.members {
         let name = system_rows::name_of_id(system_rows::MEMBER, member.id);
         batch.put(Keyspace::System, &name, &member.encode_to_vec());
@@ -210,6 +221,7 @@ pub fn put_initial_cluster(
             &[],
         );
     }
+
     let versions = [
         (
             system_rows::CLUSTER_VERSION,
@@ -222,6 +234,7 @@ pub fn put_initial_cluster(
             batch.put(Keyspace::System, name, version.as_bytes());
         }
     }
+
     let membership = &initial_cluster.raft_membership;
     batch.put(Keyspace::System, system_rows::RAFT_MEMBERSHIP, membership);
     put_applied(batch, &system_rows::position_row(position));

@@ -1,11 +1,13 @@
-//! Errors that stop a member, and errors that end the execution of a command.
+//! The errors that stop a member while it applies the log. Applying a command ends either with such
+//! a [`FatalError`], or with an [`Error`] that only rejects the command; [`ApplyError`] tells the
+//! two apart.
 
 use metastore_mvcc as mvcc;
 
 use crate::Error;
 
 /// An error of this member, not of a command. The member must stop immediately, because its state
-/// would differ from that of the others. No entry is applied after it.
+/// would otherwise differ from that of the others. No entry is applied after such an error.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum FatalError {
     #[error(transparent)]

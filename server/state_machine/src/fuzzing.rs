@@ -1,4 +1,6 @@
-//! The decoders of the commands in the log and of the state machine's rows, for mutated input.
+//! The fuzz targets of the state machine: the commands in the log, and its rows in the keyspace
+//! `System`. The fuzzer mutates the valid input that this module generates, and the state machine
+//! must not panic.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -45,7 +47,8 @@ pub const ROWS: Decoder = Decoder {
     memory_factor: MEMORY_FACTOR,
 };
 
-/// A short operation can copy a long value, and each user has the permissions of its roles.
+/// The memory that a target may need, as a multiple of its input. It is high, because a short
+/// operation can copy a long value, and each user has the permissions of its roles.
 const MEMORY_FACTOR: usize = 2_000;
 
 type Failure = Box<dyn std::error::Error>;
@@ -84,6 +87,7 @@ fn load_rows(parts: &[&[u8]]) -> Result<(), Failure> {
         batch.put(Keyspace::System, row[0], row[1]);
     }
     engine.write(&batch)?;
+
     let machine = open(&engine)?;
     let snapshot = machine.store().persisted_snapshot()?;
     AppliedState::read_from(&snapshot)?;
@@ -132,6 +136,8 @@ fn entries() -> Vec<Vec<u8>> {
     commands().into_iter().map(entry).collect()
 }
 
+/// Returns commands that create rows of most kinds. The alarm comes last, because it would block
+/// the others.
 fn commands() -> Vec<Request> {
     let put = PutRequest {
         lease: 7,
@@ -152,6 +158,7 @@ fn commands() -> Vec<Request> {
         member_id: 8,
         alarm: AlarmType::Corrupt.into(),
     };
+
     let mut commands = vec![
         Request::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 60 }),
         Request::Put(put.clone()),

@@ -1,8 +1,10 @@
-//! The leases: their TTLs, checkpoints and keys (etcd: `server/lease`).
+//! The table of leases in memory: their TTLs, checkpoints and keys (etcd: `server/lease`). The
+//! state machine changes it when it applies commands, and requests read it through the `StateView`.
+//! A checkpoint records the remaining TTL of a lease, so that a new leader does not start with the
+//! full one.
 //!
-//! Guarantees: the state depends only on the log. Leases and keys are listed in ascending order,
-//! also if they are read in steps. The leader decides when a lease expires, so there is no clock
-//! here.
+//! The table depends only on the log. Leases and keys are listed in ascending order, even if they
+//! are read in steps. The leader decides when a lease expires, so there is no clock here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -12,7 +14,7 @@ use std::thread;
 /// The maximum TTL of a lease in seconds.
 pub const MAX_LEASE_TTL_SECONDS: i64 = 9_000_000_000;
 
-/// Above this number, another thread frees the keys of a revoked lease.
+/// If a revoked lease has more keys than this, another thread frees their memory.
 const MAX_FREED_INLINE: usize = 10_000;
 
 /// A lease without its keys.
@@ -35,6 +37,7 @@ pub(crate) struct Leases {
     key_bytes: u64,
 }
 
+/// The numbers that determine the memory of the table.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LeaseTableSize {
     pub leases: u64,
@@ -111,6 +114,7 @@ impl Leases {
         let Some(granted) = self.by_id.get(&id) else {
             return false;
         };
+
         match &granted.keys {
             LeaseKeys::None => {}
             LeaseKeys::One(key) => {
@@ -262,7 +266,7 @@ impl LeaseKeys {
         if let Self::Many(keys) = self
             && keys.len() > MAX_FREED_INLINE
         {
-            // If there can be no thread, the keys are dropped here.
+            // If the thread cannot be started, the keys are dropped here.
             let freeing = thread::Builder::new().name("lease-keys".to_owned());
             let _ = freeing.spawn(move || drop(keys));
         }

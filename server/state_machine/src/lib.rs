@@ -1,10 +1,12 @@
-//! The state machine that executes the raft log: commands, admission checks, leases, alarms, users,
-//! members.
+//! The state machine that executes the raft log. The `raft` crate passes it each committed entry.
+//! It checks and executes the commands, writes keys to the store of the `mvcc` crate, and keeps the
+//! leases, alarms, users and members.
 //!
-//! Guarantees: the same log creates the same state on every member, whether or not a client there
-//! waits for responses. Each command of an entry has an outcome. Each entry is executed once, even
-//! if it is read from the log again. Does not depend on: clocks, random numbers, the network,
-//! tokio, raft.
+//! The same log creates the same state on every member, whether or not a client there waits for
+//! responses. Each command of an entry has an outcome. Each entry is executed once, even if it is
+//! read from the log again.
+//!
+//! This crate must not depend on clocks, random numbers, the network, tokio or raft.
 
 mod alarm;
 mod applied_state;

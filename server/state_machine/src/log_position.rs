@@ -1,4 +1,5 @@
-//! Positions in the raft log.
+//! The position of an entry in the raft log. The state machine stores that of the last applied
+//! entry with its data, so that it knows after a restart which entries it must skip.
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogPosition {

@@ -1,9 +1,11 @@
 //! The members of the cluster according to the log (etcd: `server/etcdserver/api/membership`).
+//! Commands of the log change this table, and the rest of the member reads it through the
+//! `StateView`.
 //!
-//! Guarantees: members are identified and ordered by id, and the ids of removed members are never
-//! reused. The table defines the desired members and voters; the `raft` crate changes raft's
-//! membership accordingly. Only the initial members come from raft's first entry, through
-//! [`crate::StateMachine::apply_membership`].
+//! Members are identified and ordered by id, and the ids of removed members are never reused. The
+//! table defines the desired members and voters, and the `raft` crate changes raft's own membership
+//! accordingly. Only the initial members go the other way: they come from raft's first entry,
+//! through [`crate::StateMachine::apply_membership`].
 
 mod change;
 pub mod identity;
@@ -133,6 +135,7 @@ pub(crate) fn log_member_changes(local_id: u64, previous: &Members, next: &Membe
     let hex = |id: u64| format!("{id:x}");
     let cluster_id = hex(next.cluster_id());
     let local_member_id = hex(local_id);
+
     for member in previous.iter().filter(|old| next.get(old.id).is_none()) {
         tracing::info!(
             cluster_id,
@@ -143,6 +146,7 @@ pub(crate) fn log_member_changes(local_id: u64, previous: &Members, next: &Membe
             "removed member"
         );
     }
+
     for member in next.iter() {
         match previous.get(member.id) {
             None => tracing::info!(

@@ -1,11 +1,12 @@
-//! Observes applied commands, for metrics and for measuring durations: this crate must not use
-//! clocks.
+//! The interface through which other crates observe applied commands, for example to count them or
+//! to measure their duration. The state machine cannot measure durations itself, because it must
+//! not use clocks.
 
 use metastore_proto::commandpb::Command;
 
 use crate::Outcome;
 
-/// Notified of the commands on the thread that applies them. It must not block.
+/// Is notified of the commands, on the thread that applies them. It must not block.
 pub trait Observer: Send + Sync {
     /// Called before the commands of an entry.
     fn entry_started(&mut self);
@@ -13,6 +14,7 @@ pub trait Observer: Send + Sync {
     /// Called after a command was executed or rejected.
     fn applied(&mut self, command: &Command, outcome: &Outcome);
 
-    /// Called after the state was replaced, without a notification for its changes.
+    /// Called after the whole state was replaced, for example by a snapshot. The commands that led
+    /// to the new state are not reported.
     fn state_replaced(&mut self) {}
 }

@@ -1,4 +1,5 @@
-//! The outcome of a command: its response, or an [`Error`].
+//! The outcome of a command: its response, or an [`Error`]. The state machine returns it to the
+//! request that waits on the proposing member, and the API builds etcd's response from it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -35,7 +36,8 @@ pub enum Response {
         /// Fields 2 and 3 of `TxnResponse`, encoded. The caller adds the header (field 1).
         body: Vec<u8>,
     },
-    /// Response of a compaction. It is already effective; its disk space is released later.
+    /// The response of a compaction. Reads below its revision already fail, but the old revisions
+    /// are removed later.
     Compaction {
         /// Reports when the disk space is released.
         done: CompactionHandle,
@@ -55,7 +57,7 @@ pub enum Response {
         /// The index of the log entry. A member that has applied it can verify the token.
         index: u64,
     },
-    /// Response of a membership change: all members after it.
+    /// The response of a membership change: all members after it.
     Members(Arc<Members>),
     Empty,
 }

@@ -1,9 +1,10 @@
-//! Range requests as queries of the store.
+//! Converts etcd's range request to a query of the store, for single ranges and for those in
+//! transactions.
 
 use metastore_mvcc::Query;
 use metastore_proto::etcdserverpb::RangeRequest;
 
-/// Converts a range request. The API has rejected unknown sort criteria.
+/// Converts a range request. The API has already rejected unknown sort criteria.
 #[must_use]
 pub fn query_from_request(request: RangeRequest) -> Query {
     Query {

@@ -1,7 +1,8 @@
-//! Executes read-only transactions on the store, without the log.
+//! Executes read-only transactions directly on the store. They change nothing, so the API does not
+//! have to send them through the log.
 //!
-//! Guarantees: the response is the same as that of an applied transaction. All reads have the same
-//! revision and block no writer.
+//! The response is the same as that of an applied transaction. All reads of a transaction have the
+//! same revision, and block no writer.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -22,7 +23,8 @@ use crate::{AppliedCommand, FatalError, Outcome, Response, txn_response};
 
 /// Bytes of key-values that a compare over a range reads at once.
 const CHUNK_BYTES: usize = 1 << 20;
-/// Maximum number of attempts, if compactions remove the revision during the read.
+/// Maximum number of times that a transaction is repeated, because a compaction has passed its
+/// revision during the read.
 const MAX_ATTEMPTS: usize = 8;
 
 /// Returns whether [`read_txn`] can execute the transaction: it has only ranges, and no nested
@@ -33,7 +35,9 @@ pub fn is_read_only(request: &TxnRequest) -> bool {
     request.success.iter().all(reads) && request.failure.iter().all(reads)
 }
 
-/// Executes a transaction for which [`is_read_only`] is true. Other operations are ignored.
+/// Executes a transaction for which [`is_read_only`] is true. Operations other than ranges are
+/// ignored. The inner error of the result rejects the request, and the outer one means that the
+/// store has failed.
 pub fn read_txn(store: &Store, request: &TxnRequest) -> Result<Outcome, FatalError> {
     let mut attempts = 0..MAX_ATTEMPTS;
     loop {
@@ -51,6 +55,8 @@ pub fn read_txn(store: &Store, request: &TxnRequest) -> Result<Outcome, FatalErr
                 }
                 return Ok(Ok(applied));
             }
+            // A compaction has passed the revision of this attempt, so the next one reads a newer
+            // revision.
             Err(ApplyError::Rejected(_)) if is_compacted(&pinned) && attempts.next().is_some() => {}
             Err(ApplyError::Rejected(error)) => return Ok(Err(error)),
             Err(ApplyError::Fatal(fatal_error)) => return Err(fatal_error),
@@ -62,7 +68,8 @@ pub fn read_txn(store: &Store, request: &TxnRequest) -> Result<Outcome, FatalErr
 struct StoreAtRevision<'a> {
     store: &'a Store,
     revision: i64,
-    /// Number of range requests, including those of compares.
+    /// The number of range requests so far, including those of compares. As in etcd, the metrics
+    /// count a transaction only if it has several.
     ranges: Cell<usize>,
 }
 
@@ -80,10 +87,12 @@ impl StoreAtRevision<'_> {
                 Some(Operation::RequestRange(range)) => Some(range),
                 _ => None,
             });
+
         let compacted = self.store.compact_revision();
         for range in ranges.clone() {
             check_revision(range, self.revision, compacted)?;
         }
+
         let mut body = Vec::new();
         txn_response::encode_succeeded(&mut body, succeeded);
         for range in ranges {
@@ -96,6 +105,7 @@ impl StoreAtRevision<'_> {
             page.revision = self.revision;
             txn_response::encode_range(&mut body, &page);
         }
+
         Ok(AppliedCommand {
             revision: self.revision,
             response: Response::Txn { succeeded, body },
@@ -114,6 +124,7 @@ impl CompareSource for StoreAtRevision<'_> {
         let mut query = Query::range(compare.key.clone(), compare.range_end.clone());
         query.revision = self.revision;
         let mut cursor = self.store.range_cursor(query)?;
+
         while let Some(page) = cursor.next(CHUNK_BYTES)? {
             let mut remaining = page.kvs.as_slice();
             while remaining.has_remaining() {
@@ -138,7 +149,8 @@ impl CompareSource for StoreAtRevision<'_> {
     }
 }
 
-/// Removes the first key-value from a result: a one-byte tag, the length and the content.
+/// Decodes the first key-value of a range's result, and advances `rest`. Each has a one-byte tag,
+/// its length and its content.
 fn next_kv(rest: &mut &[u8]) -> Result<KeyValue, mvcc::Error> {
     rest.advance(1);
     KeyValue::decode_length_delimited(rest)

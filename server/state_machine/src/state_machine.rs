@@ -1,4 +1,9 @@
-//! The state machine: its parts, how it is loaded from a store, and its progress in the log.
+//! The type [`StateMachine`]: its parts, how it is loaded from a store, and how it records its
+//! progress in the log. `apply.rs` adds the execution of commands.
+//!
+//! Keys live in the store. Leases, alarms, users and members live in tables in memory, and every
+//! change of them is also written to the store's system rows, from which they are loaded at a
+//! start.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,7 +26,7 @@ use crate::{FatalError, system_rows};
 pub const ENTRY_FORMAT: u32 = 1;
 
 /// Maximum number of events that are collected before they are published. Normally they are
-/// published after a run of entries.
+/// published earlier, when the caller has applied the entries that it had at hand.
 const MAX_UNPUBLISHED_EVENTS: usize = 4096;
 
 #[derive(Debug, Clone, Default)]
@@ -31,8 +36,8 @@ pub struct Options {
     pub cluster_id: u64,
 }
 
-/// Applies the log. There is only one, and one thread owns it. Others use the [`StateView`], the
-/// store and the [`ApplyEvents`].
+/// Applies the log. A member has only one, and one thread owns it. Other threads use the
+/// [`StateView`], the store and the [`ApplyEvents`].
 pub struct StateMachine {
     pub(crate) store: Store,
     pub(crate) writer: Writer,
@@ -40,14 +45,15 @@ pub struct StateMachine {
     pub(crate) admission: AdmissionState,
     /// The selected branches of the current transaction. The vector is reused to avoid allocations.
     pub(crate) path: Vec<bool>,
+    /// The events that [`StateMachine::publish_events`] has not moved to `events` yet.
     pub(crate) unpublished: Vec<ApplyEvent>,
     pub(crate) observers: Vec<Box<dyn Observer>>,
     pub(crate) member_id: u64,
     events: ApplyEvents,
     applied: Option<LogPosition>,
     raft_membership: Option<Vec<u8>>,
-    /// The first fatal error. The store may contain a part of an entry, which must not be written
-    /// to the engine.
+    /// The first fatal error. After it nothing is applied, because the store may contain a part of
+    /// an entry, which must not be written to the engine.
     fatal_error: Option<FatalError>,
 }
 
@@ -68,6 +74,7 @@ impl StateMachine {
             raft_membership: None,
             fatal_error: None,
         };
+
         machine.load()?;
         if machine.tables.members.read().cluster_id == 0 {
             machine.set_cluster_id(options.cluster_id);
@@ -86,11 +93,13 @@ impl StateMachine {
         if found != expected {
             return Err(FatalError::ClusterIdMismatch { found, expected });
         }
+
         self.store = store;
         self.writer = writer;
         self.unpublished.clear();
         self.fatal_error = None;
         self.load()?;
+
         self.events.drop_and_mark_lost();
         for observer in &mut self.observers {
             observer.state_replaced();
@@ -98,8 +107,9 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Raises the revision to `revision` and marks it compacted. No entry does this, so the caller
-    /// must ensure that other members get the state by a snapshot.
+    /// Raises the store's revision to `revision`, and marks all earlier revisions as compacted.
+    /// This change is not in the log, so the caller must ensure that other members get the state by
+    /// a snapshot.
     pub fn bump_revision(&mut self, revision: i64) -> Result<(), FatalError> {
         let (store, writer) = self.writer.bump_revision(revision)?;
         self.replace_store(store, writer)
@@ -134,7 +144,8 @@ impl StateMachine {
         self.raft_membership.as_deref()
     }
 
-    /// Reads the values of [`StateMachine::set_raft_history`] from the engine.
+    /// Reads the values of [`StateMachine::set_raft_history`] from the engine: `earlier`, then
+    /// `current`.
     pub fn raft_history(&self) -> Result<[Option<Vec<u8>>; 2], FatalError> {
         Ok([
             self.store.read_system(system_rows::RAFT_HISTORY)?,
@@ -142,8 +153,9 @@ impl StateMachine {
         ])
     }
 
-    /// Stores two values for raft with the next entry. `current` changes with each entry, and
-    /// `earlier` rarely.
+    /// Stores raft's description of the member's history together with the next entry, without
+    /// interpreting it. It has two parts: `current` changes with each entry, while `earlier`
+    /// changes rarely and is only passed then.
     pub fn set_raft_history(&mut self, earlier: Option<&[u8]>, current: &[u8]) {
         if let Some(earlier) = earlier {
             let mut txn = self.writer.begin();
@@ -168,10 +180,12 @@ impl StateMachine {
         if self.fatal_error.is_some() || self.is_applied(position) {
             return;
         }
+
         let mut txn = self.writer.begin();
         txn.put_system(system_rows::RAFT_MEMBERSHIP, raft);
         txn.commit();
         self.raft_membership = Some(raft.to_vec());
+
         let current = self.tables.members.read().clone();
         if current.has_never_had_members() {
             self.replace_members(Members {
@@ -185,6 +199,7 @@ impl StateMachine {
     /// Stores and publishes a change of the members.
     pub(crate) fn replace_members(&mut self, next: Members) {
         let previous = self.tables.members.read().clone();
+
         let mut txn = self.writer.begin();
         for (id, member) in &next.by_id {
             if previous.by_id.get(id) != Some(member) {
@@ -196,6 +211,7 @@ impl StateMachine {
         for id in previous.by_id.keys().filter(is_removed) {
             txn.delete_system(&system_rows::name_of_id(system_rows::MEMBER, *id));
         }
+
         for id in next.removed.difference(&previous.removed) {
             txn.put_system(&system_rows::name_of_id(system_rows::REMOVED, *id), &[]);
         }
@@ -203,6 +219,7 @@ impl StateMachine {
             txn.delete_system(&system_rows::name_of_id(system_rows::REMOVED, *id));
         }
         txn.commit();
+
         if next != *previous {
             crate::membership::log_member_changes(self.member_id, &previous, &next);
             *self.tables.members.write() = Arc::new(next);
@@ -210,7 +227,8 @@ impl StateMachine {
         }
     }
 
-    /// Publishes the events of all entries since the last call. Call it after each run of entries.
+    /// Publishes the events of all entries since the last call. The caller does this after each
+    /// batch of entries that it has applied.
     pub fn publish_events(&mut self) {
         self.events.publish(&mut self.unpublished);
     }
@@ -240,6 +258,7 @@ impl StateMachine {
             "invariant violated: entry {position:?} is applied after {:?}",
             self.applied
         );
+
         self.writer
             .set_applied(&system_rows::position_row(position));
         self.applied = Some(position);
@@ -248,17 +267,20 @@ impl StateMachine {
         }
     }
 
+    /// Loads the position in the log and all tables from the store.
     fn load(&mut self) -> Result<(), FatalError> {
         let applied = self.store.applied();
         self.applied = applied
             .map(|row| system_rows::read_position(&row))
             .transpose()?;
         self.raft_membership = self.store.read_system(system_rows::RAFT_MEMBERSHIP)?;
+
         self.load_leases()?;
         self.load_alarms()?;
         let auth = system_rows::read_auth(&self.store)?;
         self.admission.is_auth_enabled = auth.enabled;
         self.tables.auth.store(Arc::new(auth));
+
         let members = system_rows::read_members(&self.store)?;
         *self.tables.members.write() = Arc::new(Members {
             by_id: members
@@ -278,6 +300,8 @@ impl StateMachine {
         Ok(())
     }
 
+    /// Loads the leases from their rows. Their keys are not stored with them, and come from the
+    /// store's index.
     fn load_leases(&mut self) -> Result<(), FatalError> {
         let mut leases = Leases::default();
         for lease in system_rows::read_leases(&self.store)? {
@@ -311,6 +335,8 @@ impl StateMachine {
     }
 }
 
+/// What the admission checks need to know for each command, copied from the tables so that they
+/// need no lock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct AdmissionState {
     pub(crate) corrupt: bool,

@@ -1,4 +1,6 @@
-//! The rows of the state machine in the keyspace `System`, and their encoding.
+//! The rows of the state machine in the store's keyspace `System`, and their encoding. They hold
+//! all state except the keys. Commands write them, and they are read when a state machine is loaded
+//! or a snapshot is exported. BE stands for big-endian.
 //!
 //! | name | value | lifetime |
 //! |---|---|---|
@@ -8,14 +10,17 @@
 //! | `removed/` id | empty | permanent, because ids are never reused |
 //! | `cluster_id` | u64 BE | permanent |
 //! | `origin` | u64 BE, the checksum of the newest restored data | permanent, from a restore on |
-//! | `origin/content` | u64 BE, the checksum of all restored data | the same; earlier versions restore without it |
+//! | `origin/content` | u64 BE, the checksum of all restored data | like `origin` |
 //! | `cluster_version` | string, `major.minor.patch` | overwritten |
 //! | `downgrade` | string, the target version in the same format | while a downgrade is enabled |
-//! | `raft_membership`, `raft_history`, `raft_history/current` | defined by the `raft` crate | overwritten |
+//! | `raft_membership` | defined by the `raft` crate | overwritten |
+//! | `raft_history`, `raft_history/current` | defined by the `raft` crate | overwritten |
 //! | `auth/enabled` | empty | while authentication is enabled |
 //! | `auth/revision` | u64 BE | overwritten; 1 if missing |
 //! | `auth/user/` name | encoded `authpb.User`, as in etcd | while the user exists |
 //! | `auth/role/` name | encoded `authpb.Role`, as in etcd | while the role exists |
+//!
+//! Earlier versions restore without writing `origin/content`.
 //!
 //! Numbers in names are big-endian: 8 bytes for ids, 4 for the kind of an alarm. The applied
 //! position is passed to mvcc, which stores it in a separate row: term, then index (u64 BE each).
@@ -47,8 +52,8 @@ pub(crate) const AUTH_REVISION: &[u8] = b"auth/revision";
 pub(crate) const AUTH_USER: &[u8] = b"auth/user/";
 pub(crate) const AUTH_ROLE: &[u8] = b"auth/role/";
 
-/// A greater auth revision is corrupt. No number of further changes can make a smaller one
-/// overflow.
+/// A greater auth revision counts as corrupt. Starting from a smaller one, no possible number of
+/// changes makes the revision overflow.
 const MAX_AUTH_REVISION: u64 = u64::MAX / 2;
 
 /// Returns the name of a row that contains an id.
@@ -91,7 +96,7 @@ pub(crate) fn read_position(row: &[u8]) -> Result<LogPosition, FatalError> {
         term: u64::from_be_bytes(term),
         index: u64::from_be_bytes(index),
     });
-    // The next entry needs an index, too.
+    // The largest index is invalid, because the next entry needs a greater one.
     let position = position.filter(|position| position.index < u64::MAX);
     position.ok_or_else(|| corrupt_row(b"applied position"))
 }
@@ -110,7 +115,7 @@ pub(crate) fn read_lease(id: &[u8], row: &[u8]) -> Option<Lease> {
     })
 }
 
-/// Reads all alarms: kind, member.
+/// Reads all alarms, as pairs of the kind and the member's id.
 pub(crate) fn read_alarms(store: &dyn ReadSystemRows) -> Result<Vec<(i32, u64)>, FatalError> {
     read_rows(store, ALARM, |name, _| {
         let (kind, member) = name.split_first_chunk::<4>()?;
@@ -164,6 +169,7 @@ pub(crate) fn read_auth(store: &dyn ReadSystemRows) -> Result<Auth, FatalError> 
         let revision = revision.filter(|revision| *revision <= MAX_AUTH_REVISION);
         auth.revision = revision.ok_or_else(|| corrupt_row(AUTH_REVISION))?;
     }
+
     let named = |name: &[u8]| String::from_utf8(name.to_vec()).ok();
     for (name, role) in read_rows(store, AUTH_ROLE, |name, row| {
         Some((named(name)?, Role::decode(row).ok()?))
@@ -178,8 +184,8 @@ pub(crate) fn read_auth(store: &dyn ReadSystemRows) -> Result<Auth, FatalError> 
     Ok(auth)
 }
 
-/// Reads the rows whose name starts with `prefix`. Calls `read` with the rest of the name and the
-/// value.
+/// Reads the rows whose name starts with `prefix`. `read` decodes a row from the rest of its name
+/// and its value, and returns `None` if the row is corrupt.
 fn read_rows<T>(
     store: &dyn ReadSystemRows,
     prefix: &[u8],

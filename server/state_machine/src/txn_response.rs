@@ -1,12 +1,15 @@
-//! Encodes the response of a transaction: appends one `ResponseOp` after the other.
+//! Encodes the protobuf `TxnResponse` by hand, one `ResponseOp` after the other, while a
+//! transaction is executed. The store's key-values are already encoded, so they are copied without
+//! being decoded. The caller adds the header of the whole response.
 //!
-//! Guarantees: the same bytes as etcd, including which headers are set. The header of a response in
-//! a transaction contains only the revision; the header of a nested transaction's response is
+//! The bytes are the same as etcd's, including which headers are set. The header of a response in a
+//! transaction contains only the revision. The header of a nested transaction's response is
 //! present, but empty (`server/etcdserver/txn/txn.go`).
 
 use metastore_mvcc::RangeResult;
 use prost::encoding::{encode_varint, encoded_len_varint};
 
+/// Tags of `TxnResponse`.
 const SUCCEEDED: u8 = 0x10;
 const RESPONSES: u8 = 0x1a;
 /// Tags of `ResponseOp`.
@@ -25,6 +28,7 @@ pub(crate) fn encode_succeeded(out: &mut Vec<u8>, succeeded: bool) {
     }
 }
 
+/// Encodes the response of a range. The tags 0x18 and 0x20 are those of `more` and `count`.
 pub(crate) fn encode_range(out: &mut Vec<u8>, page: &RangeResult) {
     let more = if page.more { 2 } else { 0 };
     let len = header_len(page.revision) + page.kvs.len() + more + number_len(page.count);

@@ -1,8 +1,10 @@
-//! Read access to all state except the keys.
+//! Read access to all state except the keys: leases, alarms, users and members. The state machine
+//! changes these tables while it applies the log, and requests and background tasks read them
+//! through a [`StateView`].
 //!
-//! Guarantees: cheap to clone, and usable from any thread. A table is locked only for one small
-//! step at a time, so readers do not delay the apply thread. Therefore a list of many leases or
-//! keys is not from a single point in time.
+//! A view is cheap to clone, and usable from any thread. A table is locked only for one small step
+//! at a time, so readers do not delay the thread that applies the log. Therefore a list of many
+//! leases or keys is not from a single point in time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,15 +23,15 @@ use crate::membership::Members;
 /// Number of leases or keys that are copied per lock.
 const ENTRIES_PER_LOCK: usize = 1024;
 
-/// The tables that applying the log changes. All others only read them.
+/// The tables behind a [`StateView`]. Only the state machine changes them.
 #[derive(Debug, Default)]
 pub(crate) struct StateTables {
     pub(crate) leases: RwLock<Leases>,
     pub(crate) alarms: RwLock<Alarms>,
-    /// Whether `alarms` has NOSPACE. Read by every write.
+    /// Whether `alarms` contains NOSPACE. Every write reads this, so it has no lock.
     pub(crate) has_no_space_alarm: AtomicBool,
     pub(crate) members: RwLock<Arc<Members>>,
-    /// Read by every request.
+    /// Every request reads this, so it is replaced as a whole instead of being locked.
     pub(crate) auth: ArcSwap<Auth>,
 }
 

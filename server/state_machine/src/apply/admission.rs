@@ -1,7 +1,8 @@
-//! Checks that every command must pass before it is executed.
+//! The checks that every command of the log must pass before the state machine executes it: active
+//! alarms and missing permissions reject it. All members make these checks with the same result.
 //!
-//! Guarantees: the checks run in the order of [`ADMISSION_CHECKS`], the first error is returned,
-//! and a check changes nothing. The order is that of etcd: corrupt, capped, auth
+//! The checks run in the order of [`ADMISSION_CHECKS`], the first error is returned, and a check
+//! changes nothing. The order is that of etcd's appliers `corrupt`, `capped` and `auth`
 //! (`apply/uber_applier.go`).
 
 use metastore_proto::commandpb::Command;

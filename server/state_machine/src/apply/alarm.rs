@@ -1,4 +1,5 @@
-//! Lists, raises and disarms alarms (etcd: `apply/backend.go`).
+//! Applies the alarm command of the log, which lists, raises or disarms alarms (etcd:
+//! `apply/backend.go`). A change goes to the table in memory and to the system rows of the store.
 
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType};
@@ -7,6 +8,8 @@ use super::ApplyResult;
 use crate::apply_events::ApplyEvent;
 use crate::{Response, StateMachine, system_rows};
 
+/// Executes an alarm request. The response lists the alarms that were requested, raised or
+/// disarmed.
 pub(super) fn apply(machine: &mut StateMachine, request: &AlarmRequest) -> ApplyResult {
     let target = AlarmMember {
         member_id: request.member_id,
@@ -38,10 +41,12 @@ fn set_alarm(machine: &mut StateMachine, target: &AlarmMember, raise: bool) -> b
     if !changed {
         return false;
     }
+
     machine
         .admission
         .update_from_alarms(&alarms, &machine.tables);
     drop(alarms);
+
     let name = system_rows::alarm_name(kind, member);
     let alarm = target.alarm().as_str_name();
     let from = format!("{member:x}");
@@ -54,6 +59,7 @@ fn set_alarm(machine: &mut StateMachine, target: &AlarmMember, raise: bool) -> b
         txn.delete_system(&name);
     }
     txn.commit();
+
     machine.unpublished.push(ApplyEvent::AlarmsChanged);
     true
 }

@@ -1,8 +1,9 @@
-//! Changes users, roles and permissions (etcd: `server/auth/store.go`).
+//! Applies the commands of the log that change users, roles and permissions (etcd:
+//! `server/auth/store.go`). The admission checks have already verified the caller's permission.
 //!
-//! Guarantees: each change is one transaction of rows and creates one new state with the next
-//! revision. The caller's permission was checked before. Each change is logged with etcd's message,
-//! and never with a password.
+//! Each command validates its request, and then builds an [`AuthUpdate`]. That writes the changed
+//! rows in one transaction of the store, and publishes a new immutable [`Auth`] with the next auth
+//! revision. Each change is logged with etcd's message, and never with a password.
 
 use std::sync::Arc;
 
@@ -30,7 +31,8 @@ pub(super) fn enable(machine: &mut StateMachine) -> ApplyResult {
     if !is_root(root) {
         return Err(Error::RootRoleNotFound.into());
     }
-    // The revision does not change, because tokens and permissions remain valid.
+
+    // The auth revision does not change, because tokens and permissions remain valid.
     let mut change = AuthUpdate::of(&auth);
     change.next.enabled = true;
     change
@@ -53,8 +55,9 @@ pub(super) fn disable(machine: &mut StateMachine) -> ApplyResult {
     change.commit(machine)
 }
 
-/// Records that a user has authenticated. Its password was checked before the proposal; the auth
-/// revision of that check must still be the current one.
+/// Applies the authentication of a user. A member has checked the password before it proposed the
+/// command. That check counts only if users and roles have not changed since, so its auth revision
+/// must still be the current one.
 pub(super) fn authenticate(
     machine: &mut StateMachine,
     position: LogPosition,
@@ -82,6 +85,7 @@ pub(super) fn user_add(machine: &mut StateMachine, request: &UserAdd) -> ApplyRe
     if auth.user(&request.name).is_some() {
         return Err(Error::UserExists.into());
     }
+
     let user = User {
         name: request.name.clone().into(),
         password: request.password_hash.clone(),
@@ -151,6 +155,7 @@ pub(super) fn user_grant_role(
         );
         return Ok(machine.respond(Response::Empty));
     }
+
     user.roles.push(request.role.clone());
     user.roles.sort_unstable();
     tracing::info!(
@@ -159,6 +164,7 @@ pub(super) fn user_grant_role(
         added_role_name = request.role,
         "granted a role to a user"
     );
+
     let mut change = AuthUpdate::of(&auth);
     change.set_user(&request.user, user);
     change.commit(machine)
@@ -181,6 +187,7 @@ pub(super) fn user_revoke_role(
     if !user.roles.contains(&request.role) {
         return Err(Error::RoleNotGranted.into());
     }
+
     let old_user_roles = user.roles.clone();
     user.roles.retain(|role| *role != request.role);
     tracing::info!(
@@ -190,6 +197,7 @@ pub(super) fn user_revoke_role(
         revoked_role_name = request.role,
         "revoked a role from a user"
     );
+
     let mut change = AuthUpdate::of(&auth);
     change.set_user(&request.name, user);
     change.commit(machine)
@@ -225,6 +233,7 @@ pub(super) fn role_delete(
     }
     auth.role(&request.role).ok_or(Error::RoleNotFound)?;
     tracing::info!(role_name = request.role, "deleted a role");
+
     let mut change = AuthUpdate::of(&auth);
     change.next.remove_role(&request.role);
     change
@@ -247,13 +256,14 @@ pub(super) fn role_grant_permission(
     if !is_valid_range(granted) {
         return Err(Error::InvalidAuthManagement.into());
     }
+
     let auth = machine.tables.auth.load_full();
     let mut role = auth.role(&request.name).ok_or(Error::RoleNotFound)?.clone();
     let has_same_range = |permission: &&mut Permission| {
         permission.key == granted.key && permission.range_end == granted.range_end
     };
-    // etcd checks only the first permission with this key, and may keep the one that should be
-    // replaced.
+    // All permissions are searched. etcd checks only the first one with this key, and so may keep
+    // the one that should be replaced.
     match role.key_permission.iter_mut().find(has_same_range) {
         Some(permission) => permission.perm_type = granted.perm_type,
         None => {
@@ -262,7 +272,8 @@ pub(super) fn role_grant_permission(
                 .sort_by(|permission, other| permission.key.cmp(&other.key));
         }
     }
-    // etcd calls the role a user here.
+
+    // The message is etcd's, which calls the role a user here.
     tracing::info!(
         user_name = request.name,
         permission_name = granted.perm_type().as_str_name(),
@@ -270,6 +281,7 @@ pub(super) fn role_grant_permission(
         range_end = %granted.range_end.escape_ascii(),
         "granted/updated a permission to a user"
     );
+
     let mut change = AuthUpdate::of(&auth);
     change.set_role(&request.name, role);
     change.commit(machine)
@@ -287,12 +299,14 @@ pub(super) fn role_revoke_permission(
     if role.key_permission.len() == before {
         return Err(Error::PermissionNotGranted.into());
     }
+
     tracing::info!(
         role_name = request.role,
         key = %request.key.escape_ascii(),
         range_end = %request.range_end.escape_ascii(),
         "revoked a permission on range"
     );
+
     let mut change = AuthUpdate::of(&auth);
     change.set_role(&request.role, role);
     change.commit(machine)
@@ -306,8 +320,8 @@ fn is_valid_range(permission: &Permission) -> bool {
     !key.is_empty() && (end.is_empty() || key < end || end == [0])
 }
 
-/// Returns a copy of a message that shares no memory with its log entry. The passwords and keys of
-/// a request are slices of the log entry, and would otherwise keep it in memory.
+/// Returns a copy of `message`, decoded from its encoding `row`. The passwords and keys of the
+/// original are slices of the log entry, and would keep the whole entry in memory.
 fn copy_from_row<M: Message + Default>(message: M, row: &[u8]) -> M {
     M::decode(row).unwrap_or(message)
 }
@@ -316,9 +330,10 @@ fn has_no_password(user: &User) -> bool {
     user.options.is_some_and(|options| options.no_password)
 }
 
-/// A new state, and the rows that differ from the current one.
+/// The next state of users and roles, and the system rows that differ from the current state.
 struct AuthUpdate {
     next: Auth,
+    /// The name and the new value of each row; `None` deletes the row.
     rows: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
@@ -344,8 +359,8 @@ impl AuthUpdate {
         self.rows.push((system_rows::role_name(name), Some(row)));
     }
 
-    /// Commits the state with a new revision. Clients that were authorized at an older one must
-    /// authenticate again.
+    /// Writes the state with the next auth revision. Clients that were authorized at an older one
+    /// must authenticate again.
     fn commit(mut self, machine: &mut StateMachine) -> ApplyResult {
         self.next.revision += 1;
         let row = self.next.revision.to_be_bytes().to_vec();
@@ -354,6 +369,7 @@ impl AuthUpdate {
         self.write(machine)
     }
 
+    /// Writes the rows and publishes the state, without changing the auth revision.
     fn write(self, machine: &mut StateMachine) -> ApplyResult {
         let mut txn = machine.writer.begin();
         for (name, row) in &self.rows {
@@ -363,6 +379,7 @@ impl AuthUpdate {
             }
         }
         txn.commit();
+
         machine.admission.is_auth_enabled = self.next.enabled;
         machine.tables.auth.store(Arc::new(self.next));
         Ok(machine.respond(Response::Empty))

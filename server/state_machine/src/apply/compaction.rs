@@ -1,5 +1,6 @@
-//! Compacts the store. The compaction takes effect immediately; its disk space is released later
-//! (etcd: `apply/backend.go`).
+//! Applies the compaction command of the log (etcd: `apply/backend.go`). Reads below the revision
+//! fail at once, while the store removes the old revisions in the background. The response contains
+//! a handle with which the API can wait for that.
 
 use metastore_proto::etcdserverpb::CompactionRequest;
 

@@ -1,5 +1,6 @@
 //! Evaluates the compares of a transaction (etcd: `applyCompares` in
-//! `server/etcdserver/txn/txn.go`).
+//! `server/etcdserver/txn/txn.go`). Transactions from the log and read-only transactions share this
+//! code; each reads its keys through its own [`CompareSource`].
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -18,12 +19,12 @@ pub(crate) struct ComparedKey<'a> {
     pub(crate) create_revision: i64,
     pub(crate) mod_revision: i64,
     pub(crate) lease: i64,
-    /// Set only for compares of values.
+    /// The value. It is read only for compares of values, and is empty otherwise.
     pub(crate) value: Cow<'a, [u8]>,
 }
 
 impl ComparedKey<'_> {
-    /// Creates it from a key's metadata, without the value.
+    /// Returns the properties in a key's metadata, without the value.
     fn of(meta: &KeyMeta) -> Self {
         Self {
             version: meta.version,
@@ -35,9 +36,10 @@ impl ComparedKey<'_> {
     }
 }
 
-/// Visits the keys of a range for a compare until it breaks. Values are available only
-/// `with_value`.
+/// Reads the keys that a compare names.
 pub(crate) trait CompareSource {
+    /// Calls `visit` with each existing key in the range of `compare`, until it breaks. The values
+    /// are filled in only if `with_value` is true.
     fn for_each_key(
         &self,
         compare: &Compare,
@@ -60,6 +62,7 @@ impl CompareSource for Txn<'_> {
             }
             return Ok(());
         }
+
         let mut result = Ok(());
         self.visit(&compare.key, &compare.range_end, &mut |key| {
             let mut compared = ComparedKey::of(&key.meta);
@@ -104,15 +107,17 @@ fn holds(keys: &impl CompareSource, compare: &Compare) -> Result<bool, mvcc::Err
             ControlFlow::Break(())
         }
     })?;
+
     if is_missing {
-        // A missing value differs from an empty one. The other properties of a missing key are
-        // zero.
+        // A compare of values always fails for a missing key, even with an empty value. The other
+        // properties of a missing key are zero.
         return Ok(!compares_value && satisfies(compare, &ComparedKey::default()));
     }
     Ok(is_satisfied)
 }
 
-/// If the number of a compare does not belong to its target, it counts as not set: zero, or empty.
+/// Returns whether one key fulfils a compare. If the compare's operand is of another kind than its
+/// target, the operand counts as zero, or as empty.
 fn satisfies(compare: &Compare, key: &ComparedKey<'_>) -> bool {
     let union = compare.target_union.as_ref();
     let ordering = match CompareTarget::try_from(compare.target) {
@@ -138,6 +143,7 @@ fn satisfies(compare: &Compare, key: &ComparedKey<'_>) -> bool {
         }),
         Err(_) => Ordering::Equal,
     };
+
     match CompareResult::try_from(compare.result) {
         Ok(CompareResult::Equal) => ordering.is_eq(),
         Ok(CompareResult::NotEqual) => ordering.is_ne(),

@@ -1,4 +1,6 @@
-//! Deletes a range of keys, alone or in a transaction (etcd: `server/etcdserver/txn/delete.go`).
+//! Applies the deletion of a range of keys, as a command of its own or as an operation of a
+//! transaction (etcd: `server/etcdserver/txn/delete.go`). `with_outcomes` says whether a client of
+//! this member may be waiting for the response.
 
 use metastore_mvcc as mvcc;
 use metastore_mvcc::{DeleteResult, LeasedKeys, Txn};
@@ -33,9 +35,11 @@ pub(super) fn write(
     request: &DeleteRangeRequest,
     with_outcomes: bool,
 ) -> Result<DeleteResult, mvcc::Error> {
+    // etcd reads the previous key-values with a range request, which its metrics count.
     if request.prev_kv {
         txn.count_range();
     }
+
     let collect = with_outcomes && request.prev_kv;
     let mut detach = |leased: &mut LeasedKeys| {
         let mut leases = tables.leases.write();

@@ -1,4 +1,6 @@
-//! Grants, revokes and checkpoints leases (etcd: `server/lease/lessor.go`).
+//! Applies the commands of the log that grant, revoke and checkpoint leases (etcd:
+//! `server/lease/lessor.go`). Each changes the lease's system row and the table in memory, and
+//! queues an event for the leader, which decides when leases expire.
 
 use metastore_proto::etcdserverpb::{
     LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest,
@@ -9,8 +11,8 @@ use crate::apply_events::ApplyEvent;
 use crate::lease::{Lease, MAX_LEASE_TTL_SECONDS};
 use crate::{AppliedCommand, Error, Response, StateMachine, system_rows};
 
-/// Grants a lease. Its id and a TTL that is not below the cluster's minimum were chosen before the
-/// proposal.
+/// Grants a lease. The proposer has already chosen its id, and has raised its TTL to the cluster's
+/// minimum.
 pub(super) fn grant(machine: &mut StateMachine, request: &LeaseGrantRequest) -> ApplyResult {
     let id = request.id;
     let ttl = request.ttl;
@@ -23,12 +25,14 @@ pub(super) fn grant(machine: &mut StateMachine, request: &LeaseGrantRequest) -> 
     if machine.tables.leases.read().contains(id) {
         return Err(Error::LeaseExists.into());
     }
+
     let mut txn = machine.writer.begin();
     txn.put_system(
         &system_rows::lease_name(id),
         &system_rows::lease_row(ttl, 0),
     );
     let revision = txn.commit();
+
     machine.tables.leases.write().grant(Lease {
         id,
         ttl,
@@ -49,12 +53,15 @@ pub(super) fn revoke(machine: &mut StateMachine, request: &LeaseRevokeRequest) -
     let Some(keys) = machine.tables.leases.read().keys(id) else {
         return Err(Error::LeaseNotFound.into());
     };
+
     let mut txn = machine.writer.begin();
     txn.delete_leased_keys(id, keys.iter());
     txn.delete_system(&system_rows::lease_name(id));
-    // Until now, readers see the lease and its keys, however long their deletion takes.
+    // The lease is removed only now, so that readers see it with its keys for as long as their
+    // deletion takes.
     machine.tables.leases.write().revoke(id);
     let revision = txn.commit();
+
     keys.free();
     machine.unpublished.push(ApplyEvent::LeaseRevoked { id });
     Ok(AppliedCommand {
@@ -80,6 +87,7 @@ pub(super) fn checkpoint(
         let event = ApplyEvent::LeaseCheckpointed { id, remaining };
         machine.unpublished.push(event);
     }
+
     let revision = txn.commit();
     Ok(AppliedCommand {
         revision,

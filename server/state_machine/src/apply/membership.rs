@@ -1,5 +1,7 @@
-//! Changes the members, the attributes that they publish, and the cluster version (etcd:
-//! `applyConfChange` in `server/etcdserver/server.go`, `apply/backend.go`).
+//! Applies the commands of the log that change the members, the attributes that they publish, the
+//! cluster version and a downgrade (etcd: `applyConfChange` in `server/etcdserver/server.go`,
+//! `apply/backend.go`). Each changes the system rows and the table in memory, and queues an event
+//! for the node.
 
 use std::sync::Arc;
 
@@ -11,7 +13,8 @@ use crate::apply_events::ApplyEvent;
 use crate::membership::is_version;
 use crate::{Error, Members, Response, StateMachine, system_rows};
 
-/// Changes the members atomically. The response contains all members after the change.
+/// Changes the members atomically: `make` edits a copy, which replaces them unless it fails. The
+/// response contains all members after the change.
 pub(super) fn change(
     machine: &mut StateMachine,
     make: impl FnOnce(&mut Members) -> Result<(), Error>,
@@ -23,7 +26,8 @@ pub(super) fn change(
     Ok(machine.respond(Response::Members(members)))
 }
 
-/// Records a member's name and client URLs. Ignored if the member is unknown or removed.
+/// Records a member's name and client URLs. The command has no effect if the member is unknown or
+/// removed.
 pub(super) fn attributes(machine: &mut StateMachine, request: &MemberAttributes) -> ApplyResult {
     let published = machine.tables.members.read().with_attributes(request);
     if let Some(member) = published {
@@ -43,9 +47,11 @@ pub(super) fn cluster_version(machine: &mut StateMachine, request: &ClusterVersi
         return Err(Error::MalformedVersion.into());
     }
     log_cluster_version(machine, &request.version);
+
     let mut txn = machine.writer.begin();
     txn.put_system(system_rows::CLUSTER_VERSION, request.version.as_bytes());
     txn.commit();
+
     let mut members = machine.tables.members.write();
     Arc::make_mut(&mut members).cluster_version = Some(request.version.clone());
     drop(members);
@@ -58,6 +64,7 @@ fn log_cluster_version(machine: &StateMachine, version: &str) {
     let cluster_id = format!("{:x}", members.cluster_id());
     let local_member_id = format!("{:x}", machine.member_id);
     let to = without_patch(version);
+
     match members.cluster_version().map(without_patch) {
         Some(from) => tracing::info!(
             cluster_id,
@@ -88,12 +95,14 @@ pub(super) fn downgrade(machine: &mut StateMachine, request: &Downgrade) -> Appl
     if let Some(target_version) = &target {
         tracing::info!(target_version, "The server is ready to downgrade");
     }
+
     let mut txn = machine.writer.begin();
     match &target {
         Some(target) => txn.put_system(system_rows::DOWNGRADE, target.as_bytes()),
         None => txn.delete_system(system_rows::DOWNGRADE),
     }
     txn.commit();
+
     let mut members = machine.tables.members.write();
     Arc::make_mut(&mut members).downgrade_target = target;
     drop(members);

@@ -1,4 +1,6 @@
-//! Writes a key, alone or in a transaction (etcd: `server/etcdserver/txn/put.go`).
+//! Applies a put, as a command of its own or as an operation of a transaction (etcd:
+//! `server/etcdserver/txn/put.go`). A transaction checks all of its operations before it executes
+//! any, so [`check`] and [`write`] are separate.
 
 use metastore_mvcc as mvcc;
 use metastore_mvcc::{PutResult, Txn};
@@ -8,6 +10,8 @@ use super::ApplyResult;
 use crate::view::StateTables;
 use crate::{AppliedCommand, Error, Response, StateMachine};
 
+/// Applies a put command. The previous key-value is read only if `with_outcomes` says that a client
+/// of this member may be waiting for it.
 pub(super) fn apply(
     machine: &mut StateMachine,
     request: &PutRequest,
@@ -50,7 +54,8 @@ pub(super) fn ignores_value_or_lease(request: &PutRequest) -> bool {
     request.ignore_value || request.ignore_lease
 }
 
-/// Counts the range request that etcd executes to read the current key-value for a put.
+/// Counts the range request with which etcd reads the current key-value for a put, so that the
+/// metrics equal etcd's.
 pub(super) fn count_implicit_range(txn: &Txn<'_>, request: &PutRequest) {
     if request.prev_kv || ignores_value_or_lease(request) {
         txn.count_range();
@@ -58,13 +63,14 @@ pub(super) fn count_implicit_range(txn: &Txn<'_>, request: &PutRequest) {
 }
 
 /// Writes the key and moves it from its old lease to the new one. If the put keeps the value or the
-/// lease, the check has ensured that the key exists.
+/// lease, [`check`] has ensured that the key exists.
 pub(super) fn write(
     txn: &mut Txn<'_>,
     tables: &StateTables,
     request: &PutRequest,
 ) -> Result<PutResult, mvcc::Error> {
     count_implicit_range(txn, request);
+
     let lease = if request.ignore_lease {
         txn.meta(&request.key).map_or(0, |meta| meta.lease)
     } else {
@@ -76,6 +82,7 @@ pub(super) fn write(
     } else {
         txn.put(&request.key, &request.value, lease)
     };
+
     let old = prior.meta.map_or(0, |meta| meta.lease);
     if old != lease {
         tables.leases.write().move_key(&request.key, old, lease);

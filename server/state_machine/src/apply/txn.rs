@@ -1,9 +1,11 @@
-//! Executes a transaction (etcd: `server/etcdserver/txn/txn.go`).
+//! Applies a transaction command of the log (etcd: `server/etcdserver/txn/txn.go`), in etcd's three
+//! steps:
 //!
-//! Follows etcd's three steps. First all compares, including those of nested transactions, are
-//! evaluated against the state before any write. Then all operations of the selected branches are
-//! checked against that state, so that a rejected transaction changes nothing. Finally they are
-//! executed, and ranges see the previous writes.
+//! 1. All compares, including those of nested transactions, are evaluated against the state before
+//!    any write. This selects the branches.
+//! 2. All operations of the selected branches are checked against that state, so that a rejected
+//!    transaction changes nothing.
+//! 3. The operations are executed, and ranges see the previous writes.
 
 use std::ops::ControlFlow;
 use std::slice;
@@ -20,13 +22,15 @@ use crate::query::query_from_request;
 use crate::view::StateTables;
 use crate::{AppliedCommand, Error, FatalError, Response, StateMachine, txn_response};
 
-/// Enough for the response to one put or deletion.
+/// The initial capacity of a response, which is enough for one put or deletion.
 const USUAL_RESPONSE_BYTES: usize = 32;
 
-/// The selected branch of each transaction: first the outer one, then the nested ones on that
-/// branch, depth first.
+/// The selected branch of each transaction, `true` for `success`: first that of the outer
+/// transaction, then those of the nested ones on that branch, depth first.
 type BranchPath<'a> = slice::Iter<'a, bool>;
 
+/// Applies a transaction. Its response is encoded only if `with_outcomes` says that a client of
+/// this member may be waiting for it.
 pub(super) fn apply(
     machine: &mut StateMachine,
     request: &TxnRequest,
@@ -36,6 +40,7 @@ pub(super) fn apply(
     let mut txn = machine.writer.begin();
     machine.path.clear();
     evaluate_compares(&txn, request, &mut machine.path)?;
+
     let path = &machine.path;
     let tables = &machine.tables;
     let planned = PlannedTxn {
@@ -48,12 +53,15 @@ pub(super) fn apply(
         planned.check_ignored_fields()?;
     }
     txn.finish_compare_phase();
+
     let mut body = with_outcomes.then(|| Vec::with_capacity(USUAL_RESPONSE_BYTES));
-    // Errors from here on are not caused by the request, and some of its writes may be done.
+    // An error from here on is not caused by the request, and some writes may already be done. So
+    // it is fatal.
     if let Err(error) = execute(&mut txn, tables, request, &mut path.iter(), body.as_mut()) {
         txn.abandon();
         return Err(ApplyError::Fatal(FatalError::Store(error)));
     }
+
     Ok(AppliedCommand {
         revision: txn.commit(),
         response: Response::Txn {
@@ -63,6 +71,8 @@ pub(super) fn apply(
     })
 }
 
+/// Evaluates the compares of a transaction and of the nested ones on its selected branch. Appends
+/// the results to `path`, in the order of a [`BranchPath`].
 fn evaluate_compares(
     txn: &Txn<'_>,
     request: &TxnRequest,
@@ -81,14 +91,15 @@ fn evaluate_compares(
 /// A transaction with selected branches, and the state against which its operations are checked.
 struct PlannedTxn<'a> {
     tables: &'a StateTables,
+    /// The compaction revision of the store.
     compacted: i64,
     request: &'a TxnRequest,
     path: &'a [bool],
 }
 
 impl PlannedTxn<'_> {
-    /// Checks the operations on the selected branches of `part`, which is the transaction or a
-    /// nested one. Returns whether any put keeps a value or lease.
+    /// Checks the operations on the selected branches of `part`, which is the whole transaction or
+    /// a nested one. Returns whether any put has `ignore_value` or `ignore_lease` set.
     fn check(
         &self,
         txn: &Txn<'_>,
@@ -115,8 +126,9 @@ impl PlannedTxn<'_> {
         Ok(has_ignored_fields)
     }
 
-    /// Rejects a put that keeps the value or lease of a key that the same transaction deletes
-    /// before. etcd has no such check and crashes, so this check comes after all checks of etcd.
+    /// Rejects a put that keeps the value or lease of a key which an earlier operation of the same
+    /// transaction deletes. etcd has no such check, and crashes. This check comes last, so that
+    /// every request which etcd rejects gets etcd's error.
     fn check_ignored_fields(&self) -> Result<(), Error> {
         let mut previous: Vec<&Operation> = Vec::new();
         let mut exists = true;
@@ -137,6 +149,7 @@ impl PlannedTxn<'_> {
                 ControlFlow::Break(())
             }
         });
+
         if exists {
             Ok(())
         } else {
@@ -174,8 +187,8 @@ fn deletes_key(deletion: &DeleteRangeRequest, key: &[u8]) -> bool {
     KeyRange::decode(&deletion.key, &deletion.range_end).contains(key)
 }
 
-/// Executes the selected branches. Ranges and previous values are read only if a response needs
-/// them.
+/// Executes the selected branches, and appends their responses to `body`. Without a `body`, ranges
+/// and previous values are not read.
 fn execute(
     txn: &mut Txn<'_>,
     tables: &StateTables,
@@ -187,6 +200,7 @@ fn execute(
     if let Some(body) = &mut body {
         txn_response::encode_succeeded(body, succeeded);
     }
+
     for operation in branch(request, succeeded) {
         match &operation.request {
             Some(Operation::RequestRange(range)) => {

@@ -1,7 +1,9 @@
-//! Checks the permissions that a request needs (etcd: `server/etcdserver/apply/auth.go`).
+//! Checks whether a caller has the permissions that a request needs (etcd:
+//! `server/etcdserver/apply/auth.go`).
 //!
-//! Guarantees: the result is the same for commands from the log and for reads that do not use the
-//! log. Changes nothing.
+//! The state machine checks each command of the log here. The API makes the same checks through the
+//! `StateView`, also for reads that do not use the log, and gets the same result. The checks change
+//! nothing.
 
 use metastore_proto::commandpb::command::Request;
 use metastore_proto::commandpb::{Caller, Command};
@@ -26,6 +28,7 @@ pub(crate) fn check_command(
     let Some(request) = &command.request else {
         return Ok(());
     };
+
     let checker = PermissionChecker {
         auth,
         leases,
@@ -80,8 +83,8 @@ pub(crate) fn check_txn(
     checker.check_operations(request)
 }
 
-/// Rejects a caller that is not allowed to read or write all keys of a lease. Root always is, even
-/// at an old auth revision.
+/// Rejects a caller that lacks `access` to any key of a lease. A user with the role root always has
+/// it, even at an old auth revision.
 pub(crate) fn check_lease_keys(
     auth: &Auth,
     leases: &RwLock<Leases>,
@@ -92,20 +95,23 @@ pub(crate) fn check_lease_keys(
     if auth.check_root(caller).is_ok() {
         return Ok(());
     }
+
     let ends = leases.read().first_and_last_key(lease);
     let Some([first, last]) = ends else {
         return Ok(());
     };
-    // Usually the keys of a lease are adjacent, and there can be a hundred thousand. One check of
-    // the range between the first and the last key is enough then.
+    // A lease can have a hundred thousand keys, but they are usually adjacent. One check of the
+    // range between the first and the last key is then enough.
     if let Ok(Some(permissions)) = auth.permissions_of(caller)
         && permissions.allows_between(access, &first, &last)
     {
         return Ok(());
     }
+
+    // Otherwise each key is checked, some for each lock of the leases.
     let mut keys = Vec::new();
     loop {
-        // The next step starts after the last key.
+        // Only the last key is kept, after which `list_keys` continues.
         keys.drain(..keys.len().saturating_sub(1));
         let checked = keys.len();
         let exists = leases.read().list_keys(lease, KEYS_PER_LOCK, &mut keys);
@@ -131,8 +137,8 @@ impl PermissionChecker<'_> {
 
     fn check_put(&self, request: &PutRequest) -> Result<(), Error> {
         self.check_range(Access::Write, &request.key, &[])?;
-        // A caller that attaches a key to a lease with other users' keys could cause their
-        // deletion, or could be unable to revoke the lease.
+        // The caller needs write access to all keys of the lease. Otherwise it could cause the
+        // deletion of other users' keys, or could be unable to revoke the lease.
         self.check_lease_write(request.lease)?;
         if request.prev_kv {
             self.check_range(Access::Read, &request.key, &[])?;

@@ -1,8 +1,9 @@
-//! The key ranges that a user can read and write (etcd: `server/auth/range_perm_cache.go`).
+//! The key ranges that a user can read and write (etcd: `server/auth/range_perm_cache.go`). They
+//! are combined from the permissions of all its roles, and every request of the user is checked
+//! against them.
 //!
-//! Guarantees: a check takes one binary search, independent of the number of roles and permissions.
-//! A range is allowed if the user's permissions together cover it; adjacent permissions count as
-//! one.
+//! A check takes one binary search, independent of the number of roles and permissions. A range is
+//! allowed if the user's permissions together cover it; adjacent permissions count as one.
 
 use metastore_proto::authpb::Permission;
 use metastore_proto::authpb::permission::Type;
@@ -38,10 +39,11 @@ impl RangePermissions {
                     read.push(range);
                     write.push(range);
                 }
-                // etcd accepts such a permission, but it has no effect.
+                // etcd accepts a permission of an unknown type, but it has no effect.
                 Err(_) => {}
             }
         }
+
         Self {
             read: KeyRangeSet::from_ranges(read),
             write: KeyRangeSet::from_ranges(write),
@@ -72,9 +74,11 @@ impl RangePermissions {
 /// The end of the keys that are allowed or requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum UpperBound<'a> {
+    /// The range ends before this key.
     Before(&'a [u8]),
     /// The range ends with this key.
     Last(&'a [u8]),
+    /// The range has no end.
     Never,
 }
 
@@ -97,7 +101,7 @@ impl<'a> UpperBound<'a> {
         }
     }
 
-    /// Returns whether the range ends before `limit`.
+    /// Returns whether all keys of the range are below `limit`. `None` stands for no limit.
     fn within(self, limit: Option<&[u8]>) -> bool {
         match (self, limit) {
             (_, None) => true,
@@ -112,8 +116,8 @@ impl<'a> UpperBound<'a> {
 #[derive(Debug, Default)]
 struct KeyRangeSet {
     ranges: Vec<Range>,
-    /// The first bytes after the common prefix of each start, as numbers in one array. Most
-    /// searches need no other part of the keys.
+    /// For each range, the first 16 bytes of its start after the common prefix, as a number. Most
+    /// searches need only this one array, and no other part of the keys.
     prefixes: Vec<u128>,
     /// Length of the common prefix of all starts.
     common: usize,
@@ -122,10 +126,12 @@ struct KeyRangeSet {
 #[derive(Debug)]
 struct Range {
     start: Box<[u8]>,
+    /// The first key after the range; `None` if it has no end.
     limit: Option<Box<[u8]>>,
 }
 
 impl KeyRangeSet {
+    /// Sorts the ranges, and merges those that overlap or are adjacent.
     fn from_ranges(mut bounds: Vec<(&[u8], UpperBound<'_>)>) -> Self {
         bounds.sort_unstable_by_key(|(start, _)| *start);
         let mut ranges: Vec<Range> = Vec::new();
@@ -143,6 +149,7 @@ impl KeyRangeSet {
                 }),
             }
         }
+
         let common = match (ranges.first(), ranges.last()) {
             (Some(first), Some(last)) => common_prefix(&first.start, &last.start),
             _ => 0,
@@ -180,16 +187,19 @@ impl KeyRangeSet {
                 self.ranges.last()
             };
         };
+
         let key_prefix = sort_prefix(remaining);
         let from = self.prefixes.partition_point(|prefix| *prefix < key_prefix);
         let remaining = &self.prefixes[from..];
-        // Starts with equal prefixes are rare, so a second search is rarely necessary.
+        // Only the starts with the same 16 bytes as the key must be compared in full. There is
+        // rarely more than one, so a second search for their end is rarely necessary.
         let equal = match remaining.get(1) {
             Some(next) if *next == key_prefix => {
                 remaining.partition_point(|prefix| *prefix == key_prefix)
             }
             _ => usize::from(remaining.first() == Some(&key_prefix)),
         };
+
         let starts = &self.ranges[from..from + equal];
         let at = from + starts.partition_point(|range| *range.start <= *key);
         self.ranges[..at].last()
@@ -200,7 +210,7 @@ fn common_prefix(left: &[u8], right: &[u8]) -> usize {
     left.iter().zip(right).take_while(|(a, b)| a == b).count()
 }
 
-/// Returns the first sixteen bytes as a number with the order of the keys.
+/// Returns the first sixteen bytes as a number whose order never contradicts that of the keys.
 fn sort_prefix(key: &[u8]) -> u128 {
     let mut first = [0; 16];
     let len = key.len().min(16);

@@ -1,6 +1,7 @@
-//! Changes that administrators make to the members, with the checks of etcd
-//! (`ValidateConfigurationChange` in `server/etcdserver/api/membership/cluster.go`). A change is
-//! made on a copy.
+//! The changes that administrators make to the members, with the checks of etcd
+//! (`ValidateConfigurationChange` in `server/etcdserver/api/membership/cluster.go`). The state
+//! machine calls these methods on a copy of the members when it applies a membership command, and
+//! discards the copy if the change is rejected.
 
 use metastore_proto::commandpb::{MemberAdd, MemberUpdate, OnlyMember};
 use metastore_proto::etcdserverpb::Member;
@@ -15,6 +16,7 @@ impl Members {
 
     pub(crate) fn add(&mut self, request: &MemberAdd) -> Result<(), Error> {
         let id = request.member_id;
+        // As in etcd, an id that was removed is reported as not found.
         if self.is_removed(id) {
             return Err(Error::MemberNotFound);
         }
@@ -26,6 +28,7 @@ impl Members {
         if request.is_learner && self.learners() >= learners_max {
             return Err(Error::TooManyLearners);
         }
+
         let member = Member {
             id,
             peer_urls: request.peer_urls.clone(),
@@ -39,7 +42,8 @@ impl Members {
     /// Removes a member. Its id is never reused.
     pub(crate) fn remove(&mut self, id: u64) -> Result<(), Error> {
         let member = self.by_id.get(&id).ok_or(Error::MemberNotFound)?;
-        // Two removals may have been checked at the same time, before either was applied.
+        // This is checked here although the proposer checks it too, because two removals may have
+        // passed that check before either was applied.
         if !member.is_learner && !self.iter().any(|other| other.id != id && !other.is_learner) {
             return Err(Error::LastVoter);
         }
@@ -68,7 +72,8 @@ impl Members {
         Ok(())
     }
 
-    /// Retains one member as the only voter. All others count as removed.
+    /// Retains one member as the only voter, when it is forced to form a new cluster. All others
+    /// count as removed.
     pub(crate) fn retain_only(&mut self, request: &OnlyMember) {
         let id = request.member_id;
         let mut member = self.by_id.remove(&id).unwrap_or_else(|| Member {
@@ -82,6 +87,7 @@ impl Members {
         self.by_id = [(id, member)].into();
     }
 
+    /// Rejects peer URLs that a member other than `id` already has.
     fn check_urls(&self, id: u64, peer_urls: &[String]) -> Result<(), Error> {
         let mut others = self.iter().filter(|member| member.id != id);
         if others.any(|other| other.peer_urls.iter().any(|url| peer_urls.contains(url))) {

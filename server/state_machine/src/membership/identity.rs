@@ -3,6 +3,7 @@
 
 use sha1::{Digest, Sha1};
 
+/// A member with which a new cluster starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InitialMember {
     /// The id, computed like in etcd.
@@ -13,8 +14,8 @@ pub struct InitialMember {
 
 /// Returns the id of a member.
 ///
-/// For a member of a new cluster, pass the cluster's token and no time. For one that is added to a
-/// running cluster, pass an empty token and the time of the request as Unix time.
+/// For a member of a new cluster, the caller passes the cluster's token and no time. For a member
+/// that is added to a running cluster, it passes an empty token and the Unix time of the request.
 pub fn member_id<S: AsRef<str>>(
     peer_urls: &[S],
     token: &str,
@@ -22,6 +23,7 @@ pub fn member_id<S: AsRef<str>>(
 ) -> u64 {
     let mut urls: Vec<&str> = peer_urls.iter().map(AsRef::as_ref).collect();
     urls.sort_unstable();
+
     let mut hash = Sha1::new();
     for url in urls {
         hash.update(url);
