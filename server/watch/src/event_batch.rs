@@ -1,9 +1,14 @@
-//! A bounded number of commits whose events are assigned to the watches of one stream, while they
-//! are delivered.
+//! The batch of a watch stream: a bounded number of commits, whose changes are assigned to the
+//! stream's watches and are then delivered watch by watch. A commit is all changes of one revision.
 //!
-//! Guarantees: each watch is delivered once, with all of its events in the batch. While the
-//! dispatcher's ring contains the commits, the batch has no reference to them, so a stream that is
-//! not read uses no memory. It keeps at most one event list, which several watches share.
+//! The stream builds a batch with [`EventBatch::begin`], [`EventBatch::match_commit`] and
+//! [`EventBatch::seal`]. It then creates the events of each [`EventBatch::next_watch`] when its
+//! client asks for a response. Each watch is delivered once, with all of its events in the batch.
+//!
+//! The batch stores only the positions of changes. As long as the commits are in the *ring*, the
+//! cache that all streams share, it holds no reference to them, so a stream that is not read uses
+//! no memory for them. It keeps finished event lists only for the watcher set that is being
+//! delivered.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,7 +28,8 @@ pub(crate) const MAX_REUSED_CAPACITY: usize = 64;
 #[derive(Debug, Default)]
 pub(crate) struct WatcherSet {
     pub(crate) watches: Vec<WatchKey>,
-    /// The number of watcher sets that the stream had created before and with this one.
+    /// The position of this set in the order in which the stream has created its sets, starting
+    /// at 1.
     pub(crate) number: u64,
     /// The changes of the current batch for these watches.
     changes: Vec<ChangeRef>,
@@ -49,6 +55,7 @@ struct ChangeRef {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NextWatch {
     pub(crate) watch: WatchKey,
+    /// The index of its changes in [`EventBatch::lists`].
     list: u32,
     /// The watch does not receive lower revisions.
     from: i64,
@@ -69,23 +76,31 @@ pub(crate) struct EventBatch {
     revisions: Vec<i64>,
     /// The commits in the same order, if they are not in the ring.
     retained_commits: Option<Vec<Arc<Commit>>>,
-    /// Keeps the previous key-values in the store.
+    /// Keeps a compaction from removing the previous key-values that the events need.
     pin: Option<CommitPin>,
     /// The watcher sets with events in the batch, while it is being built.
     matched_sets: Vec<SetId>,
+    /// The changes for each watcher set that has any, after the batch was sealed.
     lists: Vec<Vec<ChangeRef>>,
+    /// Empty vectors for `lists`, kept from earlier batches.
     spare: Vec<Vec<ChangeRef>>,
+    /// The watches that are not delivered yet. Those of one watcher set are adjacent.
     ready: VecDeque<NextWatch>,
     /// After a watch has received its part, it has all events up to this revision.
     last_revision: i64,
+    /// The number of changes in the batch, counted once for each watcher set that they match.
     change_refs: usize,
-    /// The event lists of the current watcher set.
+    /// The event lists of the watcher set that is being delivered.
     shared: SharedEventLists,
 }
 
+/// The event lists that were created from the changes `list`, for reuse by the other watches of the
+/// same set.
 #[derive(Debug, Default)]
 struct SharedEventLists {
     list: u32,
+    /// One element for each [`Watch::event_list_variant`]. It is `None` if the list was not created
+    /// yet, and `Some(None)` if the filters exclude all events.
     event_lists: [Option<Option<EventList>>; EVENT_LIST_VARIANTS],
 }
 
@@ -100,15 +115,18 @@ impl EventBatch {
         self.change_refs
     }
 
-    /// Starts a new batch. If `retain_commits` is true, it keeps references to its commits.
+    /// Starts a new batch. If `retain_commits` is true, the batch keeps references to its commits,
+    /// as it must if they are not in the ring.
     pub(crate) fn begin(&mut self, retain_commits: bool) {
         debug_assert!(
             self.ready.is_empty(),
             "a batch begins after the last one was delivered"
         );
+
         self.revisions.clear();
         self.retained_commits = retain_commits.then(Vec::new);
         self.change_refs = 0;
+
         let small = self
             .lists
             .drain(..)
@@ -121,7 +139,8 @@ impl EventBatch {
         self.shared = SharedEventLists::default();
     }
 
-    /// Finds the watcher sets of a commit. Commits must be added in order.
+    /// Assigns the changes of a commit to the watcher sets whose range contains their key. Commits
+    /// must be added in order.
     pub(crate) fn match_commit(
         &mut self,
         commit: &Arc<Commit>,
@@ -142,6 +161,7 @@ impl EventBatch {
                 self.change_refs += 1;
             });
         }
+
         if self.change_refs > change_refs {
             self.revisions.push(commit.revision);
             if let Some(commits) = &mut self.retained_commits {
@@ -150,9 +170,10 @@ impl EventBatch {
         }
     }
 
-    /// Completes the batch, which covers all revisions up to `through`. `from` returns the first
-    /// revision that a watch receives, or None if it does not take part. Returns the number of
-    /// events for all watches, before filters.
+    /// Completes the batch, which covers all revisions up to `through`, and queues the watches for
+    /// delivery. `from` returns the first revision that a watch receives, or `None` if the watch
+    /// does not take part in this batch. Returns the number of events for all watches, before their
+    /// filters are applied.
     pub(crate) fn seal(
         &mut self,
         through: i64,
@@ -167,6 +188,7 @@ impl EventBatch {
             };
             let change_refs = std::mem::take(&mut set.changes);
             let list = u32::try_from(self.lists.len()).expect("a batch is bounded");
+
             for &watch in &set.watches {
                 if let Some(from) = from(watch) {
                     self.ready.push_back(NextWatch { watch, list, from });
@@ -178,7 +200,7 @@ impl EventBatch {
         events
     }
 
-    /// Keeps a pin until the sealed batch is delivered.
+    /// Keeps a pin until the sealed batch is delivered. A batch without watches drops it at once.
     pub(crate) fn keep_pin(&mut self, pin: Option<CommitPin>) {
         self.pin = pin.filter(|_| !self.ready.is_empty());
     }
@@ -201,8 +223,10 @@ impl EventBatch {
             // No other watch needs this event list. A stream that is not read must not keep it.
             self.shared = SharedEventLists::default();
         }
+
         if self.ready.is_empty() {
-            (self.retained_commits, self.pin) = (None, None);
+            self.retained_commits = None;
+            self.pin = None;
         }
         self.lists[finished.list as usize].len()
     }
@@ -230,6 +254,7 @@ impl EventBatch {
         ring: &Ring,
     ) -> Result<Option<EventList>, MissingData> {
         let event_list = self.build(ready, watch, compact_revision, ring)?;
+        // Other watches can reuse the list only if this one has not skipped any of its changes.
         if self.first_revision(ready) >= ready.from {
             if self.shared.list != ready.list {
                 self.shared = SharedEventLists {
@@ -242,6 +267,7 @@ impl EventBatch {
         Ok(event_list)
     }
 
+    /// Returns the revision of the first change for the watcher set of `ready`.
     fn first_revision(&self, ready: NextWatch) -> i64 {
         self.lists[ready.list as usize]
             .first()
@@ -260,11 +286,13 @@ impl EventBatch {
         let list = &self.lists[ready.list as usize];
         let mut items = Vec::with_capacity(list.len());
         let mut missing = Vec::new();
+
         for change_ref in list {
             let revision = self.revisions[change_ref.commit as usize];
             if revision < ready.from {
                 continue;
             }
+
             let commit = match &self.retained_commits {
                 Some(commits) => commits.get(change_ref.commit as usize),
                 None => ring.get(revision),
@@ -272,6 +300,7 @@ impl EventBatch {
             let Some(commit) = commit else {
                 return Err(MissingData::CommitsEvicted(revision));
             };
+
             let change = &commit.changes[change_ref.change as usize];
             let filtered = match change.kind {
                 EventKind::Put => watch.filters.no_put,
@@ -280,6 +309,7 @@ impl EventBatch {
             if filtered {
                 continue;
             }
+
             let mut prev = None;
             if watch.prev_kv && revision > compact_revision {
                 match change.prev() {
@@ -293,6 +323,7 @@ impl EventBatch {
                 prev,
             });
         }
+
         if missing.is_empty() {
             Ok(EventList::new(items))
         } else {

@@ -1,8 +1,9 @@
-//! Encodes the events of a watch response without copying them first.
+//! The events of one watch response, and their protobuf encoding. A stream creates an [`EventList`]
+//! for each response, and the API encodes it when it sends that response.
 //!
-//! Guarantees: `encode` writes field 11 (`events`) of `etcdserverpb.WatchResponse`, and
-//! `encoded_len` returns its length. The key-values are buffers of the store, shared by all watches
-//! that receive them.
+//! The list refers to the key-values in the store's buffers, which all watches share, so nothing is
+//! copied before it is encoded. `encode` writes field 11 (`events`) of
+//! `etcdserverpb.WatchResponse`, and `encoded_len` returns its length.
 
 use std::sync::Arc;
 
@@ -12,8 +13,8 @@ use prost::encoding::{encode_varint, encoded_len_varint};
 
 use crate::event_source::{Change, Commit};
 
-/// Minimum size of a key-value that is sent from the store's buffer. Copying a smaller one costs
-/// less than another frame of HTTP/2.
+/// Minimum size of a key-value that is sent directly from the store's buffer. Copying a smaller one
+/// costs less than the additional HTTP/2 frame that a separate buffer needs.
 pub const MIN_SHARED_BYTES: usize = 16 << 10;
 
 /// `WatchResponse.events`, length-delimited.
@@ -37,7 +38,8 @@ pub struct EventList {
 #[derive(Debug, Clone)]
 enum WatchEvents {
     One(WatchEvent),
-    /// The items from the first index to before the second.
+    /// The events from the first index to before the second. The fragments of a response share the
+    /// slice.
     Some(Arc<[WatchEvent]>, usize, usize),
 }
 
@@ -45,6 +47,7 @@ enum WatchEvents {
 #[derive(Debug, Clone)]
 pub(crate) struct WatchEvent {
     pub(crate) commit: Arc<Commit>,
+    /// The index of the change in the commit.
     pub(crate) change: u32,
     pub(crate) prev: Option<Arc<[u8]>>,
 }
@@ -81,11 +84,13 @@ impl EventList {
         }
     }
 
-    /// Returns the encoded events in one or more buffers. Large key-values are not copied, so that
-    /// many slow clients do not need memory for each of them.
+    /// Returns the encoded events in one or more buffers. Large key-values are shared and not
+    /// copied, so that many slow clients do not each need memory for them.
     pub fn to_pieces(&self) -> Vec<Bytes> {
-        // A vector that has grown has spare capacity, which a slow client must not need either.
+        // A vector that has grown has spare capacity. It is released, because a slow client can
+        // keep the buffer for long.
         let piece = |grown: Vec<u8>| Bytes::from(grown.into_boxed_slice());
+
         let mut pieces = Vec::new();
         let mut small = Vec::new();
         for item in self.items() {
@@ -115,6 +120,7 @@ impl EventList {
         let WatchEvents::Some(all, from, to) = &self.items else {
             return (self, None);
         };
+
         let mut encoded_len = all[*from].encoded_len();
         let mut end = from + 1;
         while end < *to && encoded_len + all[end].encoded_len() < limit {
@@ -124,6 +130,7 @@ impl EventList {
         if end == *to {
             return (self, None);
         }
+
         let rest = Self {
             items: WatchEvents::Some(all.clone(), end, *to),
             encoded_len: self.encoded_len - encoded_len,
@@ -167,7 +174,7 @@ impl WatchEvent {
         self.encode_with(out, |out, value| out.put_slice(value));
     }
 
-    /// Encodes the event with key-values that `put_value` writes.
+    /// Encodes the event, and calls `put_value` to write the bytes of each key-value.
     fn encode_with<B: BufMut>(&self, out: &mut B, mut put_value: impl FnMut(&mut B, &Arc<[u8]>)) {
         let change = self.change();
         out.put_u8(TAG_EVENTS);

@@ -1,7 +1,9 @@
-//! The interface between watches and the store.
+//! The interface through which watches read the store, and the types in which they get its changes.
+//! In a member, the only [`EventSource`] is `mvcc::Store`; tests have their own.
 //!
-//! Guarantees: commits are complete, in the order of their revisions, and shared by all readers. In
-//! a member, the only `EventSource` is `mvcc::Store`; tests have their own.
+//! A [`Commit`] is all changes of one revision. Commits are complete, come in the order of their
+//! revisions, and are shared by all streams. In the names of this module, "history" means a
+//! sequence of earlier commits.
 
 use std::fmt;
 use std::ops::Range;
@@ -20,17 +22,20 @@ pub(crate) struct Commit {
     pub(crate) changes: Box<[Change]>,
 }
 
+/// A put or a deletion of one key.
 #[derive(Debug)]
 pub(crate) struct Change {
     pub(crate) kind: EventKind,
     /// The encoded `mvccpb.KeyValue`.
     pub(crate) kv: Arc<[u8]>,
+    /// The position of the key in `kv`.
     key: Range<u32>,
     prev: PrevKv,
     /// The previous key-value, after it was loaded once for all watches.
     loaded_prev: OnceLock<Option<Arc<[u8]>>>,
 }
 
+/// The commits that one read of the store has returned.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     pub(crate) commits: Vec<Arc<Commit>>,
@@ -38,6 +43,7 @@ pub(crate) struct History {
     pub(crate) through: i64,
 }
 
+/// Some changes of a commit that is too large to be read at once.
 #[derive(Debug, Default)]
 pub(crate) struct CommitPart {
     pub(crate) changes: Vec<Change>,
@@ -50,8 +56,9 @@ pub(crate) enum HistoryError {
     /// The first commit has more than [`EventLimits::revision_events`] changes, and must be read in
     /// parts.
     LargeCommit,
-    /// Some of them are compacted, at this revision.
+    /// Some of the requested commits are compacted. The field is the compaction revision.
     Compacted(i64),
+    /// The store has failed, with this message.
     Failed(String),
 }
 
@@ -66,15 +73,15 @@ pub(crate) trait EventSource: Send + Sync + 'static {
     fn compact_revision(&self) -> i64;
     /// Returns commits from revision `from` on: at least one, if it exists.
     fn history(&self, from: i64, limits: &EventLimits) -> Result<History, HistoryError>;
-    /// Returns only the changes of some ranges from revision `from` on; `None` if
-    /// [`EventSource::history`] must be used.
+    /// Returns commits from revision `from` on that contain only the changes in some ranges.
+    /// Returns `None` if the caller must use [`EventSource::history`] instead.
     fn key_history(
         &self,
         ranges: &[KeyRange],
         from: i64,
         limits: &EventLimits,
     ) -> Result<Option<History>, HistoryError>;
-    /// Returns changes of the commit `from.main`, from `from` on: at least one, if it exists.
+    /// Returns changes of the commit `from.main`, starting at `from`: at least one, if it exists.
     fn commit_part(&self, from: Revision, limits: &EventLimits)
     -> Result<CommitPart, HistoryError>;
     /// Keeps the commits from revision `from` on available for reads with
@@ -86,6 +93,7 @@ pub(crate) trait EventSource: Send + Sync + 'static {
     fn is_in_memory(&self) -> bool;
 }
 
+/// The previous key-value is in the store, and [`Change::load_prev_kv`] must read it first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PrevKvNotLoaded;
 
@@ -134,7 +142,8 @@ impl Change {
     fn memory_cost(&self) -> usize {
         let prev = match &self.prev {
             PrevKv::InMemory(kv) => kv.len(),
-            // It will probably be loaded, and have about the same size as the new value.
+            // The previous key-value will probably be loaded, and have about the same size as the
+            // new one.
             PrevKv::Stored(_) => self.kv.len(),
             PrevKv::None | PrevKv::Unknown => 0,
         };
@@ -153,8 +162,8 @@ impl Commit {
 }
 
 /// Returns an error if a compaction has started during a read from revision `from` on, so that the
-/// result may be incomplete. If the caller accepts compacted commits, the source itself has checked
-/// that none is removed.
+/// result may be incomplete. If the caller accepts compacted commits, there is no error, because
+/// the source itself has checked that none was removed.
 pub(crate) fn check_compaction(
     source: &dyn EventSource,
     from: i64,
@@ -209,6 +218,8 @@ impl EventSource for Store {
 
     fn history(&self, from: i64, limits: &EventLimits) -> Result<History, HistoryError> {
         let page = self.events(from, limits)?;
+        // The store has stopped before the first revision although it exists, so that revision has
+        // too many events.
         if page.next == from && from <= page.revision {
             return Err(HistoryError::LargeCommit);
         }

@@ -1,13 +1,17 @@
-//! An ordered set of ranges that can find all ranges that contain a key.
+//! An ordered set of key ranges that can find all ranges that contain a key. A `WatcherGroup` uses
+//! it to find the watches for each changed key.
 //!
-//! It is a balanced (AVL) tree, ordered by start and end. Each node stores the furthest end in its
-//! subtree. Guarantees: `insert`, `remove` and `find` take O(log n), `stab` takes O(log n) for each
-//! range in its result.
+//! It is a balanced (AVL) tree, ordered by start and end. Each node knows the furthest end in its
+//! subtree, so a search can skip subtrees that end before the key. `insert`, `remove` and `find`
+//! take O(log n), and `stab` takes O(log n) for each range in its result.
+//!
+//! Nodes are stored in a vector and refer to each other by index. The private functions that change
+//! a subtree take the index of its root, and return the index of its new root.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// The index that stands for no node.
+/// The index that means "no node".
 const NONE: u32 = u32::MAX;
 
 /// A tree of ranges `[from, to)`, each with a number. If `to` is `None`, the range has no upper
@@ -15,6 +19,7 @@ const NONE: u32 = u32::MAX;
 #[derive(Debug)]
 pub(crate) struct IntervalTree {
     nodes: Vec<Node>,
+    /// The indexes of removed nodes, which can be used again.
     free: Vec<u32>,
     root: u32,
 }
@@ -61,6 +66,7 @@ impl IntervalTree {
             height: 1,
             furthest: 0,
         };
+
         let at = match self.free.pop() {
             Some(at) => {
                 self.nodes[at as usize] = node;
@@ -71,6 +77,7 @@ impl IntervalTree {
                 u32::try_from(self.nodes.len() - 1).expect("fewer ranges than 2^32")
             }
         };
+
         self.nodes[at as usize].furthest = at;
         self.root = self.insert_below(self.root, at);
     }
@@ -143,6 +150,7 @@ impl IntervalTree {
         if at == NONE {
             return NONE;
         }
+
         let node = &self.nodes[at as usize];
         let left = node.left;
         let right = node.right;
@@ -160,6 +168,7 @@ impl IntervalTree {
                 if right == NONE {
                     return left;
                 }
+                // The first node of the right subtree takes the place of the removed one.
                 let (successor, remaining) = self.detach_first(right);
                 self.nodes[successor as usize].left = left;
                 self.nodes[successor as usize].right = remaining;
@@ -180,9 +189,11 @@ impl IntervalTree {
         (first, self.balance(at))
     }
 
+    /// Rotates a subtree if the heights of its children differ by more than one.
     fn balance(&mut self, at: u32) -> u32 {
         let left = self.nodes[at as usize].left;
         let right = self.nodes[at as usize].right;
+
         if self.height(left) > self.height(right) + 1 {
             if self.height(self.nodes[left as usize].right)
                 > self.height(self.nodes[left as usize].left)
@@ -191,6 +202,7 @@ impl IntervalTree {
             }
             return self.rotate_right(at);
         }
+
         if self.height(right) > self.height(left) + 1 {
             if self.height(self.nodes[right as usize].left)
                 > self.height(self.nodes[right as usize].right)
@@ -199,6 +211,7 @@ impl IntervalTree {
             }
             return self.rotate_left(at);
         }
+
         self.update_subtree(at);
         at
     }
@@ -229,7 +242,7 @@ impl IntervalTree {
         }
     }
 
-    /// Recomputes the properties of a node's subtree.
+    /// Recomputes the height and the furthest end of a node from those of its children.
     fn update_subtree(&mut self, at: u32) {
         let left = self.nodes[at as usize].left;
         let right = self.nodes[at as usize].right;
@@ -244,6 +257,7 @@ impl IntervalTree {
                 }
             }
         }
+
         let height = 1 + self.height(left).max(self.height(right));
         let node = &mut self.nodes[at as usize];
         node.furthest = furthest;

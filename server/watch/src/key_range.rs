@@ -1,6 +1,5 @@
-//! The keys of a watch, in etcd's encoding of ranges.
-//!
-//! Guarantees: ranges with the same bounds are equal, so that watches can be grouped by them.
+//! The keys that a watch covers, decoded from its create request. Ranges with the same bounds are
+//! equal, so that watches can be grouped by them.
 
 use std::sync::Arc;
 

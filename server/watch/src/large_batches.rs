@@ -1,8 +1,10 @@
-//! Decides which streams get large batches while they are behind.
+//! Decides which watch streams may send larger responses while they are behind. Large batches of
+//! events help a stream to catch up, but need memory, so a stream asks for a permit before each
+//! one.
 //!
-//! Guarantees: a limited number of streams have a permit. A stream whose client has stopped reading
-//! loses its permit when another one needs it, and keeps only the batch that it already has. The
-//! number of such streams is limited, too.
+//! A limited number of streams have a permit. A stream whose client has stopped reading loses its
+//! permit when another one needs it, and keeps only the batch that it already has. The number of
+//! such idle streams is limited, too.
 
 use std::time::Duration;
 
@@ -14,13 +16,15 @@ use crate::registry::StreamId;
 /// Time without a new batch after which a stream can lose its permit. A busy kube-apiserver needs a
 /// tenth of a second for a response.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_millis(250);
-/// Maximum number of streams with a large batch, as a multiple of the permits.
+/// Maximum number of streams with a large batch, including idle ones, as a multiple of the number
+/// of permits.
 const IDLE_FACTOR: usize = 8;
 
 #[derive(Debug)]
 pub(crate) struct LargeBatchPermits {
     /// The streams with a large batch, and when they last used their permit.
     holders: Mutex<Vec<(StreamId, Instant)>>,
+    /// The number of permits.
     max_holders: usize,
 }
 
@@ -33,10 +37,12 @@ impl LargeBatchPermits {
         }
     }
 
-    /// Gives a stream a permit, or renews it. Returns false if there is none.
+    /// Gives a stream a permit, or renews its permit. Returns false if none is available.
     pub(crate) fn acquire(&self, stream: StreamId) -> bool {
-        let (mut holders, now) = (self.holders.lock(), Instant::now());
+        let mut holders = self.holders.lock();
+        let now = Instant::now();
         holders.retain(|(holder, _)| *holder != stream);
+
         let active = holders
             .iter()
             .filter(|(_, used)| now - *used < IDLE_TIMEOUT);

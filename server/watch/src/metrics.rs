@@ -1,4 +1,5 @@
-//! Metrics of the watches.
+//! Reports the metrics of the watches when `/metrics` is scraped. They are summed up over all
+//! streams at that time.
 
 use std::sync::atomic::Ordering;
 

@@ -1,4 +1,5 @@
-//! Limits of memory usage and rates.
+//! The options of the watches: [`Options`] limits the resources that all streams of a member share,
+//! and [`StreamOptions`] sets the sizes and intervals of one stream's responses.
 
 use std::time::Duration;
 
@@ -8,16 +9,16 @@ const RESPONSE_OVERHEAD: usize = 64;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Options {
-    /// Size of the newest commits that are cached for the streams. The memory is shared with the
-    /// store's recent events.
+    /// Maximum size of the ring, which caches the newest commits for all streams. Its key-values
+    /// share their memory with the store's recent events.
     pub(crate) ring_bytes: usize,
     /// Maximum number of streams that read from the store at the same time. Others wait.
     pub(crate) history_readers: usize,
     /// Maximum number of streams that are behind and get larger responses to catch up. Others get
     /// the usual size.
     pub(crate) large_batch_streams: usize,
-    /// A commit with more events, usually a deletion of many keys, is matched in parts and not
-    /// cached. Each stream reads only the events that it needs.
+    /// A commit with more events than this, usually a deletion of many keys, is matched with the
+    /// watches in parts and is not cached. Each stream reads only the events that it needs.
     pub(crate) commit_events: usize,
 }
 

@@ -1,7 +1,9 @@
-//! The ranges that the streams watch, with which commits are matched.
+//! The dispatcher's list of streams and of the ranges that they watch. The dispatcher matches each
+//! new commit against these ranges, which *marks* its revision for the streams concerned. It then
+//! delivers the marks to the queues of these streams, and wakes them.
 //!
-//! Guarantees: each change is matched once, independent of the number of streams and watches. A
-//! stream is notified once of each revision. A stream assigns the changes to its watches itself.
+//! Each change is matched once, independent of the number of streams and watches. A stream is
+//! notified once of each revision, and assigns the changes to its watches itself.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -19,34 +21,39 @@ pub(crate) type StreamId = u32;
 pub(crate) struct Registry {
     group: WatcherGroup<StreamSet>,
     streams: Vec<Option<RegisteredStream>>,
+    /// The ids of removed streams, which can be used again.
     free: Vec<StreamId>,
-    /// Streams with revisions that are not in their queue yet.
+    /// The streams with marks that are not delivered to their queue yet.
     marked_streams: Vec<StreamId>,
-    /// Streams to wake when a revision is matched.
+    /// The queues of the streams that must be woken when a certain revision is matched, even if it
+    /// has no change for them.
     waiting: Vec<(i64, Arc<RevisionQueue>)>,
     /// The revision of a large commit of which only some changes are matched.
     partial: Option<i64>,
-    /// Keeps the commits that are not matched yet, and their previous key-values. `None` if there
-    /// are no watches.
+    /// Keeps a compaction from removing the commits that are not matched yet, and their previous
+    /// key-values. `None` if there are no watches.
     pub(crate) unmatched: Option<CommitPin>,
 }
 
+/// The streams that watch one range.
 #[derive(Debug, Default)]
 struct StreamSet {
     streams: Vec<StreamId>,
-    /// The last revision with a change for them. It is recorded once, however many of its changes
-    /// match.
+    /// The last revision that was marked for these streams. Further changes of that revision are
+    /// skipped.
     marked: i64,
 }
 
 #[derive(Debug)]
 struct RegisteredStream {
     queue: Arc<RevisionQueue>,
+    /// The revisions with changes for the stream that are not in its queue yet.
     marks: Vec<i64>,
 }
 
 impl RegisteredStream {
-    /// Adds a revision, and the stream to `marked_streams` if it is the first one.
+    /// Marks a revision for this stream. With its first mark, the stream is added to
+    /// `marked_streams`.
     fn mark(&mut self, id: StreamId, revision: i64, marked_streams: &mut Vec<StreamId>) {
         if self.marks.is_empty() {
             marked_streams.push(id);
@@ -81,7 +88,7 @@ impl Registry {
         self.free.push(id);
     }
 
-    /// The stream must not watch this range yet.
+    /// Records that a stream watches a range, which it must not watch yet.
     pub(crate) fn add_range(&mut self, id: StreamId, range: KeyRange) {
         let set_id = match self.group.find(&range) {
             Some(set_id) => set_id,
@@ -90,7 +97,9 @@ impl Registry {
         if let Some(set) = self.group.get_mut(set_id) {
             set.streams.push(id);
         }
-        // The stream may need changes that are already matched.
+
+        // If a large commit is being matched, the stream may need changes from its earlier parts.
+        // So that revision is marked in any case.
         if let Some(revision) = self.partial {
             self.mark_stream(id, revision);
         }
@@ -116,13 +125,14 @@ impl Registry {
         self.match_changes(commit.revision, &commit.changes);
     }
 
-    /// Records which streams need some changes of a large commit. Call [`Registry::deliver`] after
-    /// the last ones.
+    /// Records which streams need some changes of a large commit. The caller calls
+    /// [`Registry::deliver`] after the last part.
     pub(crate) fn match_part(&mut self, revision: i64, changes: &[Change]) {
         self.partial = Some(revision);
         self.match_changes(revision, changes);
     }
 
+    /// Drops the marks of a large commit whose matching is given up.
     pub(crate) fn discard_partial(&mut self) {
         if self.partial.take().is_some() {
             for id in self.marked_streams.drain(..) {
@@ -155,8 +165,8 @@ impl Registry {
         }
     }
 
-    /// Adds the recorded revisions to the queues, and the streams to wake to `wakers`. The streams
-    /// read a large commit and previous key-values from the store, so they keep these until then.
+    /// Moves the marks to the queues, and adds the streams to wake to `wakers`. The queues also get
+    /// the pin, because a stream reads a large commit and previous key-values from the store later.
     pub(crate) fn deliver(&mut self, wakers: &mut Vec<Waker>) {
         let pin = self.unmatched.as_ref();
         let is_large = self.partial.take().is_some();
@@ -169,7 +179,8 @@ impl Registry {
         }
     }
 
-    /// Adds revisions that could not be matched to all queues.
+    /// Adds revisions that could not be matched to all queues, so that each stream searches them
+    /// itself.
     pub(crate) fn deliver_unmatched(&mut self, span: RevisionSpan, wakers: &mut Vec<Waker>) {
         for entry in self.streams.iter().flatten() {
             wakers.extend(entry.queue.mark_unmatched(span));
@@ -192,6 +203,7 @@ impl Registry {
         });
     }
 
+    /// Returns the first key of each watched range, with the number of streams that watch it.
     pub(crate) fn watched_keys(&self) -> impl Iterator<Item = (Arc<[u8]>, usize)> {
         let sets = self.group.iter();
         sets.map(|(range, set)| (range.from.clone(), set.streams.len()))

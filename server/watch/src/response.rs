@@ -1,8 +1,10 @@
-//! The responses of a stream to its client.
+//! The responses that a watch stream returns for its client. The API adds the header, and converts
+//! them to etcd's `WatchResponse`.
 
 use crate::event_encoding::EventList;
 
-/// A watch was created. Send it to the client before any response of this watch.
+/// A watch was created. The caller must send this to the client before any other response of the
+/// watch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Created {
     pub watch_id: i64,
@@ -51,7 +53,7 @@ pub enum WatchResponse {
         /// Whether more fragments of this response follow.
         fragment: bool,
     },
-    /// There are no other events up to a revision.
+    /// A progress notification: there are no further events up to a revision.
     Progress {
         /// The id of the watch, or [`ALL_WATCHES`].
         watch_id: i64,

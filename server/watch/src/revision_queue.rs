@@ -1,8 +1,13 @@
-//! The revisions with events for a stream, as reported by the dispatcher.
+//! The queue between the dispatcher and one watch stream. The dispatcher adds the revisions that
+//! have events for the stream, which are called *marks*, and the stream removes them when its
+//! client reads. The queue contains no events.
 //!
-//! Guarantees: the size is bounded, even if the stream is not read. Then revisions are no longer
-//! listed, only their range is stored, and the stream later searches the whole range. Large commits
-//! are pinned until the stream has them, and so are previous key-values while it keeps up.
+//! Its size is bounded, even if the stream is not read. When it is full, further revisions are
+//! *unlisted*: only their range is stored, and the stream later searches that whole range.
+//!
+//! The queue also holds pins, which delay compactions. A large commit is pinned until the stream
+//! has read it, because it is not cached. Other commits are pinned only for their previous
+//! key-values, and only while the stream keeps up.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI64, AtomicU64};
@@ -12,10 +17,10 @@ use parking_lot::Mutex;
 
 use crate::event_source::CommitPin;
 
-/// Maximum number of listed revisions, and of pinned ones.
+/// Maximum number of marks in a queue, and of pins.
 pub(crate) const MAX_MARKS: usize = 256;
-/// Number of pins from which small commits share the newest one. So a stream that is not read
-/// delays at most two compactions.
+/// When the queue has this number of pins, further small commits share the newest one. So a stream
+/// that is not read delays at most two compactions.
 const MAX_SMALL_PINS: usize = 2;
 
 /// Shared by the dispatcher, which adds revisions, and one stream, which removes them.
@@ -29,22 +34,28 @@ pub(crate) struct RevisionQueue {
 #[derive(Debug, Default)]
 pub(crate) struct StreamCounters {
     pub(crate) watchers: AtomicI64,
+    /// The number of synced watches.
     pub(crate) live: AtomicI64,
     pub(crate) unsynced: AtomicI64,
+    /// The number of delivered events.
     pub(crate) events: AtomicU64,
+    /// The number of events in the current batch that are not delivered yet.
     pub(crate) pending: AtomicI64,
 }
 
 #[derive(Debug, Default)]
 struct PendingRevisions {
     marks: VecDeque<i64>,
+    /// The revisions after the marks that the stream must search.
     unlisted: Option<RevisionSpan>,
-    /// The commits that the stream has not read yet, oldest first.
+    /// The pins of the commits that the stream has not read yet, oldest first.
     pins: VecDeque<PinnedCommits>,
+    /// Whether a watch of the stream has requested previous key-values.
     needs_prev_kv: bool,
     waker: Option<Waker>,
 }
 
+/// A pin that protects the commits up to revision `through`.
 #[derive(Debug)]
 struct PinnedCommits {
     through: i64,
@@ -59,23 +70,25 @@ pub(crate) struct RevisionSpan {
     pub(crate) last: i64,
 }
 
+/// What a stream must read next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum QueueHead {
     Nothing,
     /// The first listed revision.
     Mark(i64),
-    /// No revision is listed, but the stream must search these.
+    /// No revision is listed, but the stream must search this range.
     Unlisted(RevisionSpan),
 }
 
 impl RevisionQueue {
-    /// Makes the queue pin small commits, too.
+    /// Makes the queue pin small commits too, because a watch needs their previous key-values.
     pub(crate) fn keep_prev_kvs(&self) {
         self.state.lock().needs_prev_kv = true;
     }
 
     /// Adds revisions in ascending order, all greater than the previous ones, and keeps their pin
-    /// if the stream needs it. `is_large` describes the last commit. Returns the waker to call.
+    /// if the stream needs it. `is_large` says whether the last of them is a large commit. Returns
+    /// the waker to call.
     pub(crate) fn mark_and_pin(
         &self,
         revisions: &[i64],
@@ -88,6 +101,7 @@ impl RevisionQueue {
         {
             state.add_pin(pin, through, is_large);
         }
+
         let PendingRevisions {
             marks,
             unlisted,
@@ -136,9 +150,10 @@ impl RevisionQueue {
         self.state.lock().next()
     }
 
-    /// Releases the commits up to `through`. The stream calls it when the cache has its next
-    /// commits, because until then it may also need smaller ones from the store. Returns the pin
-    /// that it needs for their previous key-values.
+    /// Releases the pins of the commits up to `through`. The stream calls this only when it finds
+    /// its next commits in the dispatcher's cache, because until then it may also have to read
+    /// small commits from the store. Returns the pin that the stream must keep for the previous
+    /// key-values, if it needs them.
     pub(crate) fn unpin(&self, through: i64) -> Option<CommitPin> {
         let mut state = self.state.lock();
         let oldest = state.pins.front()?.pin.clone();
@@ -171,8 +186,9 @@ impl RevisionQueue {
         std::mem::swap(&mut self.state.lock().marks, empty);
     }
 
-    /// Replaces `pending`, which was already removed, and the whole content by one range of
-    /// revisions to search, starting at `first`.
+    /// Replaces the whole content of the queue by one unlisted range that starts at `first`.
+    /// `pending` has the marks that the stream has already taken; they are included in the range,
+    /// and removed.
     pub(crate) fn collapse_to_span(&self, first: i64, pending: &mut VecDeque<i64>) -> RevisionSpan {
         let mut state = self.state.lock();
         let listed = state.marks.back().or(pending.back()).copied();
@@ -181,6 +197,7 @@ impl RevisionQueue {
             .map(|span| span.last)
             .or(listed)
             .unwrap_or(first);
+
         let span = RevisionSpan {
             first,
             last: last.max(first),

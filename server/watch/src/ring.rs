@@ -1,7 +1,9 @@
-//! The newest commits, shared by all streams.
+//! The ring: the cache of the newest commits, which all watch streams share. The dispatcher appends
+//! each commit that it has matched, and a stream that keeps up reads its events from here instead
+//! of the store.
 //!
-//! Guarantees: contains consecutive revisions up to a maximum size, and at least the newest commit,
-//! except for commits that are too large.
+//! The ring contains consecutive revisions up to a maximum size, and at least the newest one. A
+//! commit with too many events is not cached, and only occupies its position.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -56,6 +58,7 @@ impl Ring {
         if revision != self.next() {
             self.reset(revision);
         }
+
         self.bytes += memory_cost(commit.as_ref());
         self.commits.push_back(commit);
         while self.bytes > self.budget && self.commits.len() > 1 {

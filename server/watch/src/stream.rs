@@ -1,14 +1,17 @@
-//! The watches of one client.
+//! A watch stream: the watches of one client. The API creates one for each call of `Watch`, passes
+//! it the client's requests, and polls it for responses. This file manages the watches; the
+//! submodules build batches of events, deliver them, and report progress.
 //!
-//! Guarantees: a watch receives all events of its range exactly once and in order. A revision is
-//! never split, except into fragments. Nothing is read before the client needs it, so a client that
-//! does not read never blocks others, and has at most one bounded response in memory. A watch is
-//! only a position: it has no queue of events.
+//! A watch receives all events of its range exactly once and in order. A revision is never split,
+//! except into fragments. Nothing is read before the client needs it, so a client that does not
+//! read never blocks others, and has at most one bounded response in memory. A watch is only a
+//! position: it has no queue of events.
 //!
-//! A watch is synced or unsynced. The synced watches of a stream advance together: the dispatcher
-//! lists the revisions with events for the stream, and the stream assigns them to the watches. An
-//! unsynced watch reads commits from its own position, from the dispatcher's ring or from the
-//! store, until it has caught up.
+//! A watch is synced or unsynced. The synced watches of a stream advance together: the member's
+//! *dispatcher* lists the revisions with events for the stream, and the stream assigns their
+//! changes to the watches. An unsynced watch reads commits from its own position until it has
+//! caught up. It reads them from the store, or from the *ring*, the dispatcher's cache of the
+//! newest commits.
 
 mod batching;
 mod cache_progress;
@@ -45,10 +48,13 @@ const MAX_BATCHES_PER_POLL: usize = 32;
 pub struct WatchStream {
     core: Arc<Dispatcher>,
     id: StreamId,
+    /// The revisions that the dispatcher has listed for this stream.
     queue: Arc<RevisionQueue>,
     options: StreamOptions,
     watches: WatchTable,
+    /// The watches by their range. Those with the same range form a watcher set.
     group: WatcherGroup<WatcherSet>,
+    /// The number of watcher sets that the stream has ever created.
     sets_created: u64,
     /// Revisions from the queue that are not in a batch yet.
     pending_revisions: VecDeque<i64>,
@@ -57,7 +63,8 @@ pub struct WatchStream {
     /// The unsynced watches in the order in which they are served. It can contain watches that are
     /// no longer unsynced.
     unsynced: VecDeque<WatchKey>,
-    /// Whether the unsynced watches were tried first the last time.
+    /// Whether the last attempt to build a batch tried the unsynced watches first. Synced and
+    /// unsynced watches take turns.
     unsynced_first: bool,
     /// Whether the synced watches wait for commits from the store.
     is_synced_waiting: bool,
@@ -66,12 +73,17 @@ pub struct WatchStream {
     has_large_batches: bool,
     /// Whether few of the commits in the last batch of the unsynced watches had changes for them.
     is_sparse: bool,
+    /// The rest of a response that is being sent in fragments.
     fragments: Option<Fragments>,
-    /// The previous key-values of the next watch's changes, while they are being loaded.
+    /// The read that loads the previous key-values for the next watch of the batch.
     prevs: Option<PendingRead<()>>,
+    /// The read of commits from the store, if one is in progress or waits to be used.
     fetch: Option<HistoryFetch>,
+    /// The responses that end a watch, because it is compacted or the store has failed. They are
+    /// sent first.
     end_responses: VecDeque<WatchResponse>,
     progress: ProgressReporter,
+    /// A reusable buffer for the commits of a batch.
     scratch: Vec<Arc<Commit>>,
 }
 
@@ -110,8 +122,8 @@ impl WatchStream {
         }
     }
 
-    /// Creates a watch. Its start revision can be in the past or in the future. Send the result
-    /// before any later response.
+    /// Creates a watch. Its start revision can be in the past or in the future. The caller must
+    /// send the result before any later response.
     ///
     /// # Errors
     /// See [`CreateError`]. The stream is unchanged.
@@ -123,11 +135,13 @@ impl WatchStream {
         let range =
             decode_key_range(&request.key, &request.range_end).ok_or(CreateError::EmptyRange)?;
         let id = self.watches.assign_id(request.watch_id)?;
+
         if request.prev_kv {
             self.queue.keep_prev_kvs();
         }
         let set_id = self.find_or_add_set(range);
-        // Read it after the range is registered: the dispatcher reports all later commits.
+        // The revision is read after the range is registered, so that the dispatcher reports all
+        // later commits.
         let revision = self.core.source.revision();
         let (mode, next) = match start {
             0 => (Mode::Synced, revision + 1),
@@ -135,6 +149,7 @@ impl WatchStream {
             start => (Mode::Unsynced, start),
         };
         let future_start = if start > revision { start } else { 0 };
+
         let key = self.watches.insert(Watch {
             id,
             set_id,
@@ -149,6 +164,7 @@ impl WatchStream {
             progress_due: request.progress_notify.then_some(true),
         });
         self.enter_set(key, set_id);
+
         if mode == Mode::Unsynced {
             self.unsynced.push_back(key);
         }
@@ -158,7 +174,8 @@ impl WatchStream {
         if request.progress_notify {
             self.progress.start_ticker();
         }
-        // The stream of a cache has one watch.
+
+        // A stream counts as a watch cache of kube-apiserver only while it has a single watch.
         self.progress.cache = None;
         self.progress.record_sent_revision(revision);
         self.update_counters();
@@ -238,6 +255,7 @@ impl WatchStream {
             if let Some(response) = self.end_responses.pop_front() {
                 return Poll::Ready(response);
             }
+
             match self.poll_next_response(cx) {
                 Poll::Ready(Some(response)) => return Poll::Ready(response),
                 // A watch whose previous values are unreadable has just been cancelled.
@@ -245,20 +263,25 @@ impl WatchStream {
                 Poll::Ready(None) => {}
                 Poll::Pending => return Poll::Pending,
             }
+
             if let Some(response) = self.next_progress_notification(cx) {
                 return Poll::Ready(response);
             }
+
             let step = self.prepare_batch(cx);
             self.update_counters();
             if step != FetchStep::Progressed && self.register_waker(cx) {
                 return Poll::Pending;
             }
         }
+
+        // The stream has more work, but lets other tasks run first.
         cx.waker().wake_by_ref();
         Poll::Pending
     }
 
-    /// Registers the task to be woken for new revisions. Returns false if there are some already.
+    /// Registers the task to be woken for new revisions, for the end of a read, and for progress
+    /// that it must report. Returns false if there is already something to do.
     fn register_waker(&mut self, cx: &mut Context<'_>) -> bool {
         if self.watches.synced() > 0 {
             let next = self.queue.register(cx.waker());
@@ -269,6 +292,7 @@ impl WatchStream {
         self.poll_fetch(cx) && self.wait_for_progress()
     }
 
+    /// Returns the watcher set of a range. A new set is registered with the dispatcher.
     fn find_or_add_set(&mut self, range: KeyRange) -> SetId {
         self.group.find(&range).unwrap_or_else(|| {
             self.sets_created += 1;
@@ -288,6 +312,7 @@ impl WatchStream {
         }
     }
 
+    /// Removes a watch from its watcher set. An empty set is removed, also from the dispatcher.
     fn leave_set(&mut self, key: WatchKey) {
         let Some(&Watch {
             set_id, set_index, ..
@@ -298,12 +323,14 @@ impl WatchStream {
         let Some(set) = self.group.get_mut(set_id) else {
             return;
         };
+
         set.watches.swap_remove(set_index as usize);
         if let Some(moved) = set.watches.get(set_index as usize)
             && let Some(moved) = self.watches.get_mut(*moved)
         {
             moved.set_index = set_index;
         }
+
         if set.watches.is_empty()
             && let Some(range) = self.group.remove(set_id)
         {
@@ -340,6 +367,8 @@ impl WatchStream {
         }
     }
 
+    /// Changes the metric of pending events. Only this stream writes it, so no atomic addition is
+    /// needed.
     fn tally_pending(&self, events: i64) {
         let pending = &self.queue.counters.pending;
         pending.store(pending.load(Ordering::Relaxed) + events, Ordering::Relaxed);

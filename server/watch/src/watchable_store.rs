@@ -1,9 +1,15 @@
-//! Follows the store's commits and notifies the streams with matching watches (etcd:
-//! `watchableStore`).
+//! The dispatcher, which follows the store's commits for all watch streams of a member (etcd:
+//! `watchableStore`). A commit is all changes of one revision.
 //!
-//! Guarantees: the apply path needs one atomic load per commit, and one wake-up if there are
-//! watches. Each change is matched once. The newest commits are cached for all streams. A
-//! compaction does not remove commits that are not matched yet, unless this takes too long.
+//! After each commit, the thread that applies the log only wakes the dispatcher's task. That task
+//! *matches* the new commits: it compares their keys with the watched ranges, adds the revisions to
+//! the queues of the streams concerned, and wakes these. It also puts the commits into the *ring*,
+//! a cache from which the streams read their events. Streams that are behind read from the store
+//! through the dispatcher.
+//!
+//! Applying the log costs one atomic load per commit, and one wake-up if there are watches. Each
+//! change is matched once. A compaction does not remove commits that are not matched yet, unless
+//! matching takes too long.
 
 mod large_commit;
 
@@ -28,7 +34,7 @@ use crate::registry::{Registry, StreamId};
 use crate::revision_queue::{RevisionQueue, RevisionSpan};
 use crate::ring::Ring;
 
-/// Maximum number of events that are matched before other tasks can run.
+/// Limits the events that are matched in one step, before other tasks can run.
 const MATCH_BATCH_LIMITS: EventLimits = EventLimits {
     bytes: 1 << 20,
     events: 1000,
@@ -59,20 +65,23 @@ pub struct Counts {
 /// A read from the store in progress.
 pub(crate) type PendingRead<T> = Pin<Box<dyn Future<Output = Result<T, HistoryError>> + Send>>;
 
-/// Matches commits with the watched ranges, and notifies the streams, which share it.
+/// Matches commits with the watched ranges, and notifies the streams. All streams share one
+/// dispatcher.
 pub(crate) struct Dispatcher {
     pub(crate) source: Arc<dyn EventSource>,
     ring: RwLock<Ring>,
     /// The queues of all streams are complete up to this revision.
     matched: AtomicI64,
     registry: Mutex<Registry>,
-    /// Held while commits are matched. Contains the position in a large commit of which some parts
-    /// are matched.
+    /// This lock is held while commits are matched. If a large commit is being matched in parts, it
+    /// contains the position of the next part.
     match_position: Mutex<Option<Revision>>,
     /// See [`Options::commit_events`].
     pub(crate) commit_events: usize,
+    /// The changes of large commits that streams have read, for other streams with the same ranges.
     shared_commits: Arc<SharedCommits>,
     notifier: Arc<CommitNotifier>,
+    /// Limits the concurrent reads of the store; see [`Options::history_readers`].
     readers: Arc<Semaphore>,
     /// See [`Options::large_batch_streams`].
     pub(crate) large_batches: LargeBatchPermits,
@@ -82,7 +91,7 @@ pub(crate) struct Dispatcher {
     pub(crate) early_requests: AtomicU64,
 }
 
-/// Notified by the apply path.
+/// Wakes the dispatcher's task after a commit, if there are watches.
 #[derive(Default)]
 struct CommitNotifier {
     notify: Notify,
@@ -90,8 +99,8 @@ struct CommitNotifier {
 }
 
 impl WatchableStore {
-    /// Must be called in a tokio runtime. The dispatcher's task exits when this value and all
-    /// streams are dropped.
+    /// Starts the dispatcher for a store. It must be called in a tokio runtime. The dispatcher's
+    /// task exits when this value and all streams are dropped.
     pub fn new(store: Store) -> Self {
         Self::with_options(store, Options::default())
     }
@@ -103,7 +112,7 @@ impl WatchableStore {
         watchable
     }
 
-    /// Starts no task, so commits are matched only on request.
+    /// Creates the dispatcher without starting its task, so commits are matched only on request.
     pub(crate) fn with_source(source: Arc<dyn EventSource>, options: Options) -> Self {
         let revision = source.revision();
         let core = Dispatcher {
@@ -120,12 +129,14 @@ impl WatchableStore {
             early_requests: AtomicU64::new(0),
             source,
         };
+
         Self {
             core: Arc::new(core),
         }
     }
 
-    /// Returns the callback that the apply path calls after each commit.
+    /// Returns the callback that the store calls after each commit, on the thread that applies the
+    /// log.
     pub(crate) fn commit_callback(&self) -> Arc<dyn Fn(i64) + Send + Sync> {
         let notifier = self.core.notifier.clone();
         Arc::new(move |_| {
@@ -163,12 +174,14 @@ impl WatchableStore {
             events: self.core.retired_events.load(Ordering::Relaxed),
             ..Counts::default()
         };
+
         for queue in self.core.registry.lock().queues() {
             let counters = &queue.counters;
             counts.streams += 1;
             counts.watchers += counters.watchers.load(Ordering::Relaxed);
             counts.slow_watchers += counters.unsynced.load(Ordering::Relaxed);
-            // Checked here, because a stream cannot do it while its client does not read.
+            // If the stream's queue has overflowed, its synced watches are slow too. That is
+            // checked here, because the stream does not run while its client does not read.
             if queue.has_unlisted() {
                 counts.slow_watchers += counters.live.load(Ordering::Relaxed);
             }
@@ -225,6 +238,7 @@ impl Dispatcher {
         self.registry.lock().add_stream(queue)
     }
 
+    /// Removes a stream and its ranges. `events` is the number of events that it has delivered.
     pub(crate) fn remove_stream<'a>(
         &self,
         id: StreamId,
@@ -240,17 +254,20 @@ impl Dispatcher {
         self.disable_notifier_if_idle(&mut registry);
     }
 
-    /// Registers a range of a stream. It is notified at least of all commits that are not matched
-    /// when this returns.
+    /// Registers a range of a stream. The stream is notified at least of all commits that are not
+    /// matched when this returns.
     pub(crate) fn add_range(&self, id: StreamId, range: KeyRange) {
         let mut wakers = Vec::new();
         let mut registry = self.registry.lock();
         if registry.is_idle() {
+            // This is the first watch. Nothing was matched while there was none, so matching starts
+            // at the current revision.
             self.notifier.has_watches.store(true, Ordering::Relaxed);
             fence(Ordering::SeqCst);
             self.skip_to(self.source.revision(), &mut registry, &mut wakers);
             registry.unmatched = Some(self.source.pin(self.matched()));
         }
+
         registry.add_range(id, range);
         drop(registry);
         wakers.into_iter().for_each(Waker::wake);
@@ -277,6 +294,7 @@ impl Dispatcher {
         let mut position = self.match_position.lock();
         let mut wakers = Vec::new();
         let target = self.source.revision();
+
         let matched = {
             let mut registry = self.registry.lock();
             let matched = self.matched();
@@ -288,18 +306,20 @@ impl Dispatcher {
             }
             matched
         };
+
         if self.matched() < target {
             *position = match position.take().filter(|next| next.main == matched + 1) {
                 Some(next) => self.match_part(next, &mut wakers),
                 None => self.match_commits(matched, target, &mut wakers),
             };
         }
+
         wakers.into_iter().for_each(Waker::wake);
         self.matched() < self.source.revision()
     }
 
-    /// Matches commits after `matched`. If the first one is large, matches its first part and
-    /// returns the position of the next.
+    /// Matches the next commits after `matched`. If the first one is large, this matches only its
+    /// first part, and returns the position of the next part. `target` is the store's revision.
     fn match_commits(
         &self,
         matched: i64,
@@ -322,15 +342,16 @@ impl Dispatcher {
         None
     }
 
-    /// Notifies the streams of the commits after `matched`, or of the revision up to which they are
-    /// not individually available.
+    /// Notifies the streams of the commits after `matched`. If these could not be read, `result` is
+    /// `Err` with the last of their revisions, and every stream must search them itself.
     fn publish(&self, matched: i64, result: Result<History, i64>, wakers: &mut Vec<Waker>) {
         let mut registry = self.registry.lock();
         if self.matched() != matched {
-            // Matching was skipped while there were no watches. Then a watch was created, and
-            // `matched` has changed.
+            // The commits were skipped while they were being read, because there were no watches
+            // until one was created.
             return;
         }
+
         let through = match result {
             Ok(History { commits, through }) => {
                 for commit in &commits {
@@ -352,6 +373,7 @@ impl Dispatcher {
                 last
             }
         };
+
         self.finish_matching(through, &mut registry, wakers);
     }
 
@@ -384,8 +406,8 @@ impl Dispatcher {
         }
     }
 
-    /// Reads commits for a stream that has not caught up, on a thread for blocking work. With
-    /// `ranges`, the changes of other keys may be missing.
+    /// Reads commits for a stream that has not caught up. If `ranges` is given, the changes of
+    /// other keys may be missing.
     pub(crate) fn read_history(
         &self,
         from: i64,
@@ -408,6 +430,7 @@ impl Dispatcher {
         })
     }
 
+    /// Loads the previous key-values of changes, each given as its commit and its index there.
     pub(crate) fn load_prev_kvs(&self, changes: Vec<(Arc<Commit>, u32)>) -> PendingRead<()> {
         self.read(move |source| {
             changes
@@ -416,6 +439,8 @@ impl Dispatcher {
         })
     }
 
+    /// Runs `read` on a thread for blocking work, as soon as fewer than
+    /// [`Options::history_readers`] reads are running.
     fn read<T: Send + 'static>(
         &self,
         read: impl FnOnce(&dyn EventSource) -> Result<T, HistoryError> + Send + 'static,
@@ -424,9 +449,10 @@ impl Dispatcher {
         if source.is_in_memory() {
             return Box::pin(std::future::ready(read(&*source)));
         }
+
         let readers = self.readers.clone();
-        // The read needs a separate task. A stream may not be polled for a long time, and would
-        // then block a permit without using it.
+        // The read needs a separate task. The stream may not be polled for a long time, and would
+        // then hold a permit without using it.
         let task = tokio::spawn(async move {
             let permit = readers
                 .acquire_owned()
@@ -438,6 +464,7 @@ impl Dispatcher {
             });
             task.await.map_err(|error| read_task_error(&error))?
         });
+
         let mut task = AbortOnDrop(task);
         Box::pin(async move {
             (&mut task.0)
@@ -447,7 +474,7 @@ impl Dispatcher {
     }
 }
 
-/// A read that is cancelled with its stream if it has not started yet.
+/// The task of a read. Dropping it cancels the read, if that has not started yet.
 struct AbortOnDrop<T>(JoinHandle<T>);
 
 impl<T> Drop for AbortOnDrop<T> {

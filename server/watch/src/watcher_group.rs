@@ -1,8 +1,9 @@
-//! Finds the watches of a key (`watcherGroup` in etcd's `server/storage/mvcc/watcher_group.go`).
-//! Watches with the same range form a watcher set.
+//! Finds the watchers of a key (`watcherGroup` in etcd's `server/storage/mvcc/watcher_group.go`).
+//! All watchers of the same range form a *watcher set*, of the type `S`. The dispatcher has a group
+//! whose sets contain streams, and each stream has one whose sets contain its watches.
 //!
-//! Guarantees: finding the sets of a key costs one hash lookup for all single keys, and a tree
-//! search for the ranges.
+//! Finding the sets of a key costs one hash lookup for all sets of single keys, and one tree search
+//! for those of ranges.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -52,6 +53,7 @@ impl<S> WatcherGroup<S> {
             self.entries.push(None);
             u32::try_from(self.entries.len() - 1).expect("fewer watcher sets than 2^32")
         });
+
         match &range.to {
             RangeEnd::Single => {
                 self.singles.insert(range.from.clone(), id);
@@ -59,6 +61,7 @@ impl<S> WatcherGroup<S> {
             RangeEnd::Before(to) => self.ranges.insert(range.from.clone(), Some(to.clone()), id),
             RangeEnd::Unbounded => self.ranges.insert(range.from.clone(), None, id),
         }
+
         self.entries[id as usize] = Some(Entry { range, set });
         id
     }
@@ -102,6 +105,7 @@ impl<S> WatcherGroup<S> {
                 visit(id, &mut entry.set);
             }
         };
+
         if !self.singles.is_empty()
             && let Some(&id) = self.singles.get(key)
         {

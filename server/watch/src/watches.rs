@@ -1,7 +1,8 @@
-//! The watches of one stream.
+//! The table with the watches of one stream: their options, and how far each has got.
 //!
-//! Guarantees: ids are assigned like in etcd (`server/storage/mvcc/watcher.go`). The key of a
-//! removed watch stays invalid, even if its slot is reused.
+//! The client knows a watch by its id, which is assigned as in etcd
+//! (`server/storage/mvcc/watcher.go`). The stream refers to it by a [`WatchKey`], which needs no
+//! hash lookup. The key of a removed watch stays invalid, even if its slot is reused.
 
 use std::collections::HashMap;
 
@@ -14,16 +15,17 @@ use crate::watcher_group::SetId;
 #[derive(Debug, Clone)]
 pub(crate) struct Watch {
     pub(crate) id: i64,
+    /// Its watcher set: the watches of the stream that have the same range.
     pub(crate) set_id: SetId,
     /// Its index among the watches of the watcher set.
     pub(crate) set_index: u32,
     pub(crate) mode: Mode,
-    /// The first revision that the watch has not received. A synced watch has received all lower
-    /// revisions, and also those up to the position of its stream.
+    /// The first revision that the watch needs. A synced watch does not advance this field, and has
+    /// also received all revisions up to the position of its stream.
     pub(crate) next: i64,
     /// The revision up to which the client expects no more events. Only assertions read it.
     pub(crate) reported: i64,
-    /// The start revision, if it was in the future.
+    /// The start revision, if it was in the future when the watch was created; otherwise 0.
     pub(crate) future_start: i64,
     pub(crate) prev_kv: bool,
     pub(crate) filters: Filters,
@@ -40,7 +42,7 @@ pub(crate) struct Filters {
 }
 
 impl Filters {
-    /// Unknown filters are ignored, as in etcd.
+    /// Returns the filters of a request. Unknown filters are ignored, as in etcd.
     pub(crate) fn of(request: &WatchCreateRequest) -> Self {
         let has = |filter: FilterType| request.filters.contains(&(filter as i32));
         Self {
@@ -53,18 +55,19 @@ impl Filters {
 /// How a watch receives its events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// Together with all other synced watches, when the dispatcher lists new revisions.
+    /// The watch has caught up. It advances together with all other synced watches, when the
+    /// dispatcher lists new revisions.
     Synced,
-    /// By reading older commits until it has caught up.
+    /// The watch reads older commits until it has caught up.
     Unsynced,
-    /// Not at all, because its next revision is compacted. The id stays in use until the client
-    /// cancels the watch.
+    /// The watch receives nothing, because its next revision is compacted. The id stays in use
+    /// until the client cancels the watch.
     Compacted,
 }
 
 impl Watch {
     /// Records a response whose first event has the revision `first`, and which has all events up
-    /// to `through`.
+    /// to `through`. Asserts that no event is delivered twice or out of order.
     pub(crate) fn record_events(&mut self, first: i64, through: i64) {
         assert!(
             self.reported < first && first <= through,
@@ -87,6 +90,7 @@ impl Watch {
     }
 }
 
+/// The number of different results of [`Watch::event_list_variant`].
 pub(crate) const EVENT_LIST_VARIANTS: usize = 8;
 
 /// Identifies a watch as long as it exists.
@@ -104,17 +108,19 @@ pub(crate) struct WatchTable {
     next_id: i64,
     /// Number of watches in each mode.
     modes: [usize; 3],
+    /// Number of watches that have requested previous key-values.
     with_prev: usize,
 }
 
 #[derive(Debug, Default)]
 struct Slot {
+    /// Counts the watches that were removed from this slot, so that their keys no longer match.
     serial: u32,
     watch: Option<Watch>,
 }
 
 impl WatchTable {
-    /// Chooses an unused id if the requested one is 0.
+    /// Returns the id for a new watch: the requested one, or an unused one if 0 is requested.
     pub(crate) fn assign_id(&mut self, requested_id: i64) -> Result<i64, CreateError> {
         match requested_id {
             0 => {
@@ -139,6 +145,7 @@ impl WatchTable {
             slot,
             serial: entry.serial,
         };
+
         self.by_id.insert(watch.id, key);
         self.modes[watch.mode as usize] += 1;
         self.with_prev += usize::from(watch.prev_kv);
@@ -176,7 +183,8 @@ impl WatchTable {
         slot.watch.as_ref().filter(|_| slot.serial == key.serial)
     }
 
-    /// Returns a watch. Do not change its mode through this reference.
+    /// Returns a watch. The caller must not change its mode through this reference;
+    /// [`WatchTable::set_mode`] does that.
     pub(crate) fn get_mut(&mut self, key: WatchKey) -> Option<&mut Watch> {
         let slot = self.slots.get_mut(key.slot as usize)?;
         slot.watch.as_mut().filter(|_| slot.serial == key.serial)

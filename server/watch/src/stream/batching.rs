@@ -1,9 +1,15 @@
-//! Builds the next batch: from the revisions that the dispatcher lists for the synced watches, or
-//! from older commits for unsynced ones.
+//! Builds the next batch of a watch stream, after the previous one was delivered. A batch is a
+//! bounded number of commits whose changes are assigned to watches.
 //!
-//! Guarantees: there is one bounded batch at a time. Synced and unsynced watches take turns.
-//! Unsynced watches with similar positions share their reads, and those with few events read only
-//! these. Only a limited number of streams have large batches.
+//! For the synced watches, the dispatcher lists the revisions with events in the stream's queue;
+//! these are its *marks*. If the stream has fallen behind, the queue has only a *span* of revisions
+//! to search. Unsynced watches read from their own position. The commits come from the *ring*, the
+//! dispatcher's cache, or else from the store. Such a read is a *fetch*, and runs in the
+//! background.
+//!
+//! There is one batch at a time. Synced and unsynced watches take turns. Unsynced watches with
+//! similar positions share their reads, and those with few events read only their own changes. Only
+//! a limited number of streams have large batches.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -19,18 +25,18 @@ use crate::revision_queue::{QueueHead, RevisionSpan};
 use crate::watchable_store::PendingRead;
 use crate::watches::{Mode, WatchKey};
 
-/// Number of changes per read.
+/// Maximum number of events in one read of the store, and of commits in one read of the ring.
 const EVENTS_PER_READ: usize = 1000;
 /// Maximum number of changes in a batch, counted for each watcher set.
 const MAX_BATCH_CHANGES: usize = 1 << 14;
-/// Maximum number of unsynced watches that are checked for one that can continue while commits are
-/// read for another.
+/// Maximum number of unsynced watches that one attempt looks at. While commits are fetched for one
+/// of them, another may be able to continue from the ring.
 const MAX_UNSYNCED_TRIED: usize = 16;
-/// A large batch has this multiple of the usual size. Together with the largest revision of one
-/// put, its response stays below the 4 MiB that gRPC clients accept by default.
+/// A large batch has this multiple of the usual size. Even together with the largest revision that
+/// one put can create, its response stays below the 4 MiB that gRPC clients accept by default.
 const LARGE_BATCH_FACTOR: usize = 6;
-/// Unsynced watches read only their own changes if they have less than one in this number of
-/// revisions.
+/// Unsynced watches count as sparse if they have at most one change in this number of revisions.
+/// They then read only their own changes.
 const SPARSE_REVISIONS_PER_CHANGE: usize = 8;
 /// Maximum number of ranges whose changes are read separately.
 const MAX_SPARSE_RANGES: usize = 256;
@@ -42,13 +48,14 @@ enum Reader {
     Unsynced,
 }
 
-/// A read of commits, in progress or complete.
+/// A read of commits from the store, in progress or complete.
 pub(super) struct HistoryFetch {
     reader: Reader,
     from: i64,
+    /// Whether the read determines previous key-values.
     with_prev: bool,
-    /// If only the changes for the watcher sets of the stream are read: the value of `sets_created`
-    /// at the start.
+    /// If the read is limited to the ranges of the stream's watcher sets, the number of sets that
+    /// the stream had created when it started. The result lacks the changes for later sets.
     sets_created: Option<u64>,
     state: FetchState,
 }
@@ -58,10 +65,12 @@ enum FetchState {
     Read(Result<History, HistoryError>),
 }
 
+/// The result of an attempt to build a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FetchStep {
-    /// The state has changed; try again.
+    /// The state of the stream has changed, so the caller should try again.
     Progressed,
+    /// There is nothing to do.
     Idle,
     /// Commits must be read first. The task will be woken.
     Pending,
@@ -94,9 +103,9 @@ impl WatchStream {
 
     /// Makes the next batch large if these commits have filled a usual one.
     ///
-    /// Go's client asks for one response after the other. In a busy kube-apiserver each request
-    /// takes a tenth of a second, so with small responses its watch would fall further and further
-    /// behind.
+    /// etcd's Go client asks for one response after the other. In a busy kube-apiserver each such
+    /// request takes a tenth of a second, so with small responses its watch would fall further and
+    /// further behind.
     fn resize_next_batch(&mut self, commits: &[Arc<Commit>]) {
         let bytes: usize = commits.iter().map(|commit| commit.bytes).sum();
         if bytes < self.options.response_bytes {
@@ -111,10 +120,12 @@ impl WatchStream {
             self.batch_from_history();
             return FetchStep::Progressed;
         }
+
         self.unsynced_first = !self.unsynced_first;
         if self.unsynced_first && self.batch_for_unsynced() == FetchStep::Progressed {
             return FetchStep::Progressed;
         }
+
         let step = self.batch_for_synced();
         self.is_synced_waiting = step == FetchStep::Pending;
         if step == FetchStep::Progressed || self.unsynced_first {
@@ -123,8 +134,8 @@ impl WatchStream {
         self.batch_for_unsynced()
     }
 
-    /// Polls the current read of commits. Returns false if it is complete; otherwise the task will
-    /// be woken.
+    /// Polls the current fetch. Returns false if a result is ready to be used. Returns true if
+    /// there is no fetch, or if it is still running and will wake the task.
     pub(super) fn poll_fetch(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(fetch) = &mut self.fetch else {
             return true;
@@ -138,8 +149,10 @@ impl WatchStream {
         false
     }
 
+    /// Builds a batch for the synced watches from the next revisions in the queue.
     fn batch_for_synced(&mut self) -> FetchStep {
         if self.watches.synced() == 0 {
+            // No watch needs the queued revisions.
             let last = self
                 .queue
                 .clear()
@@ -148,6 +161,7 @@ impl WatchStream {
             self.consumed = self.consumed.max(last.unwrap_or(0));
             return FetchStep::Idle;
         }
+
         if self.pending_revisions.is_empty() {
             match self.queue.next() {
                 QueueHead::Nothing => {
@@ -161,6 +175,7 @@ impl WatchStream {
         self.read_marks()
     }
 
+    /// Builds a batch from the pending marks whose commits are in the ring.
     fn read_marks(&mut self) -> FetchStep {
         let mut commits = std::mem::take(&mut self.scratch);
         let mut bytes = 0;
@@ -179,6 +194,7 @@ impl WatchStream {
                 }
             }
         }
+
         match (
             commits.last().map(|commit| commit.revision),
             self.pending_revisions.front(),
@@ -186,13 +202,15 @@ impl WatchStream {
             (Some(last), _) => {
                 let through = self.build_batch(Reader::Synced, 0, last, &commits, false);
                 self.batch.keep_pin(self.queue.unpin(through));
+                // The marks that did not fit into the batch are put back.
                 let remaining = commits
                     .iter()
                     .rev()
                     .take_while(|commit| commit.revision > through);
                 remaining.for_each(|commit| self.pending_revisions.push_front(commit.revision));
             }
-            // The ring no longer contains the revision.
+            // The ring does not contain the first revision, so the stream must search the store
+            // from there on.
             (None, Some(&first)) => {
                 self.queue
                     .collapse_to_span(first, &mut self.pending_revisions);
@@ -232,6 +250,7 @@ impl WatchStream {
             else {
                 continue;
             };
+
             tries -= 1;
             let next = watch.next;
             let compact_revision = self.core.source.compact_revision();
@@ -239,13 +258,17 @@ impl WatchStream {
                 self.end_compacted(key, compact_revision);
                 return FetchStep::Progressed;
             }
+
+            // The watch has caught up.
             if next > self.core.matched().max(self.consumed) {
                 self.watches.set_mode(key, Mode::Synced);
                 step = FetchStep::Progressed;
                 continue;
             }
+
             self.unsynced.push_back(key);
-            // Matching all commits of the ring would cost each stream as much as the whole history.
+            // A sparse watch that is far behind does not use the ring. Matching all of its commits
+            // would cost each such stream as much as matching the changes of all keys.
             let is_far_behind = self.core.matched() - next > EVENTS_PER_READ as i64;
             let skips_ring = is_far_behind && self.reads_own_changes();
             if !skips_ring && let Some(through) = self.collect_from_ring(next, i64::MAX) {
@@ -254,6 +277,7 @@ impl WatchStream {
                 self.recycle_commits(commits);
                 return FetchStep::Progressed;
             }
+
             self.start_fetch(Reader::Unsynced, next);
             if step == FetchStep::Idle {
                 step = FetchStep::Pending;
@@ -287,7 +311,8 @@ impl WatchStream {
         }
     }
 
-    /// Returns whether the unsynced watches look up their changes instead of matching all commits.
+    /// Returns whether the unsynced watches look up the changes of their ranges in the store's
+    /// index, instead of matching all commits.
     fn reads_own_changes(&self) -> bool {
         self.is_sparse && self.group.len() <= MAX_SPARSE_RANGES
     }
@@ -332,6 +357,7 @@ impl WatchStream {
         });
     }
 
+    /// Builds a batch from the result of the completed fetch, or handles its error.
     fn batch_from_history(&mut self) {
         let Some(fetch) = self.fetch.take() else {
             return;
@@ -339,6 +365,7 @@ impl WatchStream {
         let FetchState::Read(read) = fetch.state else {
             return;
         };
+
         let reader = fetch.reader;
         let from = fetch.from;
         let mut to = i64::MAX;
@@ -353,7 +380,9 @@ impl WatchStream {
                 _ => return,
             }
         }
-        // Synced watches that were created meanwhile start after these commits.
+
+        // Only unsynced watches can miss changes in a filtered read. Synced watches that were
+        // created meanwhile start after these commits.
         let through = read.as_ref().map_or(from, |history| history.through);
         let is_missing_sets = reader == Reader::Unsynced
             && fetch
@@ -361,8 +390,10 @@ impl WatchStream {
                 .is_some_and(|created| self.has_new_set_in(from..=through, created));
         match read {
             Ok(history) if is_missing_sets || self.watches.need_prev_kv() && !fetch.with_prev => {
-                // Meanwhile a watch was created that needs earlier commits. They are read again,
-                // without a filter that the next watch could outdate, too.
+                // Meanwhile a watch was created that needs changes or previous key-values which
+                // this read lacks. The commits are read again. If changes were missing, the next
+                // read is not limited to the current ranges, because another new watch could make
+                // it useless again.
                 drop(history);
                 self.is_sparse &= !is_missing_sets;
             }
@@ -414,7 +445,8 @@ impl WatchStream {
             })
     }
 
-    /// Handles a read that failed because the commits are compacted at `revision`.
+    /// Handles a read that failed because the commits are compacted at `revision`: ends the watches
+    /// that needed them, and lets the others continue from there.
     fn skip_compacted(&mut self, reader: Reader, revision: i64) {
         let mode = match reader {
             Reader::Synced => Mode::Synced,
@@ -426,6 +458,7 @@ impl WatchStream {
             .filter(|(_, watch)| watch.mode == mode && watch.next < revision)
             .map(|(key, _)| key)
             .collect();
+
         for key in compacted {
             self.end_compacted(key, revision);
         }
@@ -435,6 +468,8 @@ impl WatchStream {
         }
     }
 
+    /// Ends a watch whose next revision is compacted, and queues the response that tells the
+    /// client.
     fn end_compacted(&mut self, key: WatchKey, compact_revision: i64) {
         self.leave_set(key);
         self.watches.set_mode(key, Mode::Compacted);
@@ -446,8 +481,10 @@ impl WatchStream {
         }
     }
 
-    /// Assigns commits to watches. `commits` contains all commits from `from` to `through` in which
-    /// the watches are interested. Uses as many as fit into a batch, and returns its last revision.
+    /// Builds the batch by assigning commits to the watches of `reader`. `commits` contains all
+    /// commits from `from` to `through` that can concern these watches. The batch takes as many as
+    /// fit, and its last revision is returned. `retain_commits` must be set if the commits are not
+    /// in the ring.
     fn build_batch(
         &mut self,
         reader: Reader,
@@ -463,6 +500,7 @@ impl WatchStream {
             watches,
             ..
         } = self;
+
         batch.begin(retain_commits);
         for commit in commits {
             batch.match_commit(commit, group);
@@ -471,10 +509,12 @@ impl WatchStream {
                 break;
             }
         }
+
         if reader == Reader::Unsynced {
             let revisions = usize::try_from(through - from).unwrap_or(0);
             self.is_sparse = batch.change_count() * SPARSE_REVISIONS_PER_CHANGE <= revisions;
         }
+
         let events = match reader {
             Reader::Synced => batch.seal(through, group, |key| {
                 let watch = watches.get(key)?;
@@ -487,6 +527,7 @@ impl WatchStream {
                     (watch.mode == Mode::Unsynced && positions.contains(&watch.next))
                         .then_some(watch.next)
                 });
+                // These watches advance even if the batch has no events for them.
                 for key in &self.unsynced {
                     if let Some(watch) = watches.get_mut(*key)
                         && watch.mode == Mode::Unsynced
@@ -498,6 +539,7 @@ impl WatchStream {
                 events
             }
         };
+
         self.tally_pending(events as i64);
         if reader == Reader::Synced {
             self.consumed = self.consumed.max(through);

@@ -2,12 +2,13 @@
 //! (`docs/decisions/0068-early-progress-for-kubernetes.md`).
 //!
 //! For a consistent read, kube-apiserver reads the store's revision, and waits until the watch of
-//! its cache has reported that revision. It requests progress at most every 100 ms. This module
-//! makes the missing requests in its place.
+//! its cache has reported that revision. It requests progress at most every 100 ms, so a read can
+//! wait that long. This module makes the missing requests in its place: when the cache reads the
+//! revision from this member, and, if it also reads from other members, for each new revision.
 //!
-//! Guarantees: only a stream that behaves like such a cache gets early notifications. They are
-//! answers to ordinary requests, so they never precede an event. Nothing is sent and no timer runs
-//! while the revision stays the same.
+//! Only a stream that behaves like such a cache gets early notifications. They are produced like
+//! the answers to ordinary progress requests, so they never overtake an event. Nothing is sent and
+//! no timer runs while the revision stays the same.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -36,12 +37,13 @@ const REMOTE_READS_TIMEOUT: Duration = Duration::from_secs(10);
 /// in kube-apiserver.
 const MIN_FOLLOW_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Connects the ranges of a connection with its cache watch. kube-apiserver has a client for each
-/// resource, so one is enough.
+/// Connects the range requests of a client connection with the cache's watch stream on the same
+/// connection. kube-apiserver has a separate client for each resource, so one slot for each
+/// connection is enough.
 #[derive(Debug, Default)]
 pub struct CacheSlot {
-    /// The length of the key in `reads`, with which nearly all ranges are excluded without the
-    /// lock.
+    /// The length of the key in `reads`. Comparing it excludes nearly all range requests without
+    /// taking the lock.
     key_bytes: AtomicUsize,
     reads: Mutex<Weak<RevisionReads>>,
 }
@@ -49,7 +51,8 @@ pub struct CacheSlot {
 /// Reports to a stream that its cache has read the store's revision.
 #[derive(Debug)]
 pub struct RevisionReads {
-    /// The watched prefix without its last slash. No object has this key.
+    /// The key that the cache reads to learn the revision: the watched prefix without its last
+    /// slash. No object has this key.
     key: Box<[u8]>,
     /// Whether there is a read that the stream has not seen, and the stream's waker.
     state: Mutex<(bool, Option<Waker>)>,
@@ -84,8 +87,8 @@ impl CacheSlot {
 }
 
 impl RevisionReads {
-    /// Reports a successful read. Call it after the read, so that the notification has at least its
-    /// revision.
+    /// Reports a successful read. The caller does this after the read, so that the notification has
+    /// at least the revision that was read.
     pub fn report(&self) {
         let (_, waker) = std::mem::replace(&mut *self.state.lock(), (true, None));
         waker.into_iter().for_each(Waker::wake);
@@ -101,14 +104,16 @@ impl RevisionReads {
 #[derive(Debug)]
 pub(super) struct CacheProgress {
     reads: Arc<RevisionReads>,
+    /// When the cache last read the revision on this connection.
     last_read: Option<Instant>,
     last_client_request: Instant,
     /// Until then, the cache is assumed to read the revision from other members, too.
     remote_reads_until: Instant,
-    /// Until then, each new revision is reported, because the cache may wait for it and cannot
-    /// request it.
+    /// Until then, each new revision is reported, because the cache may be waiting for it and
+    /// cannot send another request yet.
     follow_until: Instant,
-    /// The store's revision and the time at the last request, by the client or in its place.
+    /// The store's revision and the time of the last progress request, whether the client or this
+    /// module has made it.
     requested: (i64, Instant),
     /// Runs while a new revision waits for the end of [`MIN_FOLLOW_INTERVAL`].
     pause: Option<Pin<Box<Sleep>>>,
@@ -131,6 +136,8 @@ impl CacheProgress {
         }
     }
 
+    /// Records a progress request of the client. If no read on this member explains it, the cache
+    /// probably reads from other members, and the stream starts to report each new revision.
     fn record_client_request(&mut self, revision: i64) {
         let now = Instant::now();
         // Only a client that has read the revision on this connection is known to be
@@ -141,15 +148,17 @@ impl CacheProgress {
         if has_read_elsewhere && now - self.last_client_request <= MAX_BUSY_INTERVAL {
             self.remote_reads_until = now + REMOTE_READS_TIMEOUT;
         }
+
         if now < self.remote_reads_until {
             self.follow_until = now + REQUEST_PERIOD;
         }
+
         self.last_client_request = now;
         self.requested = (revision, now);
     }
 
-    /// Returns the revision for which progress must be requested now. `revision` returns that of
-    /// the store.
+    /// Returns the revision for which progress must be requested now, if there is one. The function
+    /// `revision` returns the store's current revision.
     fn poll_request(
         &mut self,
         cx: &mut Context<'_>,
@@ -162,12 +171,14 @@ impl CacheProgress {
         if has_read {
             self.last_read = Some(now);
         }
+
         let is_following = now < self.follow_until;
         let is_due =
             revision > self.requested.0 && (has_read || is_following && self.poll_pause(cx, now));
         if is_due {
             self.requested = (revision, now);
         }
+
         let is_requested = revision <= self.requested.0;
         if is_requested {
             self.pause = None;
@@ -208,8 +219,9 @@ impl WatchStream {
         }
     }
 
-    /// Returns the prefix without its last slash, if the only watch is one of a prefix `/…/` with
-    /// progress notifications.
+    /// Returns the key with which a cache would read the revision, if the stream looks like that of
+    /// a cache: its only watch covers a prefix `/…/`, and has progress notifications. The key is
+    /// that prefix without its last slash.
     fn cache_key(&self) -> Option<&[u8]> {
         if self.watches.len() != 1 {
             return None;

@@ -1,4 +1,7 @@
-//! Delivers a batch, one watch after the other.
+//! Turns the current batch of a watch stream into responses, one watch after the other. A batch is
+//! a bounded number of commits whose changes are assigned to watches. The events of a watch are
+//! created only when the client asks for the next response, and are split into fragments if they
+//! are large and the watch allows it.
 
 use std::task::{Context, Poll};
 
@@ -27,6 +30,8 @@ impl WatchStream {
         if let Some(fragments) = self.fragments.take() {
             return Poll::Ready(Some(self.next_fragment(fragments)));
         }
+
+        // A read of previous key-values must finish before the next watch can be delivered.
         if let Some(reading) = &mut self.prevs {
             let Poll::Ready(read) = reading.as_mut().poll(cx) else {
                 return Poll::Pending;
@@ -36,6 +41,7 @@ impl WatchStream {
                 self.cancel_after_error(ready.watch, &error);
             }
         }
+
         while let Some(ready) = self.batch.next_watch() {
             match self.event_list(ready) {
                 Ok(event_list) => {
@@ -59,6 +65,8 @@ impl WatchStream {
         Poll::Ready(None)
     }
 
+    /// Returns the events of a watch in the batch. Returns `None` if it has ended meanwhile, or if
+    /// its filters exclude all events.
     fn event_list(&mut self, ready: NextWatch) -> Result<Option<EventList>, MissingData> {
         let Some(watch) = self.watches.get(ready.watch) else {
             return Ok(None);
@@ -66,11 +74,13 @@ impl WatchStream {
         if watch.mode == Mode::Compacted {
             return Ok(None);
         }
+
         if let Some(shared) = self.batch.shared_event_list(ready, watch) {
             return Ok(shared);
         }
-        // In etcd a synced watch has its previous key-values before a client can compact them. A
-        // full store compacts at once.
+
+        // A synced watch gets its previous key-values even if they are compacted by now. In etcd it
+        // has them before a client can compact them, whereas here a full store compacts at once.
         let compact_revision = match watch.mode {
             Mode::Synced => 0,
             _ => self.core.source.compact_revision(),
@@ -79,15 +89,19 @@ impl WatchStream {
             .make_event_list(ready, watch, compact_revision, &self.core.ring())
     }
 
+    /// Returns the response with these events, or its first fragment.
     fn events(&mut self, key: WatchKey, event_list: EventList) -> Option<WatchResponse> {
         let revision = self.batch.last_revision();
         self.progress.record_sent_revision(revision);
+
         let watch = self.watches.get_mut(key)?;
         watch.record_events(event_list.first_revision(), revision);
+        // A watch that has got events needs no progress notification in this interval.
         if let Some(is_due) = &mut watch.progress_due {
             *is_due = false;
         }
         let watch_id = watch.id;
+
         let limit = self.options.fragment_limit();
         if watch.fragment && event_list.encoded_len() >= limit {
             return Some(self.next_fragment(Fragments {
@@ -97,6 +111,7 @@ impl WatchStream {
                 remaining: event_list,
             }));
         }
+
         self.tally_events(event_list.count());
         Some(WatchResponse::Events {
             watch_id,
@@ -111,11 +126,13 @@ impl WatchStream {
         let (events, remaining) = fragments.remaining.split(limit);
         let watch_id = fragments.watch_id;
         let revision = fragments.revision;
+
         let fragment = remaining.is_some();
         self.fragments = remaining.map(|remaining| Fragments {
             remaining,
             ..fragments
         });
+
         self.tally_events(events.count());
         WatchResponse::Events {
             watch_id,
@@ -125,7 +142,8 @@ impl WatchStream {
         }
     }
 
-    /// Makes a watch unsynced, because the ring no longer contains its commits from `revision` on.
+    /// Makes a watch unsynced, because the dispatcher's cache (the ring) no longer contains its
+    /// commits from `revision` on. The watch then reads them from the store.
     fn mark_unsynced(&mut self, key: WatchKey, revision: i64) {
         let Some(watch) = self.watches.get_mut(key) else {
             return;
@@ -137,6 +155,7 @@ impl WatchStream {
         }
     }
 
+    /// Removes a watch whose events cannot be read, and queues the response that tells the client.
     pub(super) fn cancel_after_error(&mut self, key: WatchKey, error: &HistoryError) {
         let Some(watch_id) = self.watches.get(key).map(|watch| watch.id) else {
             return;

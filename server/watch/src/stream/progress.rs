@@ -1,10 +1,15 @@
-//! Progress notifications: the revision up to which a watch has received all events.
+//! The progress notifications of a watch stream, which tell the client up to which revision it has
+//! received all events. A watch with `progress_notify` gets one after each interval without events.
+//! A progress request of the client gets one for all watches. This follows `progressIfSync` in
+//! etcd's `server/storage/mvcc/watchable_store.go` and the ticker in `v3rpc/watch.go`.
 //!
-//! Guarantees: the revision in a notification is never 0, never greater than that of an undelivered
-//! event, and never lower than one that any watch of the stream has reported. A request is answered
-//! as soon as all watches of the stream have reached its revision; several pending requests get one
-//! notification. Follows `progressIfSync` in `server/storage/mvcc/watchable_store.go` and the
-//! ticker in `v3rpc/watch.go`.
+//! The revision in a notification is never 0, never greater than that of an undelivered event, and
+//! never lower than one that any watch of the stream has reported. A request is answered as soon as
+//! all watches of the stream have reached its revision. Several pending requests get one
+//! notification.
+//!
+//! A revision is *matched* when the member's dispatcher has told all streams whether it has events
+//! for them.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -23,6 +28,7 @@ const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(super) struct ProgressReporter {
+    /// The client's progress requests that are not answered yet.
     requested: Option<ProgressRequest>,
     /// The greatest revision in any response so far.
     last_sent: i64,
@@ -33,11 +39,11 @@ pub(super) struct ProgressReporter {
     /// Watches that need a progress notification now.
     due: VecDeque<WatchKey>,
     ticker: Ticker,
-    /// Is set if the client may be a cache of kube-apiserver.
+    /// The state for early notifications, if the client may be a watch cache of kube-apiserver.
     pub(super) cache: Option<Box<CacheProgress>>,
 }
 
-/// The newest revision at the first and at the last pending request.
+/// The store's revision at the first and at the last pending request.
 #[derive(Debug, Clone, Copy)]
 struct ProgressRequest {
     first: i64,
@@ -120,8 +126,8 @@ impl Ticker {
 }
 
 impl WatchStream {
-    /// Returns a progress notification if there is one. Call it only after everything that was
-    /// matched is delivered.
+    /// Returns a progress notification if one is due. The caller must have delivered the whole
+    /// current batch of events.
     pub(super) fn next_progress_notification(
         &mut self,
         cx: &mut Context<'_>,
@@ -132,9 +138,11 @@ impl WatchStream {
         if self.progress.cache.is_some() {
             self.request_cache_progress(cx);
         }
+
         if self.progress.due.is_empty() && self.progress.requested.is_none() {
             return None;
         }
+
         let live = self.synced_revision();
         while let Some(key) = self.progress.due.pop_front() {
             if let Some(watch) = self.watches.get_mut(key)
@@ -149,6 +157,7 @@ impl WatchStream {
                 return Some(WatchResponse::Progress { watch_id, revision });
             }
         }
+
         self.answer_request(live)
     }
 
@@ -166,6 +175,8 @@ impl WatchStream {
         }
     }
 
+    /// Returns the notification for the pending requests, if all watches have reached their
+    /// revision. `live` is the revision that the synced watches have reached.
     fn answer_request(&mut self, live: i64) -> Option<WatchResponse> {
         let requested = self.progress.requested?;
         if self.watches.synced() + self.watches.unsynced() == 0 {
@@ -173,6 +184,8 @@ impl WatchStream {
             self.progress.requested = None;
             return None;
         }
+
+        // The notification has the revision of the watch that is furthest behind.
         let mut revision = if self.watches.synced() > 0 {
             live
         } else {
@@ -187,18 +200,23 @@ impl WatchStream {
                 revision = revision.min(watch.next - 1);
             }
         }
+
         if revision < requested.first.max(self.progress.last_sent)
             || self.latest_future(revision).is_some()
         {
             return None;
         }
+
         self.progress.record_sent_revision(revision);
-        // In a release, a request must not take time for each watch.
+        // Only assertions need this. A release build skips it, because a request must not take time
+        // for each watch.
         if cfg!(debug_assertions) {
             for (_, watch) in self.watches.iter_mut() {
                 watch.record_progress(revision);
             }
         }
+
+        // A later request that this revision does not answer stays pending.
         self.progress.requested = (revision < requested.last).then_some(ProgressRequest {
             first: requested.last,
             last: requested.last,
@@ -209,7 +227,8 @@ impl WatchStream {
         })
     }
 
-    /// Returns the greatest start revision above `revision` for which a watch waits.
+    /// Returns the greatest start revision of the watches that were created for a future revision,
+    /// if it is above `revision`. Also forgets those that were cancelled.
     fn latest_future(&mut self, revision: i64) -> Option<i64> {
         let watches = &self.watches;
         let mut latest = 0;
@@ -221,10 +240,10 @@ impl WatchStream {
         (latest > revision).then_some(latest)
     }
 
-    /// Returns the revision up to which the synced watches have received all events. Call it only
-    /// after everything that was matched is delivered.
+    /// Returns the revision up to which the synced watches have received all events. The caller
+    /// must have delivered the whole current batch.
     fn synced_revision(&self) -> i64 {
-        // Read it before the queue, because the dispatcher updates the queue first.
+        // This is read before the queue, because the dispatcher updates the queue first.
         let matched = self.core.matched();
         if let Some(mark) = self.pending_revisions.front() {
             return mark - 1;
@@ -236,8 +255,8 @@ impl WatchStream {
         }
     }
 
-    /// Lets the dispatcher wake the stream when a pending request can be answered, or its cache
-    /// needs a new one. Returns false if that is the case now.
+    /// Lets the dispatcher wake the stream when a pending request can be answered, or when its
+    /// cache needs a new request. Returns false if that is already the case.
     pub(super) fn wait_for_progress(&mut self) -> bool {
         let Some(requested) = self.progress.requested else {
             let cache = self.progress.cache.as_ref();
@@ -246,6 +265,7 @@ impl WatchStream {
                 revision > self.core.matched() && self.wake_when_matched(revision)
             });
         };
+
         let matched = self.core.matched();
         let minimum = requested.first.max(self.progress.last_sent);
         let target = self.latest_future(matched).unwrap_or(0).max(minimum);
@@ -257,7 +277,8 @@ impl WatchStream {
         self.wake_when_matched(target)
     }
 
-    /// Returns false if `revision` has been matched meanwhile.
+    /// Lets the dispatcher wake the stream when `revision` is matched. Returns false if that has
+    /// happened meanwhile.
     fn wake_when_matched(&mut self, revision: i64) -> bool {
         if revision == self.progress.wake_revision {
             return true;

@@ -1,8 +1,10 @@
-//! Commits with very many events: usually a deletion of many keys.
+//! Handles large commits: revisions with very many events, usually from a deletion of many keys.
+//! The dispatcher matches such a commit with the watched ranges in parts, and does not cache it.
+//! Each stream that is concerned then reads the changes in its own ranges from the store.
 //!
-//! Guarantees: such a commit is never in memory as a whole, unless a watch needs all of its events.
-//! Streams with the same ranges share these events. Other tasks run between the parts of the
-//! commit. A compaction waits for the synced watches that need the commit, but not for long.
+//! A large commit is never in memory as a whole, unless a watch needs all of its events. Streams
+//! with the same ranges share these events. Other tasks run between the parts of the commit. A
+//! compaction waits for the synced watches that need the commit, but not for long.
 
 use std::sync::{Arc, Weak};
 use std::task::Waker;
@@ -64,17 +66,20 @@ impl Dispatcher {
             ..MATCH_BATCH_LIMITS
         };
         let part = self.source.commit_part(from, &limits);
+
         let mut registry = self.registry.lock();
         if self.matched() != revision - 1 {
-            // Matching was skipped while there were no watches.
+            // The commit was skipped meanwhile, because there were no watches.
             return None;
         }
+
         if let Ok(CommitPart { changes, next }) = &part {
             registry.match_part(revision, changes);
             if next.is_some() {
                 return *next;
             }
         }
+
         self.ring.write().skip(revision);
         if part.is_ok() {
             registry.deliver(wakers);
@@ -115,6 +120,7 @@ impl Dispatcher {
                         })
                 }
             };
+
             Ok(History {
                 commits: vec![commit],
                 through: revision,
@@ -123,7 +129,7 @@ impl Dispatcher {
     }
 }
 
-/// Reads the changes of a large commit in some ranges.
+/// Reads a large commit part by part, and keeps only the changes in `ranges`.
 fn read_changes(
     source: &dyn EventSource,
     revision: i64,
@@ -134,6 +140,7 @@ fn read_changes(
     for range in ranges {
         group.insert(range.clone(), ());
     }
+
     let mut changes = Vec::new();
     let mut next = Some(Revision::start_of(revision));
     while let Some(from) = next {
@@ -145,6 +152,7 @@ fn read_changes(
         }));
         next = part.next;
     }
+
     check_compaction(source, revision, limits)?;
     Ok(changes)
 }
