@@ -1,6 +1,7 @@
 //! The thread that archives the changes of one backup.
 
 use std::io;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
@@ -83,7 +84,11 @@ impl Archiver {
                 {
                     errors.report(&*source, &error);
                 }
-                !stop.is_cancelled()
+                if stop.is_cancelled() {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                }
             });
             if let Err(error) = &result {
                 let reason = format!("{error:#}");

@@ -1,6 +1,7 @@
 //! The member itself as the source of backups, which therefore need neither a port nor credentials.
 
 use std::io::{self, Write};
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -142,10 +143,13 @@ async fn archive(
     };
     let mut revision_at_stop = None;
     let mut observe = |update| {
-        if !observe(update) && revision_at_stop.is_none() {
+        if observe(update).is_break() && revision_at_stop.is_none() {
             revision_at_stop = Some(node.store().revision());
         }
-        revision_at_stop.is_none()
+        match revision_at_stop {
+            Some(_) => ControlFlow::Break(()),
+            None => ControlFlow::Continue(()),
+        }
     };
     let archive = &request.archive;
     archive_changes(

@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::future::pending;
+use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime};
@@ -66,8 +67,9 @@ pub enum ArchiveProgress {
     Idle,
 }
 
-/// Called with the progress several times per second. Returns whether to continue.
-pub type ProgressCallback<'o> = dyn FnMut(ArchiveProgress) -> bool + 'o;
+/// Called with the progress several times per second. `Break` asks the archiver to stop, and
+/// counts only as the answer to `Idle` or `Retrying`.
+pub type ProgressCallback<'o> = dyn FnMut(ArchiveProgress) -> ControlFlow<()> + 'o;
 
 /// The archive cannot be continued with the cluster's history. A new snapshot is needed.
 #[derive(Debug, thiserror::Error)]
@@ -136,7 +138,7 @@ pub async fn archive_changes<S: ChangeSource>(
 
         match followed {
             Err(error) if !error.is::<HistoryLost>() => {
-                if !observe(ArchiveProgress::Retrying(explain(&error))) {
+                if observe(ArchiveProgress::Retrying(explain(&error))).is_break() {
                     return flushed;
                 }
                 sleep(RETRY_INTERVAL).await;
@@ -195,7 +197,7 @@ impl ChangeArchiver<'_> {
             }
             self.limit_memory()?;
 
-            if !observe(ArchiveProgress::Idle) && stopping.is_none() {
+            if observe(ArchiveProgress::Idle).is_break() && stopping.is_none() {
                 self.add_hash(source.final_hash().await);
                 stopping = Some(Instant::now());
             }
@@ -230,7 +232,7 @@ impl ChangeArchiver<'_> {
                     Some(_) => FileKind::Final,
                     None => FileKind::Regular,
                 })?;
-                observe(self.progress(expected, last_probed));
+                let _ = observe(self.progress(expected, last_probed));
                 last_written = Some(Instant::now());
                 expected = reported;
             }
@@ -418,7 +420,7 @@ impl ChangeArchiver<'_> {
         self.write_file(FileKind::Final)?;
         let last = self.recorder.end().file;
         if last != previous {
-            observe(ArchiveProgress::CatchingUp(last.revision));
+            let _ = observe(ArchiveProgress::CatchingUp(last.revision));
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! `metastore archive-changes`: archives every change of a cluster after a snapshot.
 
 use std::io;
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -96,7 +97,11 @@ fn archive_changes(arguments: &Arguments) -> anyhow::Result<()> {
             ArchiveProgress::Retrying(error) => progress.print(&format!("retrying: {error}")),
             ArchiveProgress::Idle => {}
         }
-        progress.signal_count() == 0
+        if progress.signal_count() == 0 {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
     };
     runtime.block_on(metastore_change_archive::archive_changes(
         &mut source,
