@@ -6,6 +6,7 @@
 //! counts of their roots, so these calls never block writers.
 
 mod dump;
+mod keyspaces;
 mod leaf;
 mod tree;
 
@@ -15,13 +16,12 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 
-use crate::batch::Operation;
 use crate::directory::{self, Directory};
 use crate::{
     Batch, Engine, EngineSnapshot, Error, Keyspace, Kind, ReadRows, ReclaimProgress, RowVisitor,
 };
 pub(crate) use dump::salvage;
-use tree::Tree;
+use keyspaces::Keyspaces;
 
 /// An engine in memory. The module documentation describes the cost of its calls.
 pub(crate) struct MemoryEngine {
@@ -31,14 +31,6 @@ pub(crate) struct MemoryEngine {
     /// [`Engine::write_part`]). A thread that needs both locks takes that of `spaces` first.
     committed: Mutex<Option<Keyspaces>>,
     flushed: Mutex<LastDump>,
-}
-
-/// The rows of all keyspaces between two batches. A clone serves as a snapshot.
-#[derive(Clone, Debug, Default)]
-struct Keyspaces {
-    trees: [Tree; 3],
-    /// Number of batches since the engine was opened.
-    batches: u64,
 }
 
 /// What the engine knows about its newest dump.
@@ -99,55 +91,6 @@ impl MemoryEngine {
         spaces.trees.iter().map(|tree| of(tree.size()) as u64).sum()
     }
 }
-
-impl Keyspaces {
-    fn tree(&self, space: Keyspace) -> &Tree {
-        &self.trees[space as usize]
-    }
-
-    fn apply(&mut self, batch: &Batch) {
-        for operation in batch.operations() {
-            match operation {
-                Operation::Put { space, key, value } => {
-                    self.trees[space as usize].insert(key, value)
-                }
-                Operation::Delete { space, key } => self.trees[space as usize].remove(key),
-                Operation::DeleteRange { space, from, to } => {
-                    self.trees[space as usize].remove_range(from, to)
-                }
-            }
-        }
-        self.batches += 1;
-    }
-}
-
-impl ReadRows for Keyspaces {
-    fn get(&self, space: Keyspace, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-        Ok(self.tree(space).get(key).map(<[u8]>::to_vec))
-    }
-
-    fn get_many(&self, space: Keyspace, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>, Error> {
-        let tree = self.tree(space);
-        let value = |key: &&[u8]| tree.get(key).map(<[u8]>::to_vec);
-        Ok(keys.iter().map(value).collect())
-    }
-
-    fn scan(
-        &self,
-        space: Keyspace,
-        from: &[u8],
-        to: Option<&[u8]>,
-        visit: RowVisitor<'_>,
-    ) -> Result<(), Error> {
-        if to.is_none_or(|to| from < to) {
-            // The caller does not need to know whether `visit` stopped the scan.
-            let _ = self.tree(space).scan(from, to, visit);
-        }
-        Ok(())
-    }
-}
-
-impl EngineSnapshot for Keyspaces {}
 
 impl ReadRows for MemoryEngine {
     fn get(&self, space: Keyspace, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {

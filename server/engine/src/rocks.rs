@@ -9,6 +9,7 @@
 //! final: every later `write` and `flush` fails, and only reads still work. The process must
 //! restart, because changes that were not flushed are lost.
 
+mod database;
 pub(crate) mod offline;
 mod options;
 mod parts;
@@ -25,8 +26,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rocksdb::{
-    Cache, ColumnFamily, DB, DEFAULT_COLUMN_FAMILY_NAME, ErrorKind, FlushOptions, WriteBatch,
-    WriteBufferManager, WriteOptions, properties,
+    Cache, DB, DEFAULT_COLUMN_FAMILY_NAME, WriteBatch, WriteBufferManager, WriteOptions, properties,
 };
 
 use crate::batch::Operation;
@@ -35,11 +35,12 @@ use crate::{
     Batch, Engine, EngineSnapshot, Error, Keyspace, Kind, Options, ReadRows, ReclaimProgress,
     RowVisitor, StoredRecords,
 };
+use database::{
+    CURRENT, DB_SUBDIRECTORY, Database, column_family, column_family_name, flush, storage_error,
+};
 use parts::Parts;
 use read::{RocksReader, RocksSnapshot};
 use sst_merger::SstMerger;
-
-const DB_SUBDIRECTORY: &str = "rocksdb";
 
 /// Maximum number of bytes that RocksDB adds to an operation: kind, column family and two lengths.
 const OPERATION_OVERHEAD: usize = 16;
@@ -61,16 +62,6 @@ pub(crate) struct RocksEngine {
     stored_records: Mutex<StoredRecords>,
     /// Whether [`Engine::abandon_directory`] was called.
     is_abandoned: AtomicBool,
-}
-
-/// An open database and its directory. Snapshots share them with the engine.
-struct Database {
-    // The database must be dropped before `directory`, whose drop releases the lock.
-    db: DB,
-    directory: Directory,
-    /// The scrub position of the last read that found corruption. See
-    /// [`Engine::take_corrupt_read`].
-    corrupt_read: Mutex<Option<Vec<u8>>>,
 }
 
 impl RocksEngine {
@@ -207,45 +198,6 @@ impl RocksEngine {
     }
 }
 
-/// Returns the column family of a keyspace. Column families are created with the database and never
-/// dropped.
-fn column_family(db: &DB, space: Keyspace) -> &ColumnFamily {
-    db.cf_handle(column_family_name(space))
-        .expect("the database was opened with every space's family")
-}
-
-fn column_family_name(space: Keyspace) -> &'static str {
-    match space {
-        Keyspace::Record => "record",
-        Keyspace::Meta => "meta",
-        Keyspace::System => "system",
-    }
-}
-
-/// Flushes all column families atomically. The default one must be included, because its only row
-/// marks the rows of an unfinished transaction in the others (see `parts`).
-fn flush(db: &DB) -> Result<(), Error> {
-    let [record, meta, system] = Keyspace::ALL.map(|space| column_family(db, space));
-    let default = db
-        .cf_handle(DEFAULT_COLUMN_FAMILY_NAME)
-        .expect("every database has it");
-    let mut options = FlushOptions::default();
-    options.set_wait(true);
-    db.flush_cfs_opt(&[record, meta, system, default], &options)
-        .map_err(|error| storage_error("flush", db.path(), error))
-}
-
-/// Wraps an error of RocksDB. Its text contains the file name, if RocksDB knows it.
-fn storage_error(action: &'static str, path: &Path, error: rocksdb::Error) -> Error {
-    match error.kind() {
-        ErrorKind::Corruption => Error::corrupt(path, error.into_string()),
-        _ => Error::Storage {
-            action,
-            source: Box::new(error),
-        },
-    }
-}
-
 impl ReadRows for RocksEngine {
     fn get(&self, space: Keyspace, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         self.reader().get(space, key)
@@ -352,7 +304,7 @@ impl Engine for RocksEngine {
     }
 
     fn is_gone(&self) -> bool {
-        let is_emptied = matches!(self.db().path().join("CURRENT").try_exists(), Ok(false));
+        let is_emptied = matches!(self.db().path().join(CURRENT).try_exists(), Ok(false));
         is_emptied || self.database.directory.is_gone()
     }
 

@@ -19,7 +19,7 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
-use super::Keyspaces;
+use super::keyspaces::Keyspaces;
 use super::leaf::Leaf;
 use super::tree::Tree;
 use crate::directory::{self, names};

@@ -12,12 +12,11 @@ use std::path::Path;
 
 use rocksdb::{DB, DEFAULT_COLUMN_FAMILY_NAME, ErrorKind, IteratorMode, Options};
 
+use super::database::{CURRENT, DB_SUBDIRECTORY, column_family_name, storage_error};
 use super::read::RocksReader;
-use super::{DB_SUBDIRECTORY, column_family_name, storage_error};
 use crate::directory::{has_only_whole_transactions, names};
 use crate::{EngineSnapshot, Error, Keyspace, ReadRows, RowVisitor, SalvagedRows};
 
-const CURRENT: &str = "CURRENT";
 /// The smallest limit that RocksDB accepts. It also limits the number of tables that are opened in
 /// advance.
 const MAX_OPEN_FILES: i32 = 20;

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use rocksdb::{DB, WriteBatch, WriteOptions};
 
+use super::database::{Database, column_family, flush, storage_error};
 use super::read::RocksSnapshot;
-use super::{Database, column_family, flush, storage_error};
 use crate::batch::Operation;
 use crate::directory::Directory;
 use crate::{Batch, Error, Keyspace};

@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 use rocksdb::{DB, ReadOptions, Snapshot};
 use self_cell::self_cell;
 
-use super::{Database, column_family, column_family_name, scrub, storage_error};
+use super::database::{Database, column_family, column_family_name, storage_error};
+use super::scrub;
 use crate::{EngineSnapshot, Error, Keyspace, ReadRows, RowVisitor};
 
 /// `get_adjacent` counts its seeks in groups of this many keys. It gives up when more than a

@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 
 use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, LiveFile, properties};
 
-use super::{column_family, column_family_name, storage_error};
+use super::database::{column_family, column_family_name, storage_error};
 use crate::{Error, Keyspace, ReclaimProgress, StoredRecords};
 
 /// Total size of the SST files in one key range.

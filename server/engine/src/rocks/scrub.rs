@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use rocksdb::{DB, ReadOptions};
 
-use super::{column_family, storage_error};
+use super::database::{column_family, storage_error};
 use crate::{Error, Keyspace};
 
 /// What a row costs in addition to its value, expressed as a number of bytes that take as long to

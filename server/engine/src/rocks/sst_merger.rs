@@ -16,8 +16,9 @@ use std::thread::JoinHandle;
 use parking_lot::Mutex;
 use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, LiveFile};
 
+use super::database::{Database, column_family, column_family_name};
 use super::options::TARGET_SST_BYTES;
-use super::{Database, column_family, column_family_name, reclaim};
+use super::reclaim;
 use crate::Keyspace;
 
 /// Number of flushes between two checks.

@@ -11,6 +11,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use crate::rocks::database::CURRENT;
+
 const NAME: &str = "MANIFEST-000000";
 const BLOCK_BYTES: usize = 32 << 10;
 const HEADER_BYTES: usize = 7;
@@ -110,7 +112,7 @@ pub(super) fn write(folder: &Path, families: &[&str], tables: &[Table]) -> io::R
 
 /// Makes the file `CURRENT` name this manifest.
 pub(super) fn set_current(folder: &Path, manifest: &str) -> io::Result<()> {
-    fs::write(folder.join(super::CURRENT), format!("{manifest}\n"))
+    fs::write(folder.join(CURRENT), format!("{manifest}\n"))
 }
 
 fn varints(numbers: &[u64]) -> Vec<u8> {
