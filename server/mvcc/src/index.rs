@@ -15,6 +15,7 @@ mod tree;
 mod tree_tests;
 mod usage_table;
 mod value_cache;
+mod version;
 mod write;
 
 use std::collections::BTreeSet;
@@ -27,10 +28,11 @@ use metastore_proto::KeyRange;
 use usage_table::UsageTable;
 use value_cache::Cache;
 
-pub(crate) use entry::{GarbageBounds, KeyVersions, Version};
+pub(crate) use entry::{GarbageBounds, KeyVersions};
 pub(crate) use keys::{PackedKey, sort_prefix};
 pub(crate) use node::Leaf;
 pub(crate) use tree::{SkipPolicy, Tree};
+pub(crate) use version::Version;
 pub(crate) use write::Deletion;
 pub use write::{KeyMeta, LeasedKeys, PutResult, ReplacedKv};
 

@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::index::entry::Version;
+use crate::index::version::Version;
 use crate::revision::Revision;
 
 /// Up to this number of versions, one small vector is cheaper than chunks.

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::index::entry::Version;
 use crate::index::keys::PackedKey;
+use crate::index::version::Version;
 use crate::size::revision_bytes;
 use crate::usage::{Group, Grouping, MAX_GROUPS, MAX_PREFIX_BYTES, Usage};
 
