@@ -25,11 +25,10 @@ pub(crate) use txn::check_revision;
 use crate::apply::admission::ADMISSION_CHECKS;
 use crate::apply::membership::change;
 use crate::fatal_error::ApplyError;
+use crate::outcome::ApplyResult;
 use crate::{
     AppliedCommand, ENTRY_FORMAT, FatalError, LogPosition, Outcome, Response, StateMachine,
 };
-
-type ApplyResult = Result<AppliedCommand, ApplyError>;
 
 impl StateMachine {
     /// Applies an entry. The caller sets `with_outcomes` if clients of this member may be waiting

@@ -7,9 +7,13 @@ use std::sync::Arc;
 use metastore_mvcc::Store;
 use metastore_proto::etcdserverpb::AlarmMember;
 
+use crate::fatal_error::ApplyError;
 use crate::{Error, Members};
 
 pub type Outcome = Result<AppliedCommand, Error>;
+
+/// The result of executing a command: its [`Outcome`], or an error that stops the member.
+pub(crate) type ApplyResult = Result<AppliedCommand, ApplyError>;
 
 #[derive(Debug, Clone)]
 pub struct AppliedCommand {

@@ -4,8 +4,8 @@
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType};
 
-use super::ApplyResult;
 use crate::apply_events::ApplyEvent;
+use crate::outcome::ApplyResult;
 use crate::{Response, StateMachine, system_rows};
 
 /// Executes an alarm request. The response lists the alarms that were requested, raised or

@@ -16,8 +16,8 @@ use metastore_proto::etcdserverpb::{
 };
 use prost::Message;
 
-use super::ApplyResult;
 use crate::auth::{Auth, ROOT_ROLE, ROOT_USER, is_root};
+use crate::outcome::ApplyResult;
 use crate::{Error, LogPosition, Response, StateMachine, system_rows};
 
 /// Enables authentication. The user root must exist and have the role root.

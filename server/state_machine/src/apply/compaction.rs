@@ -4,7 +4,7 @@
 
 use metastore_proto::etcdserverpb::CompactionRequest;
 
-use super::ApplyResult;
+use crate::outcome::ApplyResult;
 use crate::{CompactionHandle, Response, StateMachine};
 
 pub(super) fn apply(machine: &mut StateMachine, request: &CompactionRequest) -> ApplyResult {

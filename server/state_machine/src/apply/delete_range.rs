@@ -6,7 +6,7 @@ use metastore_mvcc as mvcc;
 use metastore_mvcc::{DeleteResult, LeasedKeys, Txn};
 use metastore_proto::etcdserverpb::DeleteRangeRequest;
 
-use super::ApplyResult;
+use crate::outcome::ApplyResult;
 use crate::view::StateTables;
 use crate::{AppliedCommand, Response, StateMachine};
 

@@ -6,9 +6,9 @@ use metastore_proto::etcdserverpb::{
     LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest,
 };
 
-use super::ApplyResult;
 use crate::apply_events::ApplyEvent;
 use crate::lease::{Lease, MAX_LEASE_TTL_SECONDS};
+use crate::outcome::ApplyResult;
 use crate::{AppliedCommand, Error, Response, StateMachine, system_rows};
 
 /// Grants a lease. The proposer has already chosen its id, and has raised its TTL to the cluster's

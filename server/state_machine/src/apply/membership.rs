@@ -8,9 +8,9 @@ use std::sync::Arc;
 use metastore_proto::commandpb::{ClusterVersion, Downgrade, MemberAttributes};
 use prost::Message;
 
-use super::ApplyResult;
 use crate::apply_events::ApplyEvent;
 use crate::membership::is_version;
+use crate::outcome::ApplyResult;
 use crate::{Error, Members, Response, StateMachine, system_rows};
 
 /// Changes the members atomically: `make` edits a copy, which replaces them unless it fails. The

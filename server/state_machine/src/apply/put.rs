@@ -6,7 +6,7 @@ use metastore_mvcc as mvcc;
 use metastore_mvcc::{PutResult, Txn};
 use metastore_proto::etcdserverpb::PutRequest;
 
-use super::ApplyResult;
+use crate::outcome::ApplyResult;
 use crate::view::StateTables;
 use crate::{AppliedCommand, Error, Response, StateMachine};
 

@@ -16,8 +16,10 @@ use metastore_proto::KeyRange;
 use metastore_proto::etcdserverpb::request_op::Request as Operation;
 use metastore_proto::etcdserverpb::{DeleteRangeRequest, RangeRequest, RequestOp, TxnRequest};
 
-use super::{ApplyResult, all_hold, delete_range, put};
+use super::compare::all_hold;
+use super::{delete_range, put};
 use crate::fatal_error::ApplyError;
+use crate::outcome::ApplyResult;
 use crate::query::query_from_request;
 use crate::view::StateTables;
 use crate::{AppliedCommand, Error, FatalError, Response, StateMachine, txn_response};
