@@ -186,6 +186,7 @@ fn scan_revisions(
                 _ => visit(key, row),
             }
         })?;
+
         if read.is_err() {
             is_complete = false;
             from = find_readable(main, |main| {

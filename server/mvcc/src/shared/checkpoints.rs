@@ -249,6 +249,7 @@ impl Persister {
                 }
                 _ => {}
             }
+
             state.urgent = true;
             self.wakeup.notify_one();
             self.progress.wait(&mut state);
