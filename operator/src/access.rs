@@ -1,14 +1,17 @@
-//! Controller for the users and roles of clusters with `auth.enabled`. It is separate from the
-//! controller for clusters, so that neither waits for the other.
+//! The controller for the users and roles of clusters with `auth.enabled`. It makes the members
+//! have what the MetaStoreUsers and MetaStoreRoles request, and enables or disables authentication.
+//! It is separate from the controller for clusters, so that neither waits for the other.
 //!
 //! ```text
 //! objects, Secrets, what members have ─► metastore_plan::access ─► calls ─► record, conditions
 //! ```
 //!
 //! The members authenticate the operator by its certificate, whose common name is a user with the
-//! role root. Authentication is enabled only after this user exists. No object has a finalizer: a
-//! record contains what the operator created, and what has no object any more is deleted. This
-//! includes certificates of a deleted cluster in other namespaces (`missing_cluster.rs`).
+//! role root. Authentication is enabled only after this user exists.
+//!
+//! No object has a finalizer. Instead, the operator keeps a record of the users and roles that it
+//! has created, and deletes each one whose object no longer exists. In the same way it removes the
+//! certificates of a deleted cluster from other namespaces (`missing_cluster.rs`).
 
 mod application_secrets;
 mod certificates;
@@ -54,7 +57,8 @@ use objects::{AccessObjects, UserCertificates};
 use secrets::Logins;
 use store::{AccessClient, CallErrors};
 
-/// Missing clusters that are handled at the same time. The controller waits while there are more.
+/// The number of missing clusters that are cleaned up at the same time. The controller waits while
+/// there are more.
 const MAX_MISSING_CLUSTERS: usize = 8;
 
 struct Context {
@@ -72,7 +76,8 @@ enum Error {
     Kubernetes(#[from] kube::Error),
     #[error("{}: {}", .0.code(), .0.message())]
     Members(#[from] tonic::Status),
-    /// Authentication is not enabled without these users.
+    /// Root or the operator's own user cannot be set up. Authentication is not enabled without
+    /// these two users.
     #[error("root or the operator's own user cannot be set up: {0}")]
     Essential(String),
 }
@@ -94,6 +99,7 @@ pub(crate) async fn run_controller(
         leases: leases.clone(),
         reconcile_cache: ReconcileCache::default(),
     });
+
     let event_context = context.clone();
     let result_context = &context.clone();
     let controller = events.into_controller(arguments, move |change| {
@@ -101,6 +107,7 @@ pub(crate) async fn run_controller(
     });
     let records = namespaced_api(&context.client, arguments);
     let missing = missing_clusters(context.caches.clone(), controller.store(), records);
+
     controller
         .reconcile_on(missing)
         .run(leases.guard(reconcile), error_policy, context)
@@ -116,6 +123,8 @@ pub(crate) async fn run_controller(
         .await;
 }
 
+/// Runs one pass for a cluster. A periodic pass does nothing more if a cheap check shows that
+/// nothing has changed.
 async fn reconcile(object: Arc<MetaStoreCluster>, context: Arc<Context>) -> Result<Action, Error> {
     let trigger = match context.reconcile_cache.start(&object, Instant::now()) {
         Ok(trigger) => trigger,
@@ -125,13 +134,15 @@ async fn reconcile(object: Arc<MetaStoreCluster>, context: Arc<Context>) -> Resu
         Trigger::Resync(last) if is_idle(&context, &last).await => Ok(Some(last)),
         _ => reconcile_access(&context, &object).await,
     };
+
     if let Err(error @ (Error::Members(_) | Error::Essential(_))) = &result {
         let type_ = EventType::Warning;
         let reason = "AccessNotAsWanted";
         publish_event(&context, &object, type_, reason, error.to_string()).await;
     }
+
     // A changed Secret triggers no pass, because the operator may not be allowed to watch Secrets.
-    // A changed password takes effect within this time.
+    // So a changed password takes effect with the next periodic pass.
     let due = Instant::now() + RESYNC_INTERVAL;
     context.reconcile_cache.finish(&object, due, result?);
     Ok(Action::requeue(RESYNC_INTERVAL))
@@ -142,8 +153,8 @@ async fn is_idle(context: &Context, last: &IdleAccess) -> bool {
     last.is_unchanged(&reader).await
 }
 
-/// Applies the users and roles of a cluster's objects, if a quorum responds. Returns what to
-/// remember if they were as requested.
+/// Applies the users and roles of a cluster's objects, if a quorum responds. If everything was
+/// already as requested, it returns the state with which the next periodic pass compares.
 async fn reconcile_access(
     context: &Context,
     object: &MetaStoreCluster,
@@ -153,7 +164,9 @@ async fn reconcile_access(
     if object.metadata.deletion_timestamp.is_some() {
         return Ok(None);
     }
+
     let certificates = UserCertificates::issue(&client, &context.caches, object).await?;
+
     if spec.paused || spec.hibernated {
         let reason = if spec.paused {
             Reason::Paused
@@ -168,8 +181,9 @@ async fn reconcile_access(
             .await?;
         return Ok(None);
     }
+
     // Users and their permissions are never changed on the basis of a cache, which may lack a new
-    // object. Without authentication only conditions are written.
+    // object. Without authentication the pass only writes conditions, so the cache is enough.
     let reader = if spec.auth.enabled {
         Reader::current(client.clone(), context.caches.clone())
     } else {
@@ -177,17 +191,20 @@ async fn reconcile_access(
     };
     let mut objects = read_objects(&reader, object).await?;
     objects.certificates = certificates;
+
     // While the StatefulSet is being recreated, it is unknown whether members are reached with TLS.
     let Some(cluster) = reachable_cluster(&reader, object, "").await? else {
         objects.update_new_conditions(client).await?;
         return Ok(None);
     };
-    // The cluster controller restores a lost quorum.
+
+    // Without a quorum this controller can only wait. The controller for clusters restores it.
     let members = members(&reader, object, &cluster).await?;
     let Ok(mut store) = AccessClient::open(&members).await else {
         objects.update_new_conditions(client).await?;
         return Ok(None);
     };
+
     if spec.auth.enabled && !cluster.is_secure() {
         // The members authenticate the operator by its certificate: without TLS it would lock
         // itself out.
@@ -197,18 +214,22 @@ async fn reconcile_access(
         return Ok(None);
     }
     if spec.auth.enabled {
-        return sync_access(context, object, &cluster, &objects, (members, store)).await;
+        return sync_access(context, object, &cluster, &objects, members, store).await;
     }
+
     if store.enabled && is_password_port_open(&reader, &cluster).await? {
-        // Any client could use that port. The cluster controller is removing it.
+        // Without authentication, any client could use the password port. So authentication stays
+        // enabled until the controller for clusters has removed that port.
         objects.update_new_conditions(client).await?;
         return Ok(None);
     }
+
     if store.enabled {
         store.disable().await?;
         let note = "authentication is disabled: every client has all permissions".to_owned();
         publish_event(context, object, EventType::Normal, "AuthDisabled", note).await;
     }
+
     objects
         .update_all_conditions(client, &inactive_condition(Reason::AuthOff))
         .await?;
@@ -233,6 +254,8 @@ async fn members(
     Ok(reader.member_client(urls.collect(), identity))
 }
 
+/// Makes the members have the requested users and roles, in these steps:
+///
 /// 1. Read the requested users and roles, and those of the members.
 /// 2. Record what is about to be created, create it, and record the result.
 /// 3. Update the conditions of all objects.
@@ -242,7 +265,8 @@ async fn sync_access(
     object: &MetaStoreCluster,
     cluster: &ClusterObject,
     objects: &AccessObjects,
-    (members, mut store): (MemberClient, AccessClient),
+    members: MemberClient,
+    mut store: AccessClient,
 ) -> Result<Option<Arc<IdleAccess>>, Error> {
     let client = context.client.clone();
     let operator = match operator_user(&Reader::new(client.clone()), cluster).await? {
@@ -254,6 +278,7 @@ async fn sync_access(
             return Err(Error::Essential(error));
         }
     };
+
     let mut logins = Logins::read(client.clone(), cluster, &objects.users).await?;
     if let Some(names) = &cluster.spec.tls.secrets {
         let secrets: Api<Secret> = Api::namespaced(client.clone(), &cluster.namespace);
@@ -261,9 +286,10 @@ async fn sync_access(
         let version = secret.and_then(|secret| secret.metadata.resource_version);
         logins.versions.insert(names.operator.clone(), version);
     }
+
     let mut desired = objects.desired_access(&operator, &logins);
-    // With a certificate of another issuer the operator may be another user, which needs its
-    // permissions before.
+    // During a change of the issuer, the operator's next certificate may name another user. That
+    // user needs its permissions before the operator starts to use the certificate.
     if let Some(other) = cluster.with_other_issuer() {
         let next = operator_user(&Reader::new(client.clone()), &other).await?;
         let user = desired.users.get(&operator).cloned();
@@ -273,22 +299,23 @@ async fn sync_access(
 
     let stored = record::read(client.clone(), object, cluster).await?;
     let planned = stored.covering_pending_changes(&desired, &actual);
-    let target = (client.clone(), object, cluster);
-    record::write_if_changed(target.clone(), &stored, &planned).await?;
+    record::write_if_changed(client.clone(), object, cluster, &stored, &planned).await?;
     let calls = plan_auth_calls(&desired, &actual, &planned);
     let mut record = planned.clone();
     let call_errors = store
         .run_calls(&calls, &logins.passwords, &mut record)
         .await?;
-    record::write_if_changed(target, &planned, &record).await?;
+    record::write_if_changed(client.clone(), object, cluster, &planned, &record).await?;
 
     let missing = missing_roles(&desired, &actual, &planned);
     objects
         .update_conditions(client, &operator, &logins, &call_errors, &missing)
         .await?;
+
     if let Some(error) = check_essential_users(&operator, &logins, &call_errors) {
         return Err(Error::Essential(error.to_owned()));
     }
+
     if store.enabled {
         let is_idle =
             calls.is_empty() && record == stored && objects.has_settled_certificates(cluster);
@@ -296,17 +323,19 @@ async fn sync_access(
             is_idle.then(|| IdleAccess::new(members, &store, cluster, objects, logins.versions))
         );
     }
+
     if call_errors.has_concurrent_changes {
         let error = "another client is changing users";
         return Err(Error::Essential(error.to_owned()));
     }
+
     store.enable().await?;
     publish_auth_enabled(context, object, &unmanaged_root_users(&actual, &planned)).await;
     Ok(None)
 }
 
-/// Before authentication was enabled, any client could give itself the role root. `unmanaged` have
-/// it without a matching object.
+/// Publishes that authentication is now enabled, and warns about the `unmanaged` users, which have
+/// the role root without a matching object. Until now, any client could give itself that role.
 async fn publish_auth_enabled(context: &Context, object: &MetaStoreCluster, unmanaged: &[&str]) {
     let note = "authentication is enabled: every client must authenticate".to_owned();
     publish_event(context, object, EventType::Normal, "AuthEnabled", note).await;
@@ -319,7 +348,7 @@ async fn publish_auth_enabled(context: &Context, object: &MetaStoreCluster, unma
     }
 }
 
-/// Returns what is wrong with root or the operator's own user.
+/// Returns what is wrong with root or the operator's own user; `None` if both are set up.
 fn check_essential_users<'a>(
     operator: &str,
     logins: &'a Logins,

@@ -1,4 +1,6 @@
-//! Secrets in the namespaces of applications, in which the operator stores certificates of users.
+//! Stores the client certificates of users in Secrets in the namespaces of applications, and
+//! removes them again. The controller for users and roles does this for each MetaStoreUser that
+//! sets `certificateSecretNamespace`.
 //!
 //! Guarantees: the operator creates no Secret in another namespace than the user's. It changes one
 //! only while an annotation there names the user, and removes only what it has stored.
@@ -23,16 +25,19 @@ use crate::runtime::FIELD_MANAGER;
 /// Annotation of a Secret that allows the operator to store the certificate of a MetaStoreUser in
 /// it. Its value is the namespace and name of that object, such as `shop/orders-ann`.
 const CONSENT_ANNOTATION: &str = "metastore.io/certificate-of";
-/// The only type without required values. With those, each apply of the manifest would replace the
-/// certificate.
+/// The type that an application's Secret must have, because it is the only type without required
+/// values. If the application's manifest had to contain such values, each apply of the manifest
+/// would replace the certificate.
 const SECRET_TYPE: &str = "Opaque";
 /// Key of the record in its ConfigMap.
 const RECORD_KEY: &str = "secrets";
 
-/// The Secrets of other namespaces that contain certificates of a cluster's users. A ConfigMap
-/// records them, `orders-user-secrets` for `orders`: an object cannot have an owner in another
-/// namespace, with which Kubernetes would delete it. The ConfigMap has no owner either, because it
-/// is needed after the cluster was deleted.
+/// The Secrets of other namespaces that contain certificates of a cluster's users.
+///
+/// A ConfigMap, the record, lists these Secrets; it is called `orders-user-secrets` for the cluster
+/// `orders`. The record is needed because Kubernetes cannot clean up by itself: an object cannot
+/// have an owner in another namespace. The ConfigMap has no owner either, because it is needed
+/// after the cluster was deleted.
 pub(super) struct ApplicationSecrets {
     client: Client,
     /// Metadata of the ConfigMap.
@@ -59,11 +64,14 @@ impl ApplicationSecrets {
             label.is_some_and(|label| label == cluster)
         };
         let uid = existing.as_ref().filter(is_owned).and_then(|map| map.uid());
+
         let text = existing.and_then(|map| map.data?.remove(RECORD_KEY));
         let users = text.and_then(|text| serde_json::from_str(&text).ok());
         let mut users: BTreeMap<String, String> = users.unwrap_or_default();
-        // Users can edit the ConfigMap, and may have fewer permissions than the operator.
+        // Entries of another form are dropped, because users can edit the ConfigMap, and may have
+        // fewer permissions than the operator.
         users.retain(|location, _| is_location(location));
+
         Ok(Self {
             client: client.clone(),
             metadata: ObjectMeta {
@@ -100,12 +108,13 @@ impl ApplicationSecrets {
         self.write_files(secret, files).await
     }
 
-    /// Removes the certificates of users whose MetaStoreUser is not among the `existing` ones,
-    /// because it was deleted. If the API server rejects that, it is tried again after the next
-    /// change of the cluster or its users.
+    /// Removes the certificates of users whose MetaStoreUser was deleted, and so is not among the
+    /// `existing` ones. If the API server rejects a removal, the operator tries it again after the
+    /// next change of the cluster or its users.
     pub(super) async fn remove_former(&mut self, existing: &BTreeSet<String>) -> kube::Result<()> {
         let users = self.users.clone().into_iter();
         let former: Vec<_> = users.filter(|(_, user)| !existing.contains(user)).collect();
+
         let mut has_changed = false;
         for (location, user) in former {
             match self.remove_files(&location, &user).await {
@@ -125,6 +134,7 @@ impl ApplicationSecrets {
                 Err(error) => return Err(error),
             }
         }
+
         if has_changed {
             self.write_record().await
         } else {
@@ -135,8 +145,12 @@ impl ApplicationSecrets {
     /// Removes the certificates of all users, and the record, after the cluster was deleted.
     pub(super) async fn remove_all(mut self) -> kube::Result<()> {
         self.remove_former(&BTreeSet::new()).await?;
-        // A Secret that the operator can no longer change remains in the record.
-        let Some(uid) = self.uid.filter(|_| self.users.is_empty()) else {
+
+        // The record stays while it lists a Secret that the operator can no longer change.
+        if !self.users.is_empty() {
+            return Ok(());
+        }
+        let Some(uid) = self.uid else {
             return Ok(());
         };
         let namespace = self.metadata.namespace.unwrap_or_default();
@@ -160,9 +174,9 @@ impl ApplicationSecrets {
         }
     }
 
-    /// Replaces the files that the operator has stored in a Secret. Server-side apply retains those
-    /// of other clients. The version ensures that the Secret still exists and still has its
-    /// annotation.
+    /// Replaces the files that the operator has stored in a Secret; `None` removes them.
+    /// Server-side apply retains the files of other clients. The resource version in the request
+    /// ensures that the Secret still exists and still has its annotation.
     async fn write_files(
         &self,
         secret: &Secret,
@@ -181,6 +195,7 @@ impl ApplicationSecrets {
             data: files,
             ..Secret::default()
         };
+
         let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &namespace);
         let parameters = PatchParams::apply(FIELD_MANAGER).force();
         secrets
@@ -211,7 +226,7 @@ pub(super) async fn recorded_clusters(
 ) -> kube::Result<Vec<ObjectRef<MetaStoreCluster>>> {
     let labelled = ListParams::default().labels(CLUSTER_LABEL);
     let maps = match maps.list_metadata(&labelled).await {
-        // The Role of an earlier version does not allow this.
+        // The Role that an earlier version of the operator has installed does not allow this list.
         Err(kube::Error::Api(status)) if status.code == 403 => {
             let error = status.message;
             tracing::warn!(
@@ -222,6 +237,7 @@ pub(super) async fn recorded_clusters(
         }
         maps => maps?,
     };
+
     let recorded = maps.items.into_iter().filter_map(|map| {
         let cluster = map.labels().get(CLUSTER_LABEL)?;
         let namespace = map.namespace().unwrap_or_default();
@@ -272,15 +288,17 @@ pub(super) fn check_consent(
             .unwrap_or_default(),
         spec.certificate_secret_name.as_deref().unwrap_or_default(),
     );
+
     let Some(existing) = existing.filter(|existing| names_user(existing, &namespace, &name)) else {
-        // The same message for both, because the user may not be allowed to know which Secrets
-        // exist there.
+        // The message is the same for a missing Secret and for a missing annotation, because the
+        // user may not be allowed to know which Secrets exist in that namespace.
         let message = format!(
             "there is no Secret {secret} with the annotation `{CONSENT_ANNOTATION}: {namespace}/{name}`, which allows the operator to \
              store the certificate there"
         );
         return Err(secret_missing_condition(&message));
     };
+
     match existing.type_.as_deref() {
         None | Some(SECRET_TYPE) => Ok(()),
         Some(other) => {

@@ -1,9 +1,12 @@
-//! The client certificates that users request. Each is in a Secret that belongs to its
-//! MetaStoreUser, and Kubernetes deletes it together with the user; or in a Secret of another
-//! namespace, which [`ApplicationSecrets`] fills.
+//! Issues the client certificates that MetaStoreUsers request, at the start of a pass of the
+//! controller for users and roles.
 //!
-//! This needs no member. So certificates are renewed even if the cluster is paused, hibernated or
-//! has no quorum.
+//! A certificate is usually in a Secret that belongs to its MetaStoreUser, so that Kubernetes
+//! deletes both together. It can also be in a Secret of another namespace, which
+//! [`ApplicationSecrets`] fills.
+//!
+//! Issuing needs no member. So certificates are renewed even if the cluster is paused, hibernated
+//! or has no quorum.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -37,6 +40,7 @@ impl UserCertificates {
         let cached = Reader::cached(client.clone(), caches.clone());
         let namespace = current.namespace.as_str();
         let name = current.name.as_str();
+
         let objects = AccessObjects::read(&cached, namespace, name).await?;
         let mut stored = ApplicationSecrets::read(client, namespace, name).await?;
         let mut users = objects.users.iter();
@@ -44,25 +48,30 @@ impl UserCertificates {
         if !is_requested && stored.is_empty() {
             return Ok(certificates);
         }
-        // The caches may lack an older object with the same user name.
+
+        // The objects are read again from the API server, because the caches may lack an older
+        // object with the same user name, which takes precedence.
         let reader = Reader::current(client.clone(), caches.clone());
         let objects = AccessObjects::read(&reader, namespace, name).await?;
         stored.remove_former(&objects.user_object_names()).await?;
+
         let cluster = &current.with_issuer_for_clients();
         let ca = if issues_certificates(&cluster.spec) {
             certificates.read_ca(&reader, cluster).await?
         } else {
             None
         };
-        let trust = match trust_secret(current).filter(|_| current.issuer_change.trusts_both()) {
-            Some(name) => {
+        // While the issuer is being changed, clients must trust the CAs of both issuers.
+        let trust = match trust_secret(current) {
+            Some(name) if current.issuer_change.trusts_both() => {
                 certificates
                     .read_secret(&reader, &current.namespace, &name)
                     .await?
             }
-            None => None,
+            _ => None,
         };
         let trust = trust.and_then(|secret| text_value(&secret, CLIENT_TRUST));
+
         let issuer = Issuer {
             client,
             reader,
@@ -95,13 +104,16 @@ impl UserCertificates {
         let reader = &issuer.reader;
         let cluster = issuer.cluster;
         let other_namespace = user.application_namespace();
-        // Secrets of several namespaces can have the same name, and that of cert-manager is in the
-        // user's namespace.
+
+        // A certificate for another namespace is named after the user's object. The name of the
+        // Secret would not be unique: Secrets of several namespaces can have the same name, and
+        // cert-manager creates its Secret in the user's namespace.
         let name = match other_namespace {
             Some(_) => user.name_any(),
             None => secret.clone(),
         };
         let desired = user_certificate(cluster, user.user_name(), &name).map_err(Error::Unready)?;
+
         let namespace = other_namespace.unwrap_or(&cluster.namespace);
         let existing = match self.read_secret(reader, namespace, secret).await {
             Err(kube::Error::Api(status)) if other_namespace.is_some() && status.code == 403 => {
@@ -116,6 +128,7 @@ impl UserCertificates {
             let namespace = &cluster.namespace;
             self.read_secret(reader, namespace, &desired.secret).await?
         };
+
         let issuance = Issuance {
             issuer,
             user,
@@ -132,7 +145,8 @@ impl UserCertificates {
         }
     }
 
-    /// Returns the operator's CA for the client port; `None` until it exists.
+    /// Returns the operator's CA for the client port, and notes the version of its Secret. Returns
+    /// `None` until the CA exists.
     async fn read_ca(
         &mut self,
         reader: &Reader,
@@ -147,7 +161,8 @@ impl UserCertificates {
         Ok(owned.and_then(|secret| Ca::read(&secret, CaKind::Client)))
     }
 
-    /// Returns the Secret of a user's certificate, if it exists.
+    /// Returns the Secret of a user's certificate, if it exists. Notes its version, and when the
+    /// certificate must be renewed.
     async fn read_secret(
         &mut self,
         reader: &Reader,

@@ -1,4 +1,5 @@
-//! Recognizes that the users and roles of a cluster are still as requested.
+//! Recognizes cheaply that the users and roles of a cluster are still as requested, so that the
+//! controller for users and roles can skip a periodic pass.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +24,8 @@ pub(super) struct IdleAccess {
 }
 
 impl IdleAccess {
-    /// `logins` are the versions of the Secrets that determine how users authenticate.
+    /// Remembers the state at the end of a pass that had nothing to change. `logins` are the
+    /// versions of the Secrets that determine how users authenticate.
     pub(super) fn new(
         members: MemberClient,
         store: &AccessClient,
@@ -45,7 +47,8 @@ impl IdleAccess {
     }
 
     /// Returns whether neither the members nor the Secrets have changed, and no certificate must be
-    /// renewed. Changes of users and roles cause events.
+    /// renewed. The MetaStoreUsers and MetaStoreRoles need no check, because a change of one
+    /// triggers a full pass.
     pub(super) async fn is_unchanged(&self, reader: &Reader) -> bool {
         if self.renew_at.is_some_and(|time| time <= SystemTime::now()) {
             return false;

@@ -1,4 +1,6 @@
-//! Issues one client certificate, if its Secret has none that is valid for long enough.
+//! Issues the client certificate of one MetaStoreUser, if its Secret has none that is valid for
+//! long enough. The operator either signs the certificate with its own CA, or requests it from
+//! cert-manager and copies the result. `certificates.rs` calls this for each user.
 
 use std::time::SystemTime;
 
@@ -28,7 +30,8 @@ const CERTIFICATE_NAME_ANNOTATION: &str = "cert-manager.io/certificate-name";
 
 /// Why a user has no certificate.
 pub(super) enum Error {
-    /// The condition of the user.
+    /// The certificate cannot be issued now. The condition says why, and is shown on the
+    /// MetaStoreUser.
     Unready(ConditionUpdate),
     Kubernetes(kube::Error),
 }
@@ -39,7 +42,7 @@ impl From<kube::Error> for Error {
     }
 }
 
-/// What issues the certificates of all users of a cluster.
+/// Everything that is needed to issue certificates and is the same for all users of a cluster.
 pub(super) struct Issuer<'a> {
     pub(super) client: &'a Client,
     pub(super) reader: Reader,
@@ -74,6 +77,7 @@ impl Issuance<'_> {
         } else if existing.is_some_and(|existing| !self.is_owner(&existing.metadata)) {
             return Err(name_taken(self.secret_name()));
         }
+
         let metadata = self.metadata(&self.desired.secret);
         let object = user_certificate_object(self.issuer.cluster, &self.desired, &metadata);
         let renewed = match object {
@@ -95,8 +99,10 @@ impl Issuance<'_> {
             let message = missing_secret(&ca_secret(cluster, CaKind::Client));
             return Err(Error::Unready(secret_missing_condition(&message)));
         };
+
         let trust = self.issuer.trust.cloned();
         let trust = trust.unwrap_or_else(|| ca.trust_bundle());
+        // For a paused cluster, a certificate is not replaced only because its `ca.crt` differs.
         let is_paused = cluster.spec.paused;
         let is_current = |secret: &Secret| {
             let is_trusted = text_value(secret, "ca.crt").as_ref() == Some(&trust);
@@ -107,6 +113,7 @@ impl Issuance<'_> {
         if self.existing.as_ref().is_some_and(is_current) {
             return Ok(None);
         }
+
         let issued = new_certificate(cluster, desired, ca, now);
         let issued = issued.map_err(|error| {
             Error::Unready(not_ready_condition(Reason::Refused, error.to_string()))
@@ -114,15 +121,18 @@ impl Issuance<'_> {
         Ok(Some(with_trust(issued, &trust)))
     }
 
-    /// Requests the certificate from cert-manager, and returns a copy; `None` if it is stored
-    /// already. cert-manager overwrites any Secret of this name and does not delete it, so the user
-    /// becomes an owner of that Secret.
+    /// Requests the certificate from cert-manager with the `Certificate` in `object`. Returns a
+    /// copy of the issued Secret, or `None` if the user's Secret has the same content already.
+    ///
+    /// cert-manager overwrites any Secret of the requested name, so the name must not be taken. It
+    /// does not delete its Secret either, so the user becomes an owner of that Secret.
     async fn request(&self, object: &Value) -> Result<Option<Secret>, Error> {
         let requested = self.issuer.reader.metadata(object).await?;
         let is_requested = match requested {
             Some(requested) if self.is_owner(&requested) => true,
             requested => self.adopt_restored_request(object, requested).await?,
         };
+
         let name = &self.desired.secret;
         let is_owned = |issued: &Secret| {
             let certificate_name = issued.annotations().get(CERTIFICATE_NAME_ANNOTATION);
@@ -132,6 +142,7 @@ impl Issuance<'_> {
         if issued.is_some_and(|issued| !is_owned(issued)) {
             return Err(name_taken(name));
         }
+
         match apply(self.issuer.client.clone(), object).await {
             Err(kube::Error::Api(status)) if status.code == 404 => {
                 let condition = inactive_condition(Reason::CertManagerMissing);
@@ -139,6 +150,7 @@ impl Issuance<'_> {
             }
             applied => applied?,
         }
+
         // While the issuer is being changed, the Secret may still have a certificate of the former
         // one.
         let issuer = certificate_issuer(self.issuer.cluster, &self.desired);
@@ -152,6 +164,7 @@ impl Issuance<'_> {
             );
             return Err(Error::Unready(secret_missing_condition(&message)));
         };
+
         self.adopt(issued).await?;
         let trust = self.issuer.trust.cloned().unwrap_or(trust);
         let files = [
@@ -159,6 +172,7 @@ impl Issuance<'_> {
             ("tls.key", key),
             ("ca.crt", trust),
         ];
+
         let existing = self.existing.as_ref();
         if existing.is_some_and(|existing| has_values(existing, &files)) {
             return Ok(None);
@@ -173,8 +187,8 @@ impl Issuance<'_> {
     }
 
     /// Returns whether a Secret has a certificate that was issued for this user, and has lost its
-    /// owner: tools such as Velero restore objects without their owners. The Secrets of a cluster
-    /// have its label.
+    /// owner: tools such as Velero restore objects without their owners. A Secret with the label of
+    /// a cluster does not count, because it is one of the cluster's own Secrets.
     fn is_restored(&self, secret: &Secret) -> bool {
         let certificate = text_value(secret, "tls.crt");
         let is_from_cert_manager = self.issued.as_ref().is_some_and(|issued| {
@@ -188,8 +202,9 @@ impl Issuance<'_> {
             && (is_from_cert_manager || secret.annotations().contains_key(NAMES_ANNOTATION))
     }
 
-    /// Makes the user the owner of the `Certificate`, if there is one and it was restored with its
-    /// Secret. Returns whether that Secret is the user's.
+    /// Returns whether cert-manager's Secret was restored without its owner, and belongs to this
+    /// user. In that case it also makes the user the owner of the restored `Certificate`, if there
+    /// is one. `requested` is the metadata of that `Certificate`.
     async fn adopt_restored_request(
         &self,
         object: &Value,
@@ -203,6 +218,7 @@ impl Issuance<'_> {
         if has_owner || !issued.is_some_and(|issued| self.is_restored(issued)) {
             return Ok(false);
         }
+
         if let Some(requested) = requested {
             let owners = &object["metadata"]["ownerReferences"];
             let patch = json!({ "metadata": { "uid": requested.uid, "ownerReferences": owners } });
@@ -235,8 +251,9 @@ impl Issuance<'_> {
         stored: &mut ApplicationSecrets,
     ) -> Result<(), Error> {
         let existing = self.existing.as_ref();
-        let application_secret = existing.filter(|_| self.user.application_namespace().is_some());
-        if let Some(existing) = application_secret {
+        if let Some(existing) = existing
+            && self.user.application_namespace().is_some()
+        {
             stored.store(self.user, existing, secret.data).await?;
         } else {
             secret.metadata = ObjectMeta {
@@ -247,6 +264,7 @@ impl Issuance<'_> {
             add_extra_metadata(&mut secret.metadata, extra);
             apply(self.issuer.client.clone(), &json!(secret)).await?;
         }
+
         tracing::info!(
             cluster = self.issuer.cluster.name,
             user = self.user.user_name(),
@@ -272,12 +290,14 @@ impl Issuance<'_> {
         }
     }
 
+    /// Returns whether the user is an owner of the object with this metadata.
     fn is_owner(&self, metadata: &ObjectMeta) -> bool {
         let mut owners = metadata.owner_references.iter().flatten();
         owners.any(|owner| Some(&owner.uid) == self.user.metadata.uid.as_ref())
     }
 }
 
+/// Returns the Secret with `trust` as its `ca.crt`.
 fn with_trust(mut secret: Secret, trust: &str) -> Secret {
     let trust = ByteString(trust.as_bytes().to_vec());
     let data = secret.data.get_or_insert_default();
@@ -285,7 +305,9 @@ fn with_trust(mut secret: Secret, trust: &str) -> Secret {
     secret
 }
 
-/// Otherwise a user could replace any Secret of the namespace, such as the CA of a cluster.
+/// Returns the error for a Secret that exists and does not belong to the user. The operator does
+/// not overwrite it, because a user could then replace any Secret of the namespace, such as the CA
+/// of a cluster.
 fn name_taken(secret: &str) -> Error {
     let message = format!(
         "the Secret {secret} exists already and does not belong to this user: delete it, or use another name"

@@ -1,6 +1,10 @@
-//! Users and roles whose cluster does not exist: their conditions say so, and certificates of a
-//! deleted cluster are removed from the Secrets of other namespaces. Kubernetes deletes what the
-//! cluster has owned in its own namespace.
+//! Handles users and roles whose cluster does not exist, for the controller for users and roles.
+//! Their conditions report the missing cluster, and the certificates of a deleted cluster are
+//! removed from the Secrets of other namespaces. Kubernetes itself deletes what the cluster has
+//! owned in its own namespace.
+//!
+//! A record is the ConfigMap that lists the Secrets of other namespaces with certificates of one
+//! cluster.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -31,9 +35,9 @@ const RECORDS_INTERVAL: Duration = Duration::from_secs(3600);
 /// Pauses before the next attempts if the API server does not respond.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(5)];
 
-/// Returns the clusters that users, roles or `records` name, but that do not exist, in regular
-/// intervals. For these the controller finds no object to reconcile, which
-/// [`report_missing_cluster`] handles.
+/// Yields, at regular intervals, the clusters that users, roles or `records` name, but that do not
+/// exist. The controller tries to reconcile each, finds no object, and calls
+/// [`report_missing_cluster`].
 pub(super) fn missing_clusters(
     caches: Arc<Caches>,
     clusters: Store<MetaStoreCluster>,
@@ -48,9 +52,9 @@ pub(super) fn missing_clusters(
     named_or_recorded.filter(move |cluster| ready(clusters.get(cluster).is_none()))
 }
 
-/// Returns the clusters with a record of certificates in other namespaces, at the start and then
-/// regularly. Only the record names a cluster that was deleted together with its users while no
-/// operator ran, or whose certificates could not be removed.
+/// Yields the clusters that have a record, at the start and then regularly. The record may be the
+/// only trace of a cluster: if the cluster was deleted together with its users while no operator
+/// ran, or if its certificates could not be removed.
 fn all_recorded_clusters(
     records: Api<ConfigMap>,
 ) -> impl Stream<Item = ObjectRef<MetaStoreCluster>> {
@@ -77,12 +81,16 @@ pub(super) async fn report_missing_cluster(context: &Context, cluster: &ObjectRe
     if !context.leases.is_managed(namespace).await {
         return;
     }
+
     let mut pauses = RETRY_PAUSES.into_iter();
     while let Err(error) = clean_up(context, namespace, name).await {
         tracing::warn!(namespace, cluster = name, %error, "failed to clean up after a missing cluster");
-        // The controller waits meanwhile, and the same request would be rejected again.
-        let is_final = matches!(&error, kube::Error::Api(status) if is_rejected(status));
-        let Some(pause) = pauses.next().filter(|_| !is_final) else {
+        // A rejected request is not repeated: it would be rejected again, and the controller waits
+        // meanwhile.
+        if matches!(&error, kube::Error::Api(status) if is_rejected(status)) {
+            return;
+        }
+        let Some(pause) = pauses.next() else {
             return;
         };
         sleep(pause).await;
@@ -91,13 +99,15 @@ pub(super) async fn report_missing_cluster(context: &Context, cluster: &ObjectRe
 
 async fn clean_up(context: &Context, namespace: &str, name: &str) -> kube::Result<()> {
     let client = &context.client;
-    // The controller may not know a new cluster yet.
+    // The cluster may be so new that it is not yet in the controller's cache.
     if exists(client, namespace, name).await? {
         return Ok(());
     }
+
     context.reconcile_cache.remove(namespace, name);
     let current = Reader::current(client.clone(), context.caches.clone());
     remove_certificates(client, &current, namespace, name).await?;
+
     let reader = Reader::cached(client.clone(), context.caches.clone());
     let objects = AccessObjects::read(&reader, namespace, name).await?;
     let missing = inactive_condition(Reason::ClusterMissing);
@@ -122,9 +132,9 @@ async fn remove_certificates(
     stored.remove_former(&objects.user_object_names()).await
 }
 
-/// Returns whether the cluster was deleted without its members, with `--cascade=orphan`. They still
-/// serve clients, and a new cluster of this name adopts them. Otherwise the StatefulSet has an
-/// owner until Kubernetes deletes it.
+/// Returns whether the cluster was deleted without its members, with `--cascade=orphan`. Such
+/// members still serve clients, and a new cluster of this name adopts them. After an ordinary
+/// deletion, the StatefulSet has an owner until Kubernetes deletes it.
 async fn has_orphaned_members(client: &Client, namespace: &str, name: &str) -> kube::Result<bool> {
     let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
     let set = sets.get_metadata_opt(name).await?;

@@ -1,5 +1,5 @@
-//! The MetaStoreUsers and MetaStoreRoles of one cluster: the users and roles that they request
-//! together, and their conditions.
+//! The MetaStoreUsers and MetaStoreRoles of one cluster. The controller for users and roles reads
+//! them here, derives the users and roles that they request together, and writes their conditions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -23,6 +23,7 @@ use super::store::CallErrors;
 use crate::conditions::readiness_conditions;
 use crate::observe::Reader;
 
+/// The result of issuing the client certificates that the users of a cluster request.
 #[derive(Default)]
 pub(super) struct UserCertificates {
     /// Why a user has no certificate, by the name of its object.
@@ -34,13 +35,14 @@ pub(super) struct UserCertificates {
     pub(super) renew_at: Option<SystemTime>,
 }
 
+/// The MetaStoreUsers and MetaStoreRoles that name one cluster.
 pub(super) struct AccessObjects {
     pub(super) users: Vec<MetaStoreUser>,
     /// Objects without effect, because an older one has the same user name.
     duplicates: Vec<MetaStoreUser>,
     pub(super) roles: Vec<MetaStoreRole>,
-    /// The certificates that the users request. They are issued separately, and determine only
-    /// conditions here.
+    /// The result of issuing the users' certificates. That happens in `certificates.rs`; here the
+    /// result only affects the conditions.
     pub(super) certificates: UserCertificates,
 }
 
@@ -88,6 +90,7 @@ impl AccessObjects {
             let permissions = effective_permissions(&role.spec.permissions);
             desired.roles.insert(role.name_any(), permissions);
         }
+
         let login = |user: &str| logins.by_user.get(user)?.as_ref().ok().cloned();
         for user in &self.users {
             let desired_user = User {
@@ -99,7 +102,8 @@ impl AccessObjects {
                 .users
                 .insert(user.user_name().to_owned(), desired_user);
         }
-        // These come last, so that no object can change them.
+
+        // Root and the operator's user are inserted last, so that no object can change them.
         for (name, login) in [
             (ROOT_NAME, login(ROOT_NAME)),
             (operator, Some(LoginMethod::Certificate)),
@@ -114,6 +118,8 @@ impl AccessObjects {
         desired
     }
 
+    /// Writes the condition of each object after the requested users and roles were applied.
+    /// `operator` is the name of the operator's own user.
     pub(super) async fn update_conditions(
         &self,
         client: Client,
@@ -131,6 +137,7 @@ impl AccessObjects {
             };
             write_condition(&client, role.into(), condition).await?;
         }
+
         for user in &self.users {
             let name = user.user_name();
             let rejection = call_errors.users.get(name).map(String::as_str);
@@ -141,19 +148,22 @@ impl AccessObjects {
                 }
                 _ => inactive_condition(Reason::NameReserved),
             };
-            let error = self.certificates.errors.get(&user.name_any());
-            let error = error.filter(|_| condition.status == Some(true)).cloned();
-            let condition = error.unwrap_or(condition);
+            // A problem with the certificate is shown only if the user is otherwise ready.
+            let condition = match self.certificates.errors.get(&user.name_any()) {
+                Some(error) if condition.status == Some(true) => error.clone(),
+                _ => condition,
+            };
             write_condition(&client, user.into(), condition).await?;
         }
+
         for user in &self.duplicates {
             write_condition(&client, user.into(), inactive_condition(Reason::NameTaken)).await?;
         }
         Ok(())
     }
 
-    /// Sets the same condition on all objects, when none of them is applied. Users without the
-    /// certificate that they request have a condition that reports this.
+    /// Sets the same condition on all objects, in a pass that applies none of them. A user whose
+    /// certificate could not be issued gets the condition for that error instead.
     pub(super) async fn update_all_conditions(
         &self,
         client: Client,
@@ -170,8 +180,9 @@ impl AccessObjects {
         Ok(())
     }
 
-    /// Does the same, but only for objects that the cluster does not have as they request. The
-    /// others remain ready while nothing is applied.
+    /// Sets the same condition on the objects whose current spec is not applied yet, and reports
+    /// the errors of certificates. The other objects remain ready, although the pass applies
+    /// nothing.
     pub(super) async fn update_pending_conditions(
         mut self,
         client: Client,
@@ -200,7 +211,7 @@ impl AccessObjects {
     }
 }
 
-/// Returns the oldest object for each user name, and the others.
+/// Splits the objects into the oldest one for each user name, and the duplicates.
 fn by_name(mut users: Vec<MetaStoreUser>) -> (Vec<MetaStoreUser>, Vec<MetaStoreUser>) {
     users.sort_by_key(|user| (user.creation_timestamp(), user.name_any()));
     let mut names = BTreeSet::new();
@@ -273,6 +284,7 @@ async fn write_condition(
     if after == before {
         return Ok(());
     }
+
     let namespace = metadata.namespace.as_deref().unwrap_or_default();
     let objects: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &object.kind);
     let patch = json!({ "status": after });

@@ -1,5 +1,7 @@
-//! The operator's record of the users and roles that it created, in a ConfigMap of the cluster:
-//! `orders-access` for `orders`. Without it, users whose object was deleted would remain.
+//! Reads and writes the operator's record of the users and roles that it has created in a cluster.
+//! The record is a ConfigMap, called `orders-access` for the cluster `orders`. Without it, the
+//! controller for users and roles would not know that a user whose object was deleted is to be
+//! deleted, too.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +16,8 @@ use serde_json::{Value, json};
 use crate::apply::apply;
 
 const RECORD_KEY: &str = "record";
-/// Key of the incarnation of the members' data at that time; absent until the first in-place
-/// restore.
+/// Key of the incarnation that the members' data had when the record was written. It is absent
+/// until the first in-place restore.
 const INCARNATION_KEY: &str = "incarnation";
 
 fn name(cluster: &ClusterObject) -> String {
@@ -34,7 +36,8 @@ pub(super) async fn read(
     Ok(from_data(&data, incarnation(object)))
 }
 
-/// An in-place restore also restores old passwords, even if the auth revision is the same.
+/// Parses the data of the ConfigMap. The recorded auth revision is discarded if the incarnation has
+/// changed: an in-place restore also restores old passwords, even if the auth revision is the same.
 fn from_data(data: &BTreeMap<String, String>, incarnation: Option<String>) -> AccessRecord {
     let value = data
         .get(RECORD_KEY)
@@ -61,7 +64,9 @@ fn incarnation(object: &MetaStoreCluster) -> Option<String> {
 }
 
 pub(super) async fn write_if_changed(
-    (client, object, cluster): (Client, &MetaStoreCluster, &ClusterObject),
+    client: Client,
+    object: &MetaStoreCluster,
+    cluster: &ClusterObject,
     before: &AccessRecord,
     record: &AccessRecord,
 ) -> kube::Result<()> {
@@ -76,8 +81,8 @@ pub(super) async fn write_if_changed(
     apply(client, &json!(map)).await
 }
 
-/// A user's value is the version of its Secret, an empty string for a certificate, or null while
-/// the user is being created.
+/// Returns the record as it is stored. A user's value is the version of its password's Secret, an
+/// empty string if it authenticates with a certificate, or null while the user is being created.
 fn to_json(record: &AccessRecord) -> Value {
     let users = record.users.iter().map(|(name, login)| {
         let login = match login {
@@ -104,6 +109,7 @@ fn from_json(value: &Value) -> AccessRecord {
             version => LoginMethod::Password(version.to_owned()),
         })
     };
+
     AccessRecord {
         revision: value["revision"].as_u64().unwrap_or(0),
         users: users

@@ -1,5 +1,6 @@
-//! How users authenticate: passwords from Secrets, and root's own Secret.
-//! Passwords are sent to the members and to nothing else.
+//! Reads from Secrets how the users of a cluster authenticate, for the controller for users and
+//! roles. It also creates root's Secret, unless the spec names one. Passwords are sent to the
+//! members and to nothing else.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use rand::distr::{Alphanumeric, SampleString as _};
 use crate::observe::missing_secret;
 use crate::secret::{new_secret, text_value};
 
-/// 190 random bits.
+/// This many letters and digits contain 190 random bits.
 const PASSWORD_LENGTH: usize = 32;
 /// Key of root's password in its Secret.
 const PASSWORD: &str = "password";
@@ -26,7 +27,8 @@ pub(super) struct Logins {
     /// Logins by user; an error says what is wrong with the Secret.
     pub(super) by_user: BTreeMap<String, Result<LoginMethod, String>>,
     pub(super) passwords: BTreeMap<String, String>,
-    /// Versions of all these Secrets, by name; `None` for one that does not exist.
+    /// The resource versions of the Secrets that were read, by name; `None` for one that does not
+    /// exist.
     pub(super) versions: BTreeMap<String, Option<String>>,
 }
 
@@ -39,6 +41,7 @@ impl Logins {
     ) -> kube::Result<Self> {
         let secrets: Api<Secret> = Api::namespaced(client, &cluster.namespace);
         let mut logins = Self::default();
+
         let root = match &cluster.spec.auth.root_secret_name {
             Some(name) => logins.read_secret(&secrets, name).await?,
             None => {
@@ -49,6 +52,7 @@ impl Logins {
             }
         };
         logins.add_login(ROOT_NAME, root, PASSWORD);
+
         for user in managed_users(users) {
             let name = user.user_name().to_owned();
             match &user.spec.password_secret {
@@ -62,7 +66,7 @@ impl Logins {
         Ok(logins)
     }
 
-    /// Returns a Secret, or the error for a missing one.
+    /// Reads a Secret and notes its version. The inner error is the message for a missing Secret.
     async fn read_secret(
         &mut self,
         secrets: &Api<Secret>,
@@ -74,7 +78,8 @@ impl Logins {
         Ok(secret.ok_or_else(|| missing_secret(name)))
     }
 
-    /// `secret` is an error if it is missing or not trusted.
+    /// Notes the password that `secret` has under `key` for a user, or why there is none. `secret`
+    /// is an error if the Secret is missing or not trusted.
     fn add_login(&mut self, user: &str, secret: Result<Secret, String>, key: &str) {
         let login = match secret {
             Err(error) => Err(error),
@@ -103,7 +108,8 @@ fn password(secret: &Secret, key: &str) -> Option<String> {
     text_value(secret, key).filter(|password| !password.is_empty())
 }
 
-/// Returns a text that changes with every change of the password, and possibly without one.
+/// Returns a text that changes whenever the password changes. It also changes with any other change
+/// of the Secret.
 fn version(secret: &Secret, key: &str) -> String {
     let uid = secret.uid();
     let version = secret.resource_version();
@@ -128,6 +134,7 @@ async fn load_or_create_root_secret(
     if let Some(secret) = secrets.get_opt(&name).await? {
         return Ok(require_owned(cluster, secret));
     }
+
     let data = [
         ("username", ROOT_NAME.to_owned()),
         (PASSWORD, random_password()),
@@ -139,7 +146,8 @@ async fn load_or_create_root_secret(
         .map(Ok)
 }
 
-/// Otherwise any client that may create Secrets could choose root's password.
+/// Accepts a Secret only if it belongs to the cluster. Otherwise any client that may create Secrets
+/// could choose root's password.
 fn require_owned(cluster: &ClusterObject, secret: Secret) -> Result<Secret, String> {
     if is_owned_by(cluster, &secret.metadata) {
         return Ok(secret);
