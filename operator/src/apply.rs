@@ -1,5 +1,8 @@
-//! Executes steps, and writes objects. Each write names the UID or version of its object, so that
-//! an outdated step changes nothing.
+//! Carries out what the plan has decided for a cluster. In each reconcile pass, the controller for
+//! clusters calls [`execute_writes`] for the objects and certificates that it maintains, and
+//! [`execute_step`] for at most one step.
+//!
+//! Each request names the UID or version of its object, so that an outdated step changes nothing.
 
 mod certificates;
 mod claims;
@@ -33,6 +36,7 @@ pub(crate) use writes::execute_writes;
 use crate::events::error_text;
 use crate::failpoint;
 
+/// Why a step or a write has failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error("{}", error_text(.0))]
@@ -48,12 +52,14 @@ pub(crate) enum Error {
     Outdated,
 }
 
+/// Executes one step of the plan.
 #[allow(clippy::too_many_lines, reason = "one line or two for each step")]
 pub(crate) async fn execute_step(pass: &Pass<'_>, step: &Step) -> Result<(), Error> {
     let cluster = pass.cluster();
     let members = &pass.observation.members;
-    // Simulates a crash between the two writes of a step.
+    // Tests use this failpoint to simulate a crash between the two writes of a step.
     let between_writes = || failpoint::hit("within", step);
+
     match step {
         Step::NoOp => {}
         Step::CreateStatefulSet { replicas } => {

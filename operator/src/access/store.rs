@@ -1,4 +1,5 @@
-//! Reads users and roles from the members, and executes planned calls.
+//! A client for etcd's Auth API. The controller for users and roles reads with it which users and
+//! roles the members have, and executes the calls that `metastore_plan::access` has planned.
 
 use std::collections::BTreeMap;
 
@@ -25,8 +26,9 @@ use crate::members::MemberClient;
 /// Client for the members' users and roles.
 pub(super) struct AccessClient {
     client: AuthClient<Channel>,
+    /// Whether authentication was enabled when this client connected.
     pub(super) enabled: bool,
-    /// Grows with every change of users and roles.
+    /// The auth revision when this client connected. It grows with every change of users and roles.
     pub(super) revision: u64,
 }
 
@@ -50,18 +52,21 @@ impl AccessClient {
         })
     }
 
+    /// Reads all users with their roles, and all roles with their permissions.
     pub(super) async fn read(&mut self) -> Result<ActualAccess, Status> {
         let mut access = ActualAccess {
             enabled: self.enabled,
             revision: self.revision,
             ..ActualAccess::default()
         };
+
         let users = self.client.user_list(AuthUserListRequest {}).await?;
         for name in users.into_inner().users {
             let request = AuthUserGetRequest { name: name.clone() };
             let user = self.client.user_get(request).await?.into_inner();
             access.users.insert(name, user.roles.into_iter().collect());
         }
+
         let roles = self.client.role_list(AuthRoleListRequest {}).await?;
         for role in roles.into_inner().roles {
             let request = AuthRoleGetRequest { role: role.clone() };
@@ -85,7 +90,8 @@ impl AccessClient {
             .map(drop)
     }
 
-    /// Executes calls, records the successful ones, and returns the errors.
+    /// Executes the calls, notes the successful ones in `record`, and returns the errors of the
+    /// others. `record` is the operator's list of the users and roles that it has created.
     pub(super) async fn run_calls(
         &mut self,
         calls: &[AuthCall],
@@ -95,6 +101,7 @@ impl AccessClient {
         let mut call_errors = CallErrors::default();
         let mut rejected = Vec::new();
         let mut changes = 0;
+
         for call in calls {
             if call_errors.blocks_call(call) {
                 continue;
@@ -105,7 +112,9 @@ impl AccessClient {
             };
             match result {
                 Ok(changed) => {
-                    changes += u64::from(changed);
+                    if changed {
+                        changes += 1;
+                    }
                     record.record_call(call);
                 }
                 Err(status) => {
@@ -114,6 +123,9 @@ impl AccessClient {
                 }
             }
         }
+
+        // Each of these changes has raised the auth revision by one. Any other difference comes
+        // from another client.
         let status = self.client.auth_status(AuthStatusRequest {}).await?;
         let revision = status.into_inner().auth_revision;
         call_errors.has_concurrent_changes = revision != self.revision + changes;
@@ -126,6 +138,7 @@ impl AccessClient {
         Ok(call_errors)
     }
 
+    /// Executes a call that is about a role.
     async fn change_role(&mut self, call: &AuthCall) -> Result<(), Status> {
         let client = &mut self.client;
         match call.clone() {
@@ -155,7 +168,8 @@ impl AccessClient {
         }
     }
 
-    /// Returns whether the members' auth revision has grown.
+    /// Executes a call that is about a user. Returns whether the call has raised the members' auth
+    /// revision.
     async fn change_user(
         &mut self,
         call: &AuthCall,
@@ -176,6 +190,8 @@ impl AccessClient {
             }
             AuthCall::SetPassword(name, login) => {
                 let password = match login {
+                    // A user that authenticates with a certificate gets a password that no client
+                    // knows.
                     LoginMethod::Certificate => random_password(),
                     LoginMethod::Password(_) => password,
                 };
@@ -197,7 +213,8 @@ impl AccessClient {
         Ok(true)
     }
 
-    /// Setting a password invalidates the user's tokens, so a correct one is not set again.
+    /// Sets a password, and returns whether that was necessary. Setting a password invalidates the
+    /// user's tokens, so a correct one is not set again.
     async fn set_password(&mut self, name: String, password: String) -> Result<bool, Status> {
         let request = AuthenticateRequest {
             name: name.clone(),
@@ -206,6 +223,7 @@ impl AccessClient {
         if self.enabled && self.client.authenticate(request).await.is_ok() {
             return Ok(false);
         }
+
         let request = AuthUserChangePasswordRequest {
             name,
             password,
@@ -217,8 +235,8 @@ impl AccessClient {
 }
 
 impl CallErrors {
-    /// Returns whether a call must be skipped after these errors: a user that may still belong to
-    /// another client gets no roles.
+    /// Returns whether a call must be skipped after these errors. A user for which a call has
+    /// failed gets no roles, because it may still belong to another client.
     fn blocks_call(&self, call: &AuthCall) -> bool {
         matches!(call, AuthCall::GrantRole(user, _) if self.users.contains_key(user))
     }

@@ -1,4 +1,5 @@
-//! Creates CAs and certificates, and rotates CAs.
+//! Creates the CAs and certificates of a cluster, and rotates its CAs. A reconcile pass calls these
+//! functions for the writes that its plan contains.
 //!
 //! Certificates are renewed long before they expire, and CAs are replaced in phases. Members reload
 //! all files automatically. Certificates are also renewed while a cluster is paused or hibernated,
@@ -28,13 +29,16 @@ use crate::observe::{
 use crate::secret::new_secret;
 use crate::tls::{Ca, TLS_SECRET_TYPE, new_certificate};
 
-/// Issuer that the annotation of a certificate names which the operator has issued or copied.
+/// The name of the issuer in the annotation of a certificate that the operator has issued or
+/// copied.
 const OPERATOR: &str = "metastore-operator";
 
-/// Renews the operator's own certificate if it has expired or is about to. This is the only write
-/// that does not come from the plan: the certificate is valid for a day, and after a longer
-/// downtime the operator could not reach the members that the plan needs to know. It changes
-/// nothing that a member uses. If it fails, the plan tries again.
+/// Renews the operator's own client certificate if it has expired or is about to.
+///
+/// This is the only write that does not come from the plan. The certificate is valid for a day, so
+/// after a longer downtime the operator could not reach the members, and without their state there
+/// is no plan. The renewal changes nothing that a member uses. If it fails, the plan requests it
+/// again.
 pub(crate) async fn renew_operator_certificate(
     client: Client,
     cluster: &ClusterObject,
@@ -50,8 +54,10 @@ pub(crate) async fn renew_operator_certificate(
     if tls.ca(desired.ca_kind).is_none() {
         return Ok(());
     }
+
     match issue_certificate(client, cluster, tls, &desired).await {
         Ok(()) => Ok(()),
+        // Only an API server that does not respond ends the pass.
         Err(Error::Kubernetes(error)) if !matches!(error, kube::Error::Api(_)) => Err(error),
         Err(error) => {
             tracing::debug!(%error, cluster = cluster.name, "the operator's certificate was not renewed");
@@ -60,6 +66,7 @@ pub(crate) async fn renew_operator_certificate(
     }
 }
 
+/// Creates the CA for one port in a new Secret, and adds it to `tls`.
 pub(super) async fn create_ca(
     client: Client,
     object: &MetaStoreCluster,
@@ -76,6 +83,7 @@ pub(super) async fn create_ca(
     ];
     let mut secret = new_secret(cluster, &name, TLS_SECRET_TYPE, data);
     secret.annotations_mut().extend(first.annotations());
+
     let api: Api<Secret> = Api::namespaced(client, &cluster.namespace);
     // This fails if the name is taken, or if another operator created the CA meanwhile, which the
     // next pass then finds.
@@ -84,7 +92,8 @@ pub(super) async fn create_ca(
     Ok(())
 }
 
-/// Issues a certificate and stores it. If the API server has just rejected its CA, it does nothing.
+/// Issues a certificate, stores it in its Secret, and adds it to `tls`. It does nothing if the API
+/// server has just rejected the Secret of the CA that would sign it.
 pub(super) async fn issue_certificate(
     client: Client,
     cluster: &ClusterObject,
@@ -100,6 +109,7 @@ pub(super) async fn issue_certificate(
             Err(Error::Outdated)
         };
     };
+
     let mut secret = new_certificate(cluster, desired, issuer, SystemTime::now())?;
     name_issuer(&mut secret);
     apply(client, &json!(secret)).await?;
@@ -134,8 +144,9 @@ pub(super) async fn rotate_ca(
     Ok(())
 }
 
-/// Replaces the operator's CAs at once, with CAs that nothing connects to them. No member may run.
-/// The next pass issues new certificates.
+/// Replaces the operator's CAs at once, without a rotation, so that the old and the new CAs never
+/// trust each other. This is for a copy that is being detached; no member may run. The next pass
+/// issues new certificates.
 pub(super) async fn replace_cas(pass: &Pass<'_>) -> Result<(), Error> {
     let tls = &pass.outcome.tls;
     let namespace = &pass.cluster().namespace;
@@ -150,7 +161,7 @@ pub(super) async fn replace_cas(pass: &Pass<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Stores the CAs of both issuers while the issuer is being changed.
+/// Stores the Secret that contains the CAs of both issuers, while the issuer is being changed.
 pub(super) async fn store_trust(
     client: Client,
     cluster: &ClusterObject,
@@ -162,8 +173,9 @@ pub(super) async fn store_trust(
     Ok(apply(client, &json!(secret)).await?)
 }
 
-/// Copies the client certificate for applications from the Secret of its issuer. Until the first
-/// change of the issuer, cert-manager has filled the Secret of the applications itself.
+/// Copies the client certificate for applications from the Secret of its issuer into the Secret
+/// that the applications use. Until the first change of the issuer, cert-manager has filled the
+/// latter itself, so that is stopped first.
 pub(super) async fn copy_client_certificate(
     client: Client,
     cluster: &ClusterObject,
@@ -177,21 +189,23 @@ pub(super) async fn copy_client_certificate(
     Ok(apply(client, &json!(secret)).await?)
 }
 
-/// Adds the annotation that names the issuer. cert-manager may have to fill the Secret later.
-/// Without the annotation it would accept the current certificate, and replace it with one of
-/// another CA only when that expires.
+/// Adds the annotation that names the operator as the issuer. It matters if cert-manager has to
+/// fill the Secret later: without the annotation, cert-manager would accept the current
+/// certificate, and replace it with one of its own CA only when it expires.
 fn name_issuer(secret: &mut Secret) {
     let annotations = secret.metadata.annotations.get_or_insert_default();
     annotations.insert(ISSUER_ANNOTATIONS[0].to_owned(), OPERATOR.to_owned());
 }
 
-/// Deletes the `Certificate` with which cert-manager fills a Secret. The Secret remains.
+/// Makes cert-manager stop filling a Secret, by deleting the cluster's `Certificate` of the same
+/// name. The Secret remains.
 async fn release_secret(client: Client, cluster: &ClusterObject, name: &str) -> kube::Result<()> {
     let object = json!({
         "apiVersion": "cert-manager.io/v1",
         "kind": "Certificate",
         "metadata": { "name": name, "namespace": cluster.namespace },
     });
+
     let (api, name) = api_and_name(client, &object);
     let Some(certificate) = api.get_metadata_opt(name).await? else {
         return Ok(());
@@ -199,6 +213,7 @@ async fn release_secret(client: Client, cluster: &ClusterObject, name: &str) -> 
     if !is_owned_by(cluster, &certificate.metadata) {
         return Ok(());
     }
+
     let uid = certificate.metadata.uid.unwrap_or_default();
     let parameters = DeleteParams {
         preconditions: precondition_uid(&uid).preconditions,

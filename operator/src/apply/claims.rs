@@ -1,4 +1,5 @@
-//! Changes of the claims of a cluster.
+//! Deletes, patches and expands the PersistentVolumeClaims of a cluster's members, for the steps
+//! and writes of a reconcile pass.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{Patch, PatchParams};
@@ -10,8 +11,8 @@ use serde_json::{Value, json};
 use super::objects::{ignore_not_found, precondition_uid};
 use super::pass::Pass;
 
-/// Deletes the claim of an ordinal and its pod. The claim is deleted when its pod terminates, and
-/// the StatefulSet creates both again.
+/// Deletes the claim of an ordinal, whose UID is `claim`, and then its pod. Kubernetes completes
+/// the deletion of the claim when the pod has terminated, and the StatefulSet creates both again.
 pub(super) async fn delete_volume(
     pass: &Pass<'_>,
     ordinal: Ordinal,
@@ -24,6 +25,7 @@ pub(super) async fn delete_volume(
         .delete(&format!("data-{name}"), &precondition_uid(claim))
         .await;
     ignore_not_found(deleted)?;
+
     let Some(pod) = pass.observed().pods.get(&ordinal) else {
         return Ok(());
     };
@@ -48,9 +50,9 @@ pub(super) async fn patch(
         .map(drop)
 }
 
-/// Expands a claim to the size in the spec, or checks with a dry run whether that is allowed. That
-/// also considers quotas and policies, which the storage class does not show, and needs no
-/// cluster-wide permission.
+/// Expands a claim to the size in the spec. With a dry run in `parameters`, it only checks whether
+/// the expansion is allowed. Unlike a look at the storage class, a dry run also considers quotas
+/// and policies, and needs no cluster-wide permission.
 pub(super) async fn expand(
     client: Client,
     cluster: &ClusterObject,

@@ -1,4 +1,5 @@
-//! Objects that the API server does not accept. Such a conflict does not end the reconcile pass.
+//! Turns the API server's refusal to store an object into a conflict. Unlike an error, a conflict
+//! does not end the reconcile pass: the plan takes it into account, and the status reports it.
 
 use metastore_plan::{ConflictCause, ObjectConflict};
 

@@ -1,6 +1,6 @@
-//! Hands the CRDs that an uninstalled release of the chart has left to another release, and
-//! upgrades them. Helm refuses to change objects of another release, so a hook of the chart runs
-//! this (docs/decisions/0060-crds-of-an-uninstalled-release.md).
+//! Hands the CRDs that an uninstalled Helm release has left behind to a new release, and upgrades
+//! them. Helm refuses to change objects of another release, so a hook of the chart runs the
+//! operator's binary for this (docs/decisions/0060-crds-of-an-uninstalled-release.md).
 
 use anyhow::Context as _;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
@@ -9,11 +9,12 @@ use kube::{Api, Client};
 use metastore_crd::definitions;
 use serde_json::json;
 
-/// Helm's own name, so that its next server-side apply has no conflicts.
+/// The CRDs are applied under the name of Helm's field manager, so that Helm's next server-side
+/// apply has no conflicts.
 const FIELD_MANAGER: &str = "helm";
 
-/// Replaces each existing CRD by that of this version, as an object of the release. Helm creates
-/// those that do not exist.
+/// Replaces each existing CRD by that of this version, and marks it as an object of the release. A
+/// CRD that does not exist is left for Helm to create.
 pub(crate) async fn adopt_crds(
     client: Client,
     namespace: &str,
@@ -26,12 +27,14 @@ pub(crate) async fn adopt_crds(
         if crds.get_opt(&name).await?.is_none() {
             continue;
         }
+
         metadata["labels"] = json!({ "app.kubernetes.io/managed-by": "Helm" });
         metadata["annotations"] = json!({
             "helm.sh/resource-policy": "keep",
             "meta.helm.sh/release-name": release,
             "meta.helm.sh/release-namespace": namespace,
         });
+
         let parameters = PatchParams::apply(FIELD_MANAGER).force();
         let result = crds
             .patch(&name, &parameters, &Patch::Apply(definition))

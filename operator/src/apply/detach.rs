@@ -1,4 +1,5 @@
-//! Steps that make a copy of another cluster independent.
+//! Executes the steps that detach a copy: a cluster whose volumes were cloned from another one, the
+//! original, gets its own identity, CAs and key for tokens.
 
 use metastore_plan::build::backup_jobs::detach_job;
 use metastore_plan::build::{own_host_patch, token_secret};
@@ -24,8 +25,8 @@ pub(super) async fn prepare_detach(pass: &Pass<'_>, incarnation: i64) -> Result<
     Ok(create_job(pass.client(), &observed.cluster, &job).await?)
 }
 
-/// Replaces what a copy still shares with the original, and then marks the claims as its own. No
-/// pod runs, so an interrupted step is simply repeated.
+/// Replaces what a copy still shares with the original, and then marks the claims as the copy's
+/// own. No pod runs meanwhile, so an interrupted step is simply repeated.
 pub(super) async fn detach_volumes(pass: &Pass<'_>) -> Result<(), Error> {
     let observed = pass.observed();
     if is_copy(observed) {
@@ -34,6 +35,7 @@ pub(super) async fn detach_volumes(pass: &Pass<'_>) -> Result<(), Error> {
         replace_cas(pass).await?;
         replace_token_key(pass).await?;
     }
+
     let ordinals: Vec<_> = copied_volumes(observed).map(|copied| copied.0).collect();
     for ordinal in ordinals {
         let patch = own_host_patch(observed, ordinal).ok_or(Error::Outdated)?;
@@ -42,15 +44,20 @@ pub(super) async fn detach_volumes(pass: &Pass<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Replaces the key for JWTs, unless the user provides it: the original would accept the tokens of
-/// the copy.
+/// Replaces the key that signs JWTs, because the original would otherwise accept the tokens of the
+/// copy. A key that the user provides is left alone.
 async fn replace_token_key(pass: &Pass<'_>) -> kube::Result<()> {
     let cluster = pass.cluster();
     let jwt = cluster.spec.auth.jwt.as_ref();
     let is_generated = jwt.is_some_and(|jwt| jwt.secret_name.is_none());
-    // A key that was missing is new already, or its Secret belongs to another owner.
+    // If the observation has found no key, the key did not come from the original: either this pass
+    // has just created it, or its Secret belongs to another owner.
     let is_copied = is_generated && !pass.observation.objects.lacks_token_key;
-    let Some(secret) = token_secret(cluster).filter(|_| is_copied) else {
+    if !is_copied {
+        return Ok(());
+    }
+
+    let Some(secret) = token_secret(cluster) else {
         return Ok(());
     };
     let patch = json!({ "stringData": { TOKEN_KEY: random_token_key() } });

@@ -1,4 +1,5 @@
-//! Creates, stops and deletes the Jobs that work with backups.
+//! Creates, stops and deletes the Jobs that work with backups. The controllers call this when their
+//! plan asks for a Job, or for a change of one.
 
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
@@ -13,7 +14,8 @@ use super::objects::{apply, ignore_not_found, precondition_uid};
 use crate::observe::next_job_pod;
 use crate::rejection::creation_rejection;
 
-/// Creates a Job, with the members' resources if the namespace does not admit its pod otherwise.
+/// Creates a Job. If the namespace admits the Job's pod only with the resources of a member, the
+/// Job gets those resources.
 pub(crate) async fn create_job(
     client: Client,
     cluster: &ClusterObject,
@@ -29,12 +31,16 @@ pub(crate) async fn create_job(
     apply(client, job).await
 }
 
+/// Returns the message with which the API server would reject the Job's pod; `None` if it would
+/// admit the pod.
 async fn rejection_of_pod(client: &Client, job: &Value) -> kube::Result<Option<String>> {
     let job: Job = serde_json::from_value(job.clone()).map_err(kube::Error::SerdeError)?;
     let template = job.spec.unwrap_or_default().template;
     creation_rejection(client, &next_job_pod(&job.metadata, template)).await
 }
 
+/// Deletes, suspends or aborts a Job, or fails one of its pods. It is no error if the Job or pod no
+/// longer exists.
 pub(crate) async fn change_job(
     client: Client,
     namespace: &str,
@@ -42,10 +48,12 @@ pub(crate) async fn change_job(
 ) -> kube::Result<()> {
     let jobs: Api<Job> = Api::namespaced(client.clone(), namespace);
     let parameters = PatchParams::default();
+
     match &change.action {
         JobAction::Delete => {
-            // The next Job has the same name, so its pods cannot write to a volume together with
-            // those of this one.
+            // The deletion is in the foreground, so the Job exists until its pods are gone. The
+            // next Job has the same name, so its pods cannot write to a volume together with the
+            // pods of this one.
             let parameters = DeleteParams {
                 preconditions: precondition_uid(&change.uid).preconditions,
                 ..DeleteParams::foreground()
@@ -59,12 +67,14 @@ pub(crate) async fn change_job(
             ignore_not_found(jobs.patch(&change.job, &parameters, &patch).await)
         }
         JobAction::Abort { cause: _ } => {
+            // Kubernetes fails a Job whose deadline has passed.
             let spec = json!({ "activeDeadlineSeconds": 1 });
             let patch = Patch::Merge(json!({ "metadata": { "uid": change.uid }, "spec": spec }));
             ignore_not_found(jobs.patch(&change.job, &parameters, &patch).await)
         }
         JobAction::FailPod { pod } => {
-            // Unlike a deletion, this keeps the pod's logs and its termination messages.
+            // An expired deadline fails the pod. Unlike a deletion, it keeps the pod's logs and its
+            // termination messages.
             let patch = Patch::Merge(json!({ "spec": { "activeDeadlineSeconds": 1 } }));
             let pods: Api<Pod> = Api::namespaced(client, namespace);
             ignore_not_found(pods.patch(pod, &parameters, &patch).await)

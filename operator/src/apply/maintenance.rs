@@ -1,4 +1,5 @@
-//! Steps of maintenance, and the record of their times.
+//! Executes the steps of maintenance: defragmentation, compaction and disarming an alarm. The first
+//! two record in the cluster's status when they were done.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -17,6 +18,7 @@ pub(super) async fn defragment(pass: &Pass<'_>, ordinal: Ordinal) -> Result<(), 
     let name = pass.observed().name_of(ordinal);
     let url = client_url(pass.cluster(), &name);
     pass.observation.members.defragment(&url).await?;
+
     let now = Time(Timestamp::now());
     let write = |status: &mut MetaStoreClusterStatus| {
         let mut members = status.members.iter_mut();
@@ -29,6 +31,7 @@ pub(super) async fn defragment(pass: &Pass<'_>, ordinal: Ordinal) -> Result<(), 
 
 pub(super) async fn compact(pass: &Pass<'_>, revision: i64) -> Result<(), Error> {
     pass.observation.members.compact(revision).await?;
+
     let at = Timestamp::now().as_second();
     let compaction = revision_status(RevisionAt { revision, at });
     let write = |status: &mut MetaStoreClusterStatus| status.compaction.clone_from(&compaction);
@@ -40,8 +43,8 @@ pub(super) async fn disarm_alarm(pass: &Pass<'_>, alarm: Alarm) -> Result<(), Er
     Ok(members.disarm_alarm(alarm_member(alarm)).await?)
 }
 
-/// Records the result, even if another client has changed the object meanwhile: otherwise the step
-/// would be repeated.
+/// Records the result of a step in the status. It tries again if another client has changed the
+/// object meanwhile, because a step without a record would be repeated.
 async fn record_in_status(
     pass: &Pass<'_>,
     change: impl Fn(&mut MetaStoreClusterStatus),

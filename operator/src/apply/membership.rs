@@ -1,4 +1,5 @@
-//! Changes of the cluster's membership.
+//! Executes the steps that change the membership of a cluster: adding a learner, changing a peer
+//! URL, and removing a member.
 
 use std::collections::BTreeSet;
 
@@ -31,8 +32,8 @@ pub(super) async fn update_peer_url(
     Ok(pass.observation.members.update(member, &url).await?)
 }
 
-/// Removes a member. First tightens the disruption budget to what the remaining members need, so
-/// that none of them is evicted meanwhile. If a pod was evicted between the observation and that
+/// Removes a member. It first tightens the PodDisruptionBudget to what the remaining members need,
+/// so that none of them is evicted meanwhile. If a pod was evicted between the observation and that
 /// change, the step fails and the cluster is observed again.
 pub(super) async fn remove(pass: &Pass<'_>, member: u64) -> Result<(), Error> {
     let input = pass.outcome.plan_input(pass.observation);
@@ -53,6 +54,7 @@ async fn is_pod_missing(pass: &Pass<'_>, removed: u64) -> kube::Result<bool> {
     let pods: Api<Pod> = pass.api();
     let parameters = ListParams::default().labels(&format!("{CLUSTER_LABEL}={}", cluster.name));
     let existing = pods.list_metadata(&parameters).await?;
+
     let remaining = existing
         .iter()
         .filter(|pod| pod.metadata.deletion_timestamp.is_none());

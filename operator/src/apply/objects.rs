@@ -1,4 +1,5 @@
-//! Server-side apply of objects, and their deletion.
+//! Applies and deletes Kubernetes objects for all controllers. An apply is a server-side apply, and
+//! never changes an object that has the requested name but another owner.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{DeleteParams, ObjectMeta, Patch, PatchParams, Preconditions};
@@ -11,8 +12,9 @@ use serde_json::{Value, json};
 use crate::observe::{Reader, api_and_name};
 use crate::runtime::FIELD_MANAGER;
 
-/// Applies an object, unless its kind is unknown: without the Prometheus operator its objects are
-/// not needed. Returns the metadata of the result.
+/// Applies an object, and returns the metadata of the result. Returns `None` if Kubernetes does not
+/// know the kind of the object: for example, the objects for the Prometheus operator are not needed
+/// where it is not installed.
 pub(super) async fn apply_if_known(
     client: Client,
     object: &Value,
@@ -23,17 +25,19 @@ pub(super) async fn apply_if_known(
     }
 }
 
-/// Deletes an object that an earlier spec requested. An object that only has the same name remains.
+/// Deletes an object that an earlier spec requested. An object with the same name that the cluster
+/// does not own remains.
 pub(super) async fn remove(
     client: Client,
     cluster: &ClusterObject,
     object: &Value,
 ) -> kube::Result<()> {
     let (api, name) = api_and_name(client, object);
-    // The kind may be unknown.
+    // The result is also `None` if Kubernetes does not know the kind.
     let Some(existing) = api.get_metadata_opt(name).await? else {
         return Ok(());
     };
+
     let mut owners = existing.metadata.owner_references.iter().flatten();
     if owners.any(|owner| owner.uid == cluster.uid) {
         let uid = existing.metadata.uid.unwrap_or_default();
@@ -52,6 +56,7 @@ async fn owned_object(client: Client, object: &Value) -> kube::Result<Option<Obj
     {
         return Ok(existing);
     }
+
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     let kind = object["kind"].as_str().unwrap_or_default();
     let message = format!("the {kind} {name} exists already and does not belong to the cluster");
@@ -65,18 +70,22 @@ pub(crate) async fn apply(client: Client, object: &Value) -> kube::Result<()> {
     apply_object(client, object).await.map(drop)
 }
 
-/// Applies an object in the same way, and returns the metadata of the result.
+/// Applies an object like [`apply`], and returns the metadata of the result.
 pub(super) async fn apply_object(client: Client, object: &Value) -> kube::Result<ObjectMeta> {
     let existing = owned_object(client.clone(), object).await?;
     let (api, name) = api_and_name(client, object);
+
     let mut desired = object.clone();
     let mut parameters = PatchParams::apply(FIELD_MANAGER);
-    // An object that is created by another client meanwhile is not overwritten. A POST would also
-    // prevent that, but later applies could not remove the fields that it sets.
+    // The apply is forced only for the object that was just found to have the right owner. So an
+    // object that another client creates meanwhile is not overwritten. Creating the object with a
+    // POST would also prevent that, but later applies could not remove the fields that the POST has
+    // set.
     if let Some(existing) = existing {
         desired["metadata"]["uid"] = json!(existing.uid);
         parameters = parameters.force();
     }
+
     let stored = api.patch(name, &parameters, &Patch::Apply(desired)).await?;
     Ok(stored.metadata)
 }

@@ -1,4 +1,5 @@
-//! What a reconcile pass has written, and the context in which it executes its step.
+//! The state that a reconcile pass for a cluster carries along. [`Outcome`] is the result of its
+//! writes, and [`Pass`] is everything that it needs to execute its step afterwards.
 
 use std::fmt::Debug;
 
@@ -21,10 +22,12 @@ use crate::observe::{Certificates, Observation};
 pub(crate) struct Outcome {
     /// The cluster's certificates, including those that were just issued.
     pub(crate) tls: Certificates,
-    /// Their condition; `None` if the cluster gets none.
+    /// The condition that describes the certificates; `None` if the cluster gets no such condition.
     pub(crate) tls_condition: Option<ConditionUpdate>,
-    /// The StatefulSet after its template was restored.
+    /// The StatefulSet as it was stored, if this pass has applied its template again to revert the
+    /// changes of other clients.
     pub(super) restored_set: Option<StatefulSet>,
+    /// What the API server has rejected in this pass.
     pub(super) rejections: Rejections,
 }
 

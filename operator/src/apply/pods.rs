@@ -1,4 +1,5 @@
-//! Changes of members' pods.
+//! Executes the steps that change the pod of a member: telling it how to start, restarting it, and
+//! deleting it by force.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
@@ -14,8 +15,9 @@ use super::objects::{ignore_not_found, precondition_uid};
 use super::pass::Pass;
 use crate::observe::is_ready;
 
-/// Sets the annotations for which a pod with an empty volume waits: they determine how it starts
-/// its member.
+/// Sets the annotations for which a pod with an empty volume waits. They say whether its member
+/// founds a new cluster or joins the existing one, and with which other members. `pod` is the UID
+/// of the pod.
 pub(super) async fn assign_volume(
     pass: &Pass<'_>,
     ordinal: Ordinal,
@@ -28,6 +30,7 @@ pub(super) async fn assign_volume(
         StartMode::NewCluster(initial_members) => ((0..*initial_members).collect(), "new"),
         StartMode::ExistingCluster(members) => (members.iter().copied().collect(), "existing"),
     };
+
     // The API server rejects a patch if the object's UID differs.
     let patch = json!({ "metadata": { "uid": pod, "annotations": {
         ASSIGNED_VOLUME_ANNOTATION: volume,
@@ -42,7 +45,8 @@ pub(super) async fn restart(pass: &Pass<'_>, ordinal: Ordinal, uid: &str) -> kub
     let pods: Api<Pod> = pass.api();
     let name = pass.observed().name_of(ordinal);
 
-    // The budget also refuses the restarts that would bring the quorum back.
+    // While the PodDisruptionBudget is short of ready pods, it refuses all evictions, even those
+    // that would bring the quorum back. So a pod that is not ready is then deleted instead.
     if budget::is_short(pass.observed()) {
         let pod = pods.get(&name).await?;
         if !is_ready(&pod) {
@@ -63,7 +67,7 @@ pub(super) async fn restart(pass: &Pass<'_>, ordinal: Ordinal, uid: &str) -> kub
     pods.evict(&name, &parameters).await.map(drop)
 }
 
-/// Deletes a pod without the confirmation of its node.
+/// Deletes the pod with the UID `pod`, without waiting for its node to confirm that it has stopped.
 pub(super) async fn force_delete(pass: &Pass<'_>, ordinal: Ordinal, pod: &str) -> kube::Result<()> {
     let pods: Api<Pod> = pass.api();
     let parameters = DeleteParams {

@@ -1,4 +1,8 @@
-//! Steps of a recovery from one survivor.
+//! Executes the steps that recover a cluster from one survivor, after it has lost its quorum for
+//! good.
+//!
+//! The isolation pod is a separate pod on the survivor's volume, in which the survivor becomes the
+//! only member of its cluster.
 
 use k8s_openapi::api::core::v1::Pod;
 use metastore_plan::Ordinal;
@@ -22,7 +26,7 @@ pub(super) async fn record_survivor(
     .await
 }
 
-/// Creates the pod in which the survivor becomes the only member.
+/// Creates the isolation pod. It has a scheduling gate, so it does not start yet.
 pub(super) async fn create_isolation_pod(pass: &Pass<'_>, survivor: Ordinal) -> kube::Result<()> {
     let template = last_stable_template(pass.client(), pass.observed()).await?;
     let task = pass.observed().task.as_ref();
@@ -31,7 +35,7 @@ pub(super) async fn create_isolation_pod(pass: &Pass<'_>, survivor: Ordinal) -> 
     apply(pass.client(), &pod).await
 }
 
-/// Removes the scheduling gate of that pod.
+/// Lets the isolation pod with the UID `pod` start, by removing its scheduling gate.
 pub(super) async fn start_isolation_pod(pass: &Pass<'_>, pod: &str) -> kube::Result<()> {
     let patch = json!({ "metadata": { "uid": pod }, "spec": { "schedulingGates": null } });
     let name = isolation_pod_name(pass.cluster());
@@ -47,7 +51,7 @@ pub(super) async fn record_recovery(pass: &Pass<'_>, survivor: Ordinal) -> kube:
     .await
 }
 
-/// Deletes the pod in which the survivor became the only member.
+/// Deletes the isolation pod with the UID `pod`.
 pub(super) async fn delete_isolation_pod(pass: &Pass<'_>, pod: &str) -> kube::Result<()> {
     let name = isolation_pod_name(pass.cluster());
     let pods = pass.api::<Pod>();

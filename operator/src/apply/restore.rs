@@ -1,4 +1,6 @@
-//! Steps of a restore or a migration: into a new cluster, or in place of the data of a running one.
+//! Executes the steps of a restore or a migration. The data goes either into a new cluster, or in
+//! place of the data of a running one. Jobs do the actual work: these steps create them, and record
+//! their result.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::core::Status;
@@ -31,7 +33,7 @@ pub(super) fn operator_user(pass: &Pass<'_>) -> kube::Result<String> {
     })
 }
 
-/// Notifies the migration pod that the source's clients are stopped.
+/// Tells the pod of a migration, through an annotation, that the clients of the source are stopped.
 pub(super) async fn switch_over(pass: &Pass<'_>, pod: &str) -> kube::Result<()> {
     let patch = json!({ "metadata": { "annotations": { SWITCH_OVER_ANNOTATION: "true" } } });
     pass.patch::<Pod>(pod, patch).await
@@ -59,8 +61,8 @@ pub(super) async fn prepare_restore(pass: &Pass<'_>, incarnation: i64) -> Result
     Ok(apply_all(pass, &objects).await?)
 }
 
-/// Returns the task of an in-place restore and its backup, if the Job with this `progress` can
-/// start.
+/// Returns the task of an in-place restore, its source and its backup, if a Job for it can start.
+/// `progress` selects the Job: the trial, or the restore itself.
 fn ready_backup<'a>(
     pass: &'a Pass<'_>,
     progress: fn(&InPlaceRestore) -> &RestoreProgress,
@@ -93,8 +95,8 @@ pub(super) async fn record_restored_data(
 ) -> kube::Result<()> {
     pass.update_status(|status| {
         reset_status(status, incarnation, volume);
-        // A copied status refers to the pod templates of the original, to which no change must be
-        // reverted.
+        // The status of a copy refers to the pod templates of the original cluster. A failed
+        // rollout must not return to one of those.
         if is_copy(pass.observed()) {
             status.rollout = None;
         }
@@ -102,9 +104,9 @@ pub(super) async fn record_restored_data(
     .await
 }
 
-/// Resets what was recorded about the former data. The first member's volume must not be used to
-/// bootstrap a new cluster. The other volumes are assigned when their pods have reported them as
-/// empty.
+/// Resets what the status has recorded about the former data. The first member's volume is recorded
+/// without founders, so that no new cluster is bootstrapped on it. The other volumes are assigned
+/// when their pods have reported them as empty.
 fn reset_status(status: &mut MetaStoreClusterStatus, incarnation: i64, volume: &str) {
     status.incarnation = Some(incarnation);
     status.volumes = vec![VolumeStatus {
@@ -118,8 +120,8 @@ fn reset_status(status: &mut MetaStoreClusterStatus, incarnation: i64, volume: &
     status.revisions.clear();
 }
 
-/// Creates pods that use the restored data. Changes both fields in one request, so that no pod is
-/// created with the former data in between.
+/// Makes the StatefulSet create pods that use the restored data. The number of replicas and the
+/// incarnation change in one request, so that no pod is created with the former data in between.
 pub(super) async fn start_on_restored_data(pass: &Pass<'_>, replicas: i32) -> Result<(), Error> {
     let incarnation = pass.observed().record.incarnation.to_string();
     let template =

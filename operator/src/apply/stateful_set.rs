@@ -1,4 +1,4 @@
-//! Changes of the StatefulSet.
+//! Executes the steps that create, scale, change or delete the StatefulSet of a cluster.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::api::{DeleteParams, Preconditions};
@@ -24,11 +24,13 @@ pub(super) async fn create(pass: &Pass<'_>, replicas: i32) -> kube::Result<()> {
     apply(pass.client(), &set).await
 }
 
+/// Sets the number of pods, and lets their ordinals start at 0 again if [`keep_only`] has changed
+/// that.
 pub(super) async fn scale(pass: &Pass<'_>, replicas: i32) -> Result<(), Error> {
     patch(pass, json!({ "replicas": replicas, "ordinals": null })).await
 }
 
-/// Leaves the StatefulSet with the pod of one ordinal, until it is scaled.
+/// Reduces the StatefulSet to the pod of one ordinal, until the next call of [`scale`].
 pub(super) async fn keep_only(pass: &Pass<'_>, ordinal: Ordinal) -> Result<(), Error> {
     patch(
         pass,
@@ -37,15 +39,17 @@ pub(super) async fn keep_only(pass: &Pass<'_>, ordinal: Ordinal) -> Result<(), E
     .await
 }
 
-/// Applies this template to the StatefulSet, or the one for the spec.
+/// Applies `template` to the StatefulSet; with `None`, the template that results from the cluster's
+/// spec.
 pub(super) async fn set_template(pass: &Pass<'_>, template: Option<Value>) -> Result<(), Error> {
     let set = pass.set().ok_or(Error::Outdated)?;
     let desired = with_template(pass.observed(), set, template);
     Ok(apply(pass.client(), &desired).await?)
 }
 
-/// Returns the StatefulSet with this template, or with the one for the spec, and its current number
-/// of pods.
+/// Returns the StatefulSet to apply in order to change only its pod template: to `template`, or
+/// with `None` to the one that results from the cluster's spec. The number of pods, the incarnation
+/// and the halted member stay as they were observed.
 pub(super) fn with_template(
     observed: &ObservedCluster,
     set: &StatefulSet,
@@ -55,6 +59,7 @@ pub(super) fn with_template(
     let replicas = current.map_or(0, |set| set.replicas - set.first);
     let mut desired = stateful_set(&observed.cluster, replicas);
     desired["metadata"]["resourceVersion"] = json!(set.resource_version());
+
     if let Some(template) = template {
         desired["spec"]["template"] = template;
     }
@@ -64,7 +69,8 @@ pub(super) fn with_template(
         &mut desired,
         halted.map(|ordinal| observed.name_of(ordinal)),
     );
-    // Claim templates are immutable.
+
+    // Claim templates are immutable, so the existing ones are repeated, without their status.
     let claims = set
         .spec
         .as_ref()
@@ -86,8 +92,8 @@ pub(super) async fn patch(pass: &Pass<'_>, spec: Value) -> Result<(), Error> {
     Ok(pass.patch::<StatefulSet>(&set.name_any(), patch).await?)
 }
 
-/// Makes the pod of an ordinal wait before its next start of its member, or none. Running pods are
-/// unaffected.
+/// Names the pod that must wait instead of starting its member; with `None`, no pod waits. Running
+/// pods are unaffected until their next start.
 pub(super) async fn set_halted_member(
     pass: &Pass<'_>,
     ordinal: Option<Ordinal>,
@@ -103,11 +109,12 @@ pub(super) async fn orphan_pods(
     between_writes: impl FnOnce(),
 ) -> Result<(), Error> {
     let set = pass.set().ok_or(Error::Outdated)?;
-    // Recorded before the deletion: the next operator must know that the StatefulSet has to be
-    // recreated.
+    // The intention is recorded before the deletion. After a crash, the next operator must know
+    // that the StatefulSet has to be recreated.
     pass.update_status(|status| status.let_go = set.uid())
         .await?;
     between_writes();
+
     let sets: Api<StatefulSet> = pass.api();
     let parameters = DeleteParams {
         preconditions: Some(Preconditions {

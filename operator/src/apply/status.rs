@@ -1,4 +1,5 @@
-//! Writes of statuses, and the volumes that the status of a cluster records.
+//! Writes the status of an object for the controllers, and executes the steps that record the
+//! members' volumes in the status of a cluster.
 
 use k8s_openapi::serde::Serialize;
 use k8s_openapi::serde::de::DeserializeOwned;
@@ -33,7 +34,8 @@ pub(super) async fn update_status(
     write_status(client, &object).await.map(drop)
 }
 
-/// Records the empty volumes of the initial members, by ordinal.
+/// Records the empty volumes on which the founders bootstrap the cluster. The position in `volumes`
+/// is the ordinal.
 pub(super) async fn record_initial_volumes(
     pass: &Pass<'_>,
     volumes: &[String],
@@ -61,6 +63,7 @@ pub(super) async fn record_volume(
     write_volumes(pass, vec![adopted]).await
 }
 
+/// Records these volumes, in place of earlier ones with the same ordinals.
 async fn write_volumes(pass: &Pass<'_>, volumes: Vec<VolumeStatus>) -> kube::Result<()> {
     let write = |status: &mut MetaStoreClusterStatus| {
         status

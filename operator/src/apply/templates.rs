@@ -1,6 +1,9 @@
-//! Pod templates that all members have run. Each is stored under its hash as a ControllerRevision,
-//! which is immutable. The cluster's status names the current one
-//! (docs/decisions/0033-last-stable-template.md).
+//! Stores the last pod template that all members of a cluster have run, and returns to it after a
+//! failed rollout. The steps and writes of a reconcile pass call this.
+//!
+//! A template is stored under its hash as a ControllerRevision, which is immutable. The cluster's
+//! status names the current one (docs/decisions/0033-last-stable-template.md). A parameter
+//! `template: &str` is such a hash.
 
 use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet};
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
@@ -20,9 +23,11 @@ use super::stateful_set::{set_template, with_template};
 use crate::observe::{KnownObjects, Observation};
 use crate::runtime::FIELD_MANAGER;
 
-/// Reverts changes that another client made to the StatefulSet: the hash does not reveal them, and
-/// failed pods restart from the changed template. Fields that other clients added remain. Returns
-/// the stored StatefulSet; `None` if the template is unknown.
+/// Applies the StatefulSet's template again, to revert changes that another client has made. The
+/// hash of the template does not reveal such changes, and failed pods would restart from the
+/// changed template. Fields that other clients have added remain.
+///
+/// Returns the stored StatefulSet; `None` if the template is unknown.
 pub(super) async fn restore_template(
     client: Client,
     observation: &Observation,
@@ -32,6 +37,7 @@ pub(super) async fn restore_template(
     let observed = &observation.observed;
     let cluster = &observation.observed.cluster;
     let set = observation.set.as_ref().ok_or(Error::Outdated)?;
+
     let template = match source {
         TemplateSource::Spec => Some(stateful_set(cluster, 0)["spec"]["template"].take()),
         TemplateSource::Record => last_stable_template(client.clone(), observed).await?,
@@ -39,10 +45,12 @@ pub(super) async fn restore_template(
     if template.is_none() {
         return Ok(None);
     }
+
     let patch = Patch::Apply(with_template(observed, set, template));
     let sets: Api<StatefulSet> = Api::namespaced(client, &cluster.namespace);
     let parameters = PatchParams::apply(FIELD_MANAGER).force();
     let stored = sets.patch(&cluster.name, &parameters, &patch).await?;
+
     let generation = stored.metadata.generation;
     if generation != set.metadata.generation {
         tracing::info!(
@@ -66,7 +74,8 @@ pub(super) async fn last_stable_template(
     }
 }
 
-/// Stores the StatefulSet's template and deletes the previous one.
+/// Stores the StatefulSet's template as the one that all members have run, names it in the status,
+/// and deletes the previous one.
 pub(super) async fn record(
     pass: &Pass<'_>,
     template: &str,
@@ -75,6 +84,7 @@ pub(super) async fn record(
     let cluster = pass.cluster();
     let spec = pass.set().and_then(|set| set.spec.as_ref());
     let spec = spec.ok_or(Error::Outdated)?;
+
     let revisions = revisions(pass.client(), cluster);
     let revision = ControllerRevision {
         metadata: object_meta(cluster, &name(cluster, template)),
@@ -82,16 +92,19 @@ pub(super) async fn record(
         revision: 0,
     };
     match revisions.create(&PostParams::default(), &revision).await {
-        // It exists already if the status could not be written in an earlier pass.
+        // The revision exists already if an earlier pass has created it, and then failed to write
+        // the status.
         Err(kube::Error::Api(status)) if status.code == 409 => {}
         created => drop(created?),
     }
     between_writes();
+
     pass.update_status(|status| {
         let rollout = status.rollout.get_or_insert_default();
         rollout.template = Some(template.to_owned());
     })
     .await?;
+
     match &pass.observed().record.rollout.template {
         Some(former) if former != template => {
             let former = name(cluster, former);
@@ -102,7 +115,8 @@ pub(super) async fn record(
     }
 }
 
-/// Records the failure and reverts the template.
+/// Records in the status that the `failed` template has failed, and returns the StatefulSet to the
+/// stored `template`.
 pub(super) async fn revert(
     pass: &Pass<'_>,
     template: &str,
@@ -110,17 +124,19 @@ pub(super) async fn revert(
     between_writes: impl FnOnce(),
 ) -> Result<(), Error> {
     let former = load_template(pass.client(), pass.cluster(), template).await?;
+
     pass.update_status(|status| {
         let rollout = status.rollout.get_or_insert_default();
         rollout.failed = Some(failed.clone());
-        // A user deleted the revision: the change cannot be reverted, and only another change of
-        // the spec helps.
+        // A user has deleted the ControllerRevision. So the change cannot be reverted, and only
+        // another change of the spec helps.
         if former.is_none() {
             rollout.template = None;
         }
     })
     .await?;
     between_writes();
+
     match former {
         Some(former) => set_template(pass, Some(former)).await,
         None => Ok(()),
@@ -139,8 +155,8 @@ async fn load_template(
     Ok(data.map(|data| without_restart_request(cluster, data.0)))
 }
 
-/// Removes the request for a restart that a template had when it was stored. It would replace a
-/// later one, and count as new.
+/// Removes the request for a restart that a template had when it was stored. Otherwise that old
+/// request would replace a later one in the StatefulSet, and count as a new request.
 fn without_restart_request(cluster: &ClusterObject, mut template: Value) -> Value {
     if let Some(annotations) = template["metadata"]["annotations"].as_object_mut() {
         annotations.retain(|name, value| {
@@ -154,7 +170,8 @@ fn revisions(client: Client, cluster: &ClusterObject) -> Api<ControllerRevision>
     Api::namespaced(client, &cluster.namespace)
 }
 
-/// The StatefulSet's own revisions have shorter hashes.
+/// Returns the name of the ControllerRevision for a template. It cannot collide with the
+/// StatefulSet's own revisions, because those have shorter hashes.
 fn name(cluster: &ClusterObject, template: &str) -> String {
     format!("{}-{template}", cluster.name)
 }

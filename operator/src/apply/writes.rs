@@ -1,5 +1,6 @@
-//! Executes the writes of a plan. What the API server rejects is recorded as a conflict and does
-//! not end the reconcile pass.
+//! Executes the writes of a reconcile pass: the objects and certificates that the pass maintains
+//! for a cluster, before it selects its step. What the API server rejects is recorded as a conflict
+//! and does not end the pass.
 
 use std::collections::BTreeMap;
 
@@ -25,10 +26,11 @@ use super::{Error, claims};
 use crate::observe::{Certificates, KnownObjects, Observation, TOKEN_KEY, identity};
 use crate::secret::new_secret;
 
-/// 571 random bits, more than the longest supported hash has.
+/// This many letters and digits contain 571 random bits, more than the longest supported hash has.
 const TOKEN_KEY_LENGTH: usize = 96;
 
-/// Executes all writes. `tls` has the certificates that were read before the observation.
+/// Executes all writes, and returns their outcome. `tls` has the certificates that were read before
+/// the observation. `known` remembers across passes what was applied.
 pub(crate) async fn execute_writes(
     client: Client,
     object: &MetaStoreCluster,
@@ -43,6 +45,7 @@ pub(crate) async fn execute_writes(
         tls,
         ..Outcome::default()
     };
+
     let mut rotated = BTreeMap::new();
     for write in writes {
         let result = execute_write(
@@ -59,6 +62,7 @@ pub(crate) async fn execute_writes(
             (Err(error), _) => record_failure(&mut outcome, cluster, write, error)?,
         }
     }
+
     if needs_certificates(observed) {
         let rotations = ca_rotations(cluster, &observation.objects, &rotated);
         // A rotation is paused while the issuer is being changed.
@@ -84,14 +88,15 @@ async fn execute_write(
 ) -> Result<(), Error> {
     let cluster = &observation.observed.cluster;
     let tls = &mut outcome.tls;
+
     match write {
         Write::CreateCa { .. } | Write::IssueCertificate(_) | Write::RequestCertificate(_) => {
-            write_certificate(client, object, (cluster, tls), write, known).await
+            write_certificate(client, object, cluster, tls, write, known).await
         }
         Write::ForOtherIssuer(write) => {
             let other = cluster.with_other_issuer().zip(tls.other.as_deref_mut());
             let (cluster, tls) = other.ok_or(Error::Outdated)?;
-            write_certificate(client, object, (&cluster, tls), write, known).await
+            write_certificate(client, object, &cluster, tls, write, known).await
         }
         Write::StoreTrust => store_trust(client, cluster, tls).await,
         Write::CopyClientCertificate => copy_client_certificate(client, cluster, tls).await,
@@ -127,12 +132,13 @@ async fn execute_write(
     }
 }
 
-/// Executes a write that creates a CA or a certificate. `tls` has those of the same issuer as
-/// `cluster`.
+/// Executes a write that creates a CA or a certificate. During a change of the issuer, `cluster`
+/// and `tls` must both be the variants for the issuer that the write is about.
 async fn write_certificate(
     client: Client,
     object: &MetaStoreCluster,
-    (cluster, tls): (&ClusterObject, &mut Certificates),
+    cluster: &ClusterObject,
+    tls: &mut Certificates,
     write: &Write,
     known: &KnownObjects,
 ) -> Result<(), Error> {
@@ -175,7 +181,7 @@ fn record_failure(
             outcome.rejections.expansion = Some(status.message.clone());
             return Ok(());
         }
-        // Neither must a conflicting write or a missing permission.
+        // A conflicting write or a missing permission must not prevent repairs either.
         (Write::RestoreTemplate(_), Error::Kubernetes(kube::Error::Api(status))) => {
             tracing::debug!(
                 error = status.message,
@@ -185,6 +191,7 @@ fn record_failure(
         }
         _ => {}
     }
+
     let (kind, name) = subject(cluster, write);
     let conflict = match error {
         Error::Kubernetes(error) => conflict_from_error(&kind, &name, error)?,
@@ -195,12 +202,15 @@ fn record_failure(
         },
         error @ (Error::Members(_) | Error::Outdated) => return Err(error),
     };
+
+    // A CA or certificate that could not be created is also noted with the other certificates of
+    // its issuer.
     let (tls, write) = match write {
         Write::ForOtherIssuer(write) => (outcome.tls.other.as_deref_mut(), &**write),
         write => (Some(&mut outcome.tls), write),
     };
     let is_issued = matches!(write, Write::CreateCa { .. } | Write::IssueCertificate(_));
-    if let Some(tls) = tls.filter(|_| is_issued) {
+    if is_issued && let Some(tls) = tls {
         tls.conflicts.push(conflict.clone());
     }
     outcome.rejections.conflicts.push(conflict);
