@@ -1,4 +1,5 @@
-//! The command line. Each flag also has an environment variable.
+//! The command line of the operator's binary. The flags that configure a running operator also have
+//! an environment variable. The doc comments of the flags are the text of `--help`.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -72,14 +73,17 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    /// Returns the arguments for the controllers of each namespace.
+    /// Returns one copy of the arguments for each managed namespace, with `namespace` set. The
+    /// controllers of that namespace run with it.
     pub(crate) fn per_namespace(&self) -> Vec<Self> {
         let named = self.namespaces.iter().filter(|name| !name.is_empty());
-        // Two controllers for the same namespace would conflict.
+        // The set removes duplicates, because two controllers for the same namespace would
+        // conflict.
         let mut namespaces: BTreeSet<String> = named.cloned().collect();
         if namespaces.is_empty() {
             namespaces.insert(String::new());
         }
+
         let for_namespace = |namespace| Self {
             namespace,
             ..self.clone()

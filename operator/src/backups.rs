@@ -1,5 +1,9 @@
-//! Controller for backups: each has a Job that writes it, and its status reports the result of that
-//! Job. Another Job archives the changes since the backup, if requested.
+//! The controller for MetaStoreBackups. It creates the Job that writes a backup, and reports the
+//! result of that Job in the backup's status. If the backup requests a change archive, a second Job
+//! archives the changes since the backup (`change_archive.rs`).
+//!
+//! A backup with `copyOf` is a copy: its Job copies the files of another backup, the original,
+//! instead of reading from the members.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,22 +66,26 @@ fn error_policy(backup: Arc<MetaStoreBackup>, error: &kube::Error, _: Arc<JobCon
     Action::requeue(REQUEUE_INTERVAL)
 }
 
+/// Runs one pass for a backup: starts or maintains its Jobs, and writes its status.
 async fn reconcile(backup: Arc<MetaStoreBackup>, context: Arc<JobContext>) -> kube::Result<Action> {
     let before = status_for_spec(&backup);
     let is_done =
         before.completed_at.is_some() && !ChangeArchive::for_backup(&backup).may_continue();
     let client = &context.client;
     let now = Time(Timestamp::now());
+
     if backup.metadata.deletion_timestamp.is_some() {
         return Ok(Action::await_change());
     }
     if is_done {
-        // Earlier operators did not report whether a backup is ready.
+        // Earlier versions of the operator did not report whether a backup is ready, so that
+        // condition is added to their backups.
         if ConditionType::Ready.find_in(&before.conditions).is_none() {
             write_backup_status(client, &backup, before, &now).await?;
         }
         return Ok(Action::await_change());
     }
+
     let namespace = backup.namespace().unwrap_or_default();
     let mut after = before.clone();
     if before.completed_at.is_none() {
@@ -92,6 +100,7 @@ async fn reconcile(backup: Arc<MetaStoreBackup>, context: Arc<JobContext>) -> ku
         };
         after = backup_status(&backup, &after, job, &now);
     }
+
     let image = &context.member_image;
     if let Some(update) = reconcile_change_archive(client.clone(), &backup, &after, image).await? {
         let generation = backup.metadata.generation.unwrap_or_default();
@@ -101,11 +110,12 @@ async fn reconcile(backup: Arc<MetaStoreBackup>, context: Arc<JobContext>) -> ku
             .retain(|former| former.type_ != condition.type_);
         after.conditions.push(condition);
     }
+
     write_backup_status(client, &backup, after, &now).await?;
     Ok(Action::requeue(REQUEUE_INTERVAL))
 }
 
-/// Writes the status with the conditions that result from the others, if it has changed.
+/// Adds the summary conditions, such as `Ready`, to a status, and writes it if it has changed.
 async fn write_backup_status(
     client: &Client,
     backup: &MetaStoreBackup,
@@ -121,6 +131,7 @@ async fn write_backup_status(
     write_status(client.clone(), &backup).await.map(drop)
 }
 
+/// Replaces the summary conditions in a status by those that follow from its other conditions.
 fn with_readiness(backup: &MetaStoreBackup, mut status: BackupStatus, now: &Time) -> BackupStatus {
     let generation = backup.metadata.generation.unwrap_or_default();
     let before = backup.status.iter().flat_map(|status| &status.conditions);
@@ -133,7 +144,7 @@ fn with_readiness(backup: &MetaStoreBackup, mut status: BackupStatus, now: &Time
     status
 }
 
-/// Returns the original of a copy, if it is complete.
+/// Returns the file of the original if this backup is a copy, and the original is complete.
 async fn source_file(backup: &MetaStoreBackup, client: Client) -> kube::Result<Option<BackupFile>> {
     let Some(name) = &backup.spec.copy_of else {
         return Ok(None);
@@ -150,7 +161,8 @@ async fn cluster_of(
     clusters.get_opt(&backup.spec.cluster_name).await
 }
 
-/// Replaces or stops the Job if it needs that. Returns its state afterwards.
+/// Replaces or stops the backup's Job if the plan asks for that. Returns the state of the Job
+/// afterwards.
 async fn maintain_job(
     backup: &MetaStoreBackup,
     job: BackupJob,
@@ -164,7 +176,7 @@ async fn maintain_job(
     };
     let namespace = backup.namespace().unwrap_or_default();
     change_job(context.client.clone(), &namespace, &change).await?;
-    // The result of a deleted Job is not that of the current spec.
+    // A deleted Job was created for an earlier spec, so its result must not be reported.
     Ok(match change.action {
         JobAction::Delete => BackupJob::default(),
         _ => job,
@@ -183,9 +195,11 @@ async fn start_job(
             "there is no MetaStoreCluster {name} in this namespace"
         )));
     };
+
     let Some((job, cluster)) = job(backup, original, &object, context).await? else {
         return Ok(Err(pending_message(backup)));
     };
+
     match create_job(context.client.clone(), &cluster, &job).await {
         Err(kube::Error::Api(status)) if is_rejected(&status) => Ok(Err(format!(
             "the Job could not be created: {}",
@@ -195,7 +209,9 @@ async fn start_job(
     }
 }
 
-/// Returns the Job and its cluster, if the cluster has reachable members, or the copy an original.
+/// Returns the Job to create, and the cluster in the form that the plan needs. Returns `None` while
+/// the Job cannot start: the cluster has no reachable members, or the original of a copy is not
+/// complete.
 async fn job(
     backup: &MetaStoreBackup,
     original: Option<&BackupFile>,
@@ -208,6 +224,7 @@ async fn job(
         let cluster = cluster_for_jobs(&reader, object, image, context.assigns_ids).await?;
         return Ok(original.map(|original| (copy_job(&cluster, backup, original), cluster)));
     }
+
     let members = reachable_members(object);
     if members.is_empty() {
         return Ok(None);
@@ -225,7 +242,8 @@ fn pending_message(backup: &MetaStoreBackup) -> String {
     )
 }
 
-/// `job` is an error if the backup has not started.
+/// Returns the status of a backup whose Job is in this state. If the Job has not started, `job` is
+/// an error that says why.
 fn backup_status(
     backup: &MetaStoreBackup,
     before: &BackupStatus,
@@ -239,6 +257,7 @@ fn backup_status(
         pending_reason: Some(message),
         ..BackupJob::default()
     });
+
     if let Some(saved) = job.saved() {
         status.revision = Some(saved.revision);
         status.size_bytes = Some(saved.size_bytes);
@@ -249,14 +268,17 @@ fn backup_status(
         status.location = Some(location(&backup_destination(backup)));
     }
     status.completed_at = job.result.is_some().then(|| now.clone());
+
     let generation = backup.metadata.generation.unwrap_or_default();
-    // A copy is compared with its original before it is reported as written.
+    // A copy needs no verification of its own: its Job compares it with the original before it
+    // reports it as written.
     let verification = if backup.spec.verify && backup.spec.copy_of.is_none() {
         Verification::Requested
     } else {
         Verification::Skipped
     };
     let conditions = conditions(&job, verification).into_iter();
+    // The condition of the change archive does not come from this Job, and is kept.
     status
         .conditions
         .retain(|former| former.type_ == ConditionType::Continuous.name());

@@ -1,5 +1,9 @@
-//! Change archives of backups. A Job archives the changes until a later backup of the same schedule
-//! replaces it, and the backup's condition reports its state.
+//! Maintains the change archive of a backup, for the controller for backups. A Job archives the
+//! cluster's changes until a later backup of the same schedule takes over, and a condition of the
+//! backup reports its state.
+//!
+//! To find that later backup, this module also lists the backups of a schedule. The controller for
+//! schedules uses the same list.
 
 use k8s_openapi::api::batch::v1::Job;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
@@ -28,8 +32,8 @@ pub(crate) const SCHEDULE_LABEL: &str = "metastore.io/schedule";
 /// [`ScheduledBackup::replacement`].
 pub(crate) const REPLACEMENT_LABEL: &str = "metastore.io/replacement";
 
-/// Returns all backups that a schedule manages, and its copies of them. A former schedule with the
-/// same name may have backed up another cluster.
+/// Returns the backups that a schedule manages, and separately its copies of them. Backups of
+/// another cluster are left out: a former schedule with the same name may have made them.
 pub(crate) async fn backups_of_schedule(
     client: Client,
     schedule: &MetaStoreBackupSchedule,
@@ -44,6 +48,8 @@ pub(crate) async fn backups_of_schedule(
     Ok((without_recreated(originals), without_recreated(copies)))
 }
 
+/// Removes the backups whose objects were created again after the schedule had deleted them. The
+/// schedule neither counts nor deletes those: see [`is_recreated`].
 fn without_recreated(mut backups: Vec<MetaStoreBackup>) -> Vec<MetaStoreBackup> {
     let all: Vec<_> = backups.iter().map(to_scheduled_backup).collect();
     backups.retain(|backup| !is_recreated(&to_scheduled_backup(backup), &all));
@@ -67,25 +73,28 @@ pub(crate) fn to_scheduled_backup(backup: &MetaStoreBackup) -> ScheduledBackup {
 }
 
 /// Reconciles the Job that archives the changes since a backup with this status. Returns the
-/// condition; `None` if archiving is not requested, or while the cluster has no reachable member.
+/// condition of the archive; `None` if archiving is not requested, or while the cluster has no
+/// reachable member.
 pub(crate) async fn reconcile_change_archive(
     client: Client,
     backup: &MetaStoreBackup,
     status: &BackupStatus,
     member_image: &str,
 ) -> kube::Result<Option<ConditionUpdate>> {
-    let Some(revision) = status
-        .revision
-        .filter(|_| ChangeArchive::for_backup(backup).may_continue())
-    else {
+    let Some(revision) = status.revision else {
         return Ok(None);
     };
+    if !ChangeArchive::for_backup(backup).may_continue() {
+        return Ok(None);
+    }
+
     let namespace = backup.namespace().unwrap_or_default();
     let name = change_archive_job_name(&backup.uid().unwrap_or_default());
     let reader = Reader::new(client.clone());
     let state = job_state(&reader, &namespace, &name).await?;
     let clusters: Api<MetaStoreCluster> = Api::namespaced(client.clone(), &namespace);
     let object = clusters.get_opt(&backup.spec.cluster_name).await?;
+
     if let Some(reason) =
         archive_end_reason(client.clone(), backup, status, object.is_some()).await?
     {
@@ -96,12 +105,14 @@ pub(crate) async fn reconcile_change_archive(
         }
         return Ok(Some(archive_ended_condition(reason)));
     }
+
     if let (Some(state), Some(object)) = (&state, &object) {
         let desired = JobInputs::for_cluster(&cluster(object, member_image));
         if let Some(change) = state.next_change(&desired, AfterFailure::Keep) {
             change_job(client.clone(), &namespace, &change).await?;
         }
     }
+
     let members = object.as_ref().map(reachable_members).unwrap_or_default();
     match (state, object) {
         (Some(state), Some(object)) if !members.is_empty() => {
@@ -126,10 +137,12 @@ pub(crate) async fn reconcile_change_archive(
     }
 }
 
-/// Deletes the Job if it has lost its pod, or uses Secrets of another issuer than the current one
-/// or of a change that was cancelled: the volumes of a Job cannot be changed. The next pass creates
-/// another one, which continues the archive. It does not wait for the former pod, whose node may
-/// never confirm its end.
+/// Deletes the archiver's Job if it has lost its pod, or if it mounts the Secrets of a former
+/// issuer or of a cancelled change of the issuer. The volumes of a Job cannot be changed, so it has
+/// to be replaced.
+///
+/// The next pass creates another Job, which continues the archive. The deletion does not wait for
+/// the former pod, whose node may never confirm that it has ended.
 async fn delete_outdated_job(
     client: Client,
     object: &MetaStoreCluster,
@@ -143,6 +156,7 @@ async fn delete_outdated_job(
     else {
         return Ok(());
     };
+
     let parameters = DeleteParams {
         preconditions: precondition_uid(&job.uid().unwrap_or_default()).preconditions,
         ..DeleteParams::background()
@@ -150,7 +164,7 @@ async fn delete_outdated_job(
     ignore_not_found(jobs.delete(name, &parameters).await)
 }
 
-/// Returns why the change archive is no longer needed, if that is so.
+/// Returns why the change archive of a backup is no longer needed; `None` if it is still needed.
 async fn archive_end_reason(
     client: Client,
     backup: &MetaStoreBackup,
@@ -163,6 +177,7 @@ async fn archive_end_reason(
     if has_succeeded(Some(status)) == Some(false) {
         return Ok(Some("the backup failed".into()));
     }
+
     let Some(name) = backup.labels().get(SCHEDULE_LABEL) else {
         return Ok(None);
     };
@@ -176,6 +191,7 @@ async fn archive_end_reason(
     let Some(schedule) = schedule else {
         return Ok(Some(format!("the schedule {name} no longer requests it")));
     };
+
     let (backups, _) = backups_of_schedule(client, &schedule).await?;
     let states: Vec<_> = backups.iter().map(to_scheduled_backup).collect();
     let backup_name = backup.name_any();

@@ -1,5 +1,5 @@
-//! What `helm test` checks: the API server knows all kinds in both versions, and an operator is
-//! running.
+//! Checks an installation of the operator: the API server knows all kinds in both API versions, and
+//! an operator is running. `helm test` runs this through the flag `--check`.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use metastore_crd::{BETA_VERSION, GROUP, VERSION, definitions};
 
 use crate::lease::Election;
 
-/// Fails if a kind is missing, or if no operator holds the lease within this time.
+/// Fails if a kind is missing, or if no operator holds the lease for leader election within
+/// `timeout`.
 pub(crate) async fn check_installation(
     client: &Client,
     election: &Election,
@@ -31,6 +32,7 @@ async fn check_kinds(client: &Client) -> anyhow::Result<()> {
         "the CRDs are not installed: the API server does not know {}",
         missing.join(", ")
     );
+
     let missing = missing_kinds(client, BETA_VERSION).await?;
     ensure!(
         missing.is_empty(),
@@ -50,6 +52,7 @@ async fn missing_kinds(client: &Client, version: &str) -> anyhow::Result<Vec<Str
         Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
         Err(error) => return Err(error.into()),
     };
+
     let mut missing = Vec::new();
     for (_, definition) in definitions() {
         let kind = definition["spec"]["names"]["kind"].as_str();

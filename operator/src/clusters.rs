@@ -1,4 +1,8 @@
-//! Controller for clusters: triggers and carries out their reconcile passes.
+//! The controller for MetaStoreClusters. It decides when a cluster needs a reconcile pass, and runs
+//! the pass: observe, plan, apply, report (see [`reconcile_cluster`]).
+//!
+//! A cluster that had nothing to do in its last pass is *idle*. Its periodic passes only check
+//! cheaply that this is still so (`idle.rs`).
 
 mod announce;
 mod countdown_memory;
@@ -52,6 +56,8 @@ struct Context {
     reporter: Reporter,
     /// Consecutive failures of each cluster, by namespace and name.
     failures: Mutex<HashMap<(String, String), u32>>,
+    /// What the operator has applied since it started, so that it does not write unchanged objects
+    /// again.
     known: KnownObjects,
     countdowns: CountdownMemory,
     caches: Arc<Caches>,
@@ -104,8 +110,10 @@ pub(crate) async fn run_controller(
         metrics,
         client,
     });
+
     let event_context = context.clone();
     let result_context = &context.clone();
+
     events
         .into_controller(arguments, move |change| {
             event_context.reconcile_cache.record_change(change)
@@ -132,7 +140,8 @@ async fn reconcile(object: Arc<MetaStoreCluster>, context: Arc<Context>) -> Resu
     let namespace = object.namespace().unwrap_or_default();
     let name = object.name_any();
     if !context.leases.is_managed(&namespace).await {
-        // The other operator also exports the metrics of the cluster.
+        // Another operator manages the namespace, and also exports the metrics of the cluster. So
+        // this one forgets the cluster.
         context.forget_cluster(&namespace, &name);
         context.leases.report_other_operator(&object).await;
         return Ok(Action::requeue(CHECK_INTERVAL));
@@ -147,6 +156,7 @@ async fn reconcile(object: Arc<MetaStoreCluster>, context: Arc<Context>) -> Resu
         .metrics
         .reconcile_started(&namespace, &name, unix_seconds());
     context.metrics.clusters.set_conditions(&object);
+
     let idle = match trigger {
         Trigger::Resync(last) => idle::check_idle(&context, &object, last).await?,
         Trigger::Change => None,
@@ -155,12 +165,15 @@ async fn reconcile(object: Arc<MetaStoreCluster>, context: Arc<Context>) -> Resu
         Some(pause) => Ok(Action::requeue(pause)),
         None => reconcile_cluster(&context, &namespace, &name).await,
     };
+
     context
         .metrics
         .observe_duration(&namespace, started.elapsed());
     result
 }
 
+/// Runs a full pass for a cluster, in these steps:
+///
 /// 1. Observe: read the cluster's objects and request the state of each member.
 /// 2. Plan and write the objects and certificates.
 /// 3. Plan and execute the next step, from the observation and the outcome of those writes.
@@ -175,8 +188,8 @@ async fn reconcile_cluster(
 ) -> Result<Action, Error> {
     let client = context.client.clone();
     let metrics = &context.metrics;
-    // The status contains the operator's record, so the pass needs the latest version, not that of
-    // the watch.
+    // The status is the operator's memory between passes. So the pass reads the latest version from
+    // the API server, instead of using the one from the watch.
     let clusters: Api<MetaStoreCluster> = Api::namespaced(client.clone(), namespace);
     let Some(mut object) = clusters
         .get_opt(name)
@@ -192,8 +205,8 @@ async fn reconcile_cluster(
     let desired = context.desired_cluster(&object);
     let tls = Certificates::read(&reader, &desired).await;
     let mut tls = tls.map_err(Error::Certificates)?;
-    // Must come before the first request to members: after a long downtime the operator's
-    // certificate has expired.
+    // This must come before the first request to the members, because after a long downtime the
+    // operator's certificate has expired.
     let renewed = apply::renew_operator_certificate(client.clone(), &desired, &mut tls).await;
     renewed.map_err(Error::Certificates)?;
     let known = &context.known;
@@ -209,7 +222,8 @@ async fn reconcile_cluster(
 
     let plan = plan(outcome.plan_input(observation));
     let object = record_tasks(client.clone(), object, &observation.tasks).await?;
-    // A recovery records what may be lost before it stops any pod.
+    // The status of the task is written before the step, so that a recovery records what may be
+    // lost before it stops any pod.
     update_task_status(client.clone(), &object, observation).await?;
     let outcome = execute_and_report(context, &object, observation, outcome, &plan).await?;
 
@@ -218,14 +232,18 @@ async fn reconcile_cluster(
         // Further changes may depend on the new certificates.
         pause = pause.min(Duration::from_secs(1));
     }
+
     if outcome.plan_input(observation).conflicts().next().is_none() {
         context.forget_failures(namespace, name);
     } else {
-        // Retried with every step, and otherwise with an increasing pause.
+        // A conflict counts as a failure. The rejected write is tried again with every step, and
+        // otherwise after an increasing pause.
         pause = pause.min(context.record_failure(&object, "kubernetes"));
     }
+
     metrics.reconcile_succeeded(namespace, name, unix_seconds());
     let idle = IdleCluster::after_pass(context, observation, &outcome, &writes, &plan).await?;
+
     tracing::debug!(
         namespace,
         cluster = name,
@@ -251,11 +269,14 @@ async fn execute_and_report(
 ) -> Result<Outcome, Error> {
     let client = &context.client;
     announce::announce_deletions(context, object, &observation.observed).await;
+    // The status is written before a step that writes the status itself, and otherwise after the
+    // step.
     let updated = if writes_status(&plan.step) {
         Some(report_status(context, object, observation, &outcome, plan).await?)
     } else {
         None
     };
+
     let pass = Pass {
         client,
         object: updated.as_ref().unwrap_or(object),
@@ -265,14 +286,16 @@ async fn execute_and_report(
     failpoint::hit("before", &plan.step);
     let result = apply::execute_step(&pass, &plan.step).await;
     failpoint::hit("after", &plan.step);
+
     let outcome = outcome.with_rejected_step(rejected_object(observation, &plan.step, &result));
     publish_step(context, object, observation, plan, &result).await;
-    // Compares with the status from before this pass. A status that was just written contains these
-    // conditions already.
+    // A warning is published only if it is new. So this compares with `object`, the status from
+    // before this pass: a status that was just written contains these conditions already.
     publish_warnings(context, object, outcome.plan_input(observation), plan).await;
     if updated.is_none() {
         report_status(context, object, observation, &outcome, plan).await?;
     }
+
     result?;
     Ok(outcome)
 }
@@ -294,7 +317,8 @@ fn unix_seconds() -> f64 {
     Timestamp::now().as_second() as f64
 }
 
-/// Returns whether executing the step writes the status, so that the report must be written before.
+/// Returns whether executing the step writes the status. The pass must then write its own status
+/// before the step.
 fn writes_status(step: &Step) -> bool {
     let records_start = matches!(
         step,
@@ -304,7 +328,8 @@ fn writes_status(step: &Step) -> bool {
 }
 
 impl Context {
-    /// Returns the cluster in the form that the plan needs, as a new one.
+    /// Returns the cluster in the form that the plan needs, with the settings that a new cluster
+    /// would get. The observation corrects them for an existing one.
     fn desired_cluster(&self, object: &MetaStoreCluster) -> ClusterObject {
         ClusterObject {
             has_assigned_ids: self.assigns_ids,

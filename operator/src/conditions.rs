@@ -1,12 +1,14 @@
-//! Conditions in the form of a status.
+//! Turns the conditions that the plan has decided on into Kubernetes' `Condition`s, with transition
+//! times and the observed generation. All controllers use this when they write a status.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use metastore_crd::ConditionType;
 use metastore_plan::ConditionUpdate;
 use metastore_plan::status::readiness::{Progress, Readiness};
 
-/// Seconds after which an object that waits for a user counts as stalled. Helm gives up on a
-/// stalled object, and the missing Secret or role may be applied a moment later.
+/// Seconds after which an object that waits for a user counts as stalled. It does not count as
+/// stalled at once, because Helm gives up on a stalled object, and the missing Secret or role may
+/// be applied a moment later.
 const STALL_SECONDS: i64 = 60;
 
 /// Returns a condition for a status. By Kubernetes' conventions its transition time changes only
@@ -26,6 +28,7 @@ pub(crate) fn condition(
     let unchanged = before
         .iter()
         .find(|former| former.type_ == type_ && former.status == status);
+
     Condition {
         last_transition_time: unchanged
             .map_or_else(|| now.clone(), |former| former.last_transition_time.clone()),
@@ -37,8 +40,9 @@ pub(crate) fn condition(
     }
 }
 
-/// Returns `Ready`, and `Reconciling` or `Stalled` if that is true. kstatus expects these two to be
-/// absent otherwise.
+/// Returns the summary conditions of an object: `Ready`, and also `Reconciling` or `Stalled` if one
+/// of them is true. kstatus, the library with which deployment tools wait for objects, expects
+/// those two to be absent otherwise.
 pub(crate) fn readiness_conditions(
     before: &[Condition],
     readiness: Readiness,
@@ -56,21 +60,24 @@ pub(crate) fn readiness_conditions(
         reason,
         message: message.clone(),
     };
-    // A change of the spec resets the transition time of these two. Another reason also resets that
-    // of `Reconciling`: an object may have to wait for a user after an operation that took longer
-    // than `STALL_SECONDS`.
+
+    // A change of the spec resets the transition times of `Reconciling` and `Stalled`. A new reason
+    // also resets that of `Reconciling`. Otherwise an object that has to wait for a user after an
+    // operation of more than `STALL_SECONDS` would count as stalled at once.
     let is_current = |former: &&Condition| {
         let is_other_reason =
             former.type_ == ConditionType::Reconciling.name() && former.reason != reason.name();
         former.observed_generation == Some(generation) && !is_other_reason
     };
     let current: Vec<_> = before.iter().filter(is_current).cloned().collect();
+
     let abnormal = match progress {
         Progress::Ready => None,
         Progress::Reconciling => Some(ConditionType::Reconciling),
         Progress::Waiting if !has_waited_long(&current, now) => Some(ConditionType::Reconciling),
         Progress::Waiting | Progress::Stalled => Some(ConditionType::Stalled),
     };
+
     let is_ready = progress == Progress::Ready;
     let ready = condition(
         before,
@@ -82,6 +89,8 @@ pub(crate) fn readiness_conditions(
     [ready].into_iter().chain(abnormal).collect()
 }
 
+/// Returns whether an object is stalled already, or has been reconciling for [`STALL_SECONDS`].
+/// Time in which the operator had no contact with the API server does not count.
 fn has_waited_long(conditions: &[Condition], now: &Time) -> bool {
     let seconds = |condition: &Condition| {
         let since = condition.last_transition_time.0.as_second();

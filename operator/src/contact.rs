@@ -1,15 +1,17 @@
-//! Since when an operator has been in contact with the API server without interruption. No deadline
-//! counts earlier time (docs/decisions/0088-deadlines-count-observed-time.md).
+//! Tracks since when the operators have been in contact with the API server without interruption.
+//! Deadlines, such as the one for a pod to become ready, count only from that time
+//! (docs/decisions/0088-deadlines-count-observed-time.md).
 //!
-//! An operator exits when it cannot renew its lease, so the time is constant for the holder. The
-//! Lease has the period in an annotation, which lets a successor continue it.
+//! An operator exits when it cannot renew its Lease for leader election. So the start of the
+//! contact is constant for the holder of the Lease, and is kept in a static. The holder writes the
+//! period into an annotation of the Lease, which lets a successor continue it.
 
 use std::sync::OnceLock;
 
 /// Annotation of the Lease with the period of contact, such as `1767225600/1767229200`.
 pub(crate) const CONTACT_ANNOTATION: &str = "metastore.io/contact";
-/// Longest time in seconds between two responses of the API server that is no interruption. The
-/// holder of the lease exits after the same time.
+/// The longest time in seconds between two responses of the API server that does not count as an
+/// interruption. The holder of the Lease exits after the same time.
 pub(crate) const MAX_GAP_SECONDS: i64 = 10;
 
 static SINCE: OnceLock<i64> = OnceLock::new();
@@ -19,7 +21,8 @@ pub(crate) fn since() -> i64 {
     SINCE.get().copied().unwrap_or(0)
 }
 
-/// Sets that time, when this operator has acquired the lease.
+/// Sets the time that [`since`] returns. It is called once, when this operator has acquired the
+/// Lease.
 pub(crate) fn start(since: i64) {
     SINCE.get_or_init(|| since);
 }

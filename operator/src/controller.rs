@@ -1,4 +1,5 @@
-//! Starts the operator: leader election, and the controllers for each namespace.
+//! Starts the operator, for `main`. It waits until this replica has won the leader election, and
+//! then runs the caches and the controllers for each managed namespace.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,8 @@ use crate::runtime::{FIELD_MANAGER, raise_file_limit, shutdown_signal};
 use crate::schedules::{RestoreCache, RestoreCaches};
 use crate::{access, backups, clusters, contact, schedules, tasks};
 
-/// Read timeout for the API server. It ends a watch a little earlier than that.
+/// Read timeout for the API server. The API server ends each watch a little earlier, so a quiet
+/// watch does not run into it.
 const API_READ_TIMEOUT: Duration = Duration::from_secs(295);
 /// Maximum time until another operator takes over after a crash.
 const LEASE_TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -35,6 +37,7 @@ pub(crate) async fn run_operator(arguments: Arguments) -> anyhow::Result<()> {
     if let Some(release) = &arguments.adopt_crds {
         return adopt_crds(client, &arguments.lease_namespace, release).await;
     }
+
     let election = Election::new(
         client.clone(),
         &arguments.lease_namespace,
@@ -44,19 +47,23 @@ pub(crate) async fn run_operator(arguments: Arguments) -> anyhow::Result<()> {
     if arguments.check {
         return check_installation(&client, &election, LEASE_TAKEOVER_TIMEOUT).await;
     }
+
     let metrics = Metrics::new()?;
     let pages = tokio::spawn(metrics::serve(arguments.listen_metrics, metrics.clone()));
+
     let won = tokio::select! {
         won = election.acquire() => won,
         () = shutdown_signal() => return Ok(()),
         ended = pages => return ended?.context("the metrics server"),
     };
+
     contact::start(election.contact_since());
     metrics.set_leader();
     tracing::info!(
         identity = arguments.identity,
         "this operator holds the lease"
     );
+
     tokio::select! {
         () = run_controllers(client, &arguments, metrics) => {
             election.release().await;
@@ -102,6 +109,7 @@ async fn run_controllers(client: Client, arguments: &Arguments, metrics: Metrics
             restores.clone(),
         )
     };
+
     let controllers = join_all(namespaces.iter().map(work));
     match &nodes {
         None => drop(controllers.await),
@@ -112,7 +120,8 @@ async fn run_controllers(client: Client, arguments: &Arguments, metrics: Metrics
     }
 }
 
-/// Without the nodes, a first pass could restart a member that cannot return to its volume.
+/// Waits until the cache of nodes is loaded, but at most for [`NODE_LIST_TIMEOUT`]. Without the
+/// nodes, a first pass could restart a member that cannot return to its volume.
 async fn wait_for_nodes(nodes: &NodeCache) {
     let started = Instant::now();
     while !nodes.is_loaded() && started.elapsed() < NODE_LIST_TIMEOUT {
@@ -120,6 +129,8 @@ async fn wait_for_nodes(nodes: &NodeCache) {
     }
 }
 
+/// Runs the caches and all five controllers for the namespace in `arguments`, until the process
+/// shuts down.
 async fn run_namespace_controllers(
     client: Client,
     arguments: &Arguments,
@@ -133,6 +144,7 @@ async fn run_namespace_controllers(
         let clusters = events.clusters.clusters();
         restores.add(RestoreCache { clusters, tasks });
     }
+
     let leases = &NamespaceLeases::new(client.clone(), arguments);
 
     let controllers = async {

@@ -1,4 +1,4 @@
-//! Events about clusters.
+//! Publishes Kubernetes events about clusters, for all controllers.
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::runtime::events::{Event, Recorder, Reporter};
@@ -57,8 +57,8 @@ fn shorten(note: &str) -> String {
     format!("{}{ELLIPSIS}", &note[..end])
 }
 
-/// Returns the text of an error for users: of a response of the API server only its message, which
-/// kube would print twice.
+/// Returns the text of an error for users. For a response of the API server that is only its
+/// message, because kube's own text contains the message twice.
 pub(crate) fn error_text(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => status.message.clone(),

@@ -1,5 +1,6 @@
-//! Leader election: only the operator that holds the Lease runs its controllers. An operator that
-//! loses it exits, so that it never runs at the same time as its successor.
+//! Leader election among the replicas of the operator: only the one that holds the Lease runs its
+//! controllers. An operator that loses the Lease exits, so that it never runs at the same time as
+//! its successor. `controller.rs` runs the election at the start.
 //!
 //! The algorithm is that of client-go's `leaderelection`: a lease has expired if the waiting
 //! operator has seen no renewal for its whole duration. Clocks therefore need not agree.
@@ -25,11 +26,22 @@ const _: () = assert!(RENEW_DEADLINE.as_secs() + 5 <= DURATION_SECONDS as u64);
 const _: () = assert!(RENEW_DEADLINE.as_secs() == MAX_GAP_SECONDS.unsigned_abs());
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
+/// This operator's part in the election.
 pub(crate) struct Election {
     leases: Api<Lease>,
     name: String,
     identity: String,
+    /// The period in which the operators have reached the API server without interruption. The
+    /// holder writes it into the Lease.
     contact: Mutex<Contact>,
+}
+
+/// The content of the lease when this operator last read it.
+struct ObservedLease {
+    /// `None` before the lease is first read.
+    spec: Option<LeaseSpec>,
+    /// The time at which this operator first saw that content.
+    since: Instant,
 }
 
 /// What this operator may do with the lease.
@@ -43,7 +55,8 @@ enum LeaseAction {
     Wait,
 }
 
-/// `unchanged` is the time for which the lease has not changed.
+/// Decides what the operator `identity` may do with a lease that has not changed for the time
+/// `unchanged`.
 fn decide(lease: &LeaseSpec, identity: &str, unchanged: Duration) -> LeaseAction {
     let duration =
         Duration::from_secs(u64::try_from(lease.lease_duration_seconds.unwrap_or(0)).unwrap_or(0));
@@ -55,10 +68,14 @@ fn decide(lease: &LeaseSpec, identity: &str, unchanged: Duration) -> LeaseAction
     }
 }
 
+/// Returns the holder of a lease, unless the lease has expired according to the local clock.
 fn holder(lease: &LeaseSpec, now: Timestamp) -> Option<String> {
     let renewed = lease.renew_time.as_ref()?.0.as_second();
     let is_valid = now.as_second() - renewed <= i64::from(lease.lease_duration_seconds?);
-    let holder = lease.holder_identity.clone().filter(|_| is_valid);
+    if !is_valid {
+        return None;
+    }
+    let holder = lease.holder_identity.clone();
     holder.filter(|holder| !holder.is_empty())
 }
 
@@ -78,10 +95,13 @@ impl Election {
         self.contact.lock().since
     }
 
-    /// Waits until this operator holds the lease. Returns the earliest time from which its duration
-    /// may count.
+    /// Waits until this operator holds the lease. Returns the start of the successful attempt,
+    /// which is the earliest time from which the duration of the lease may count.
     pub(crate) async fn acquire(&self) -> Instant {
-        let mut observed: (Option<LeaseSpec>, Instant) = (None, Instant::now());
+        let mut observed = ObservedLease {
+            spec: None,
+            since: Instant::now(),
+        };
         loop {
             let started = Instant::now();
             match timeout(RENEW_DEADLINE, self.try_acquire_or_renew(&mut observed)).await {
@@ -97,15 +117,18 @@ impl Election {
     /// Renews the lease. Returns when it is lost, or when another operator may take it soon.
     /// `acquired` is the result of [`Self::acquire`].
     pub(crate) async fn renew_until_lost(&self, acquired: Instant) {
-        let mut observed = (None, acquired);
+        let mut observed = ObservedLease {
+            spec: None,
+            since: acquired,
+        };
         run_renewals(acquired, async || {
             self.try_acquire_or_renew(&mut observed).await
         })
         .await;
     }
 
-    /// Waits for a holder of the lease, according to the local clock; `None` if there is none
-    /// within that time.
+    /// Waits until the lease has a holder and has not expired, according to the local clock.
+    /// Returns the holder; `None` if there is none within `limit`.
     pub(crate) async fn holder(&self, limit: Duration) -> kube::Result<Option<String>> {
         let started = Instant::now();
         loop {
@@ -136,23 +159,23 @@ impl Election {
     }
 
     /// Acquires or renews the lease if that is possible. Returns whether this operator holds it.
-    async fn try_acquire_or_renew(
-        &self,
-        observed: &mut (Option<LeaseSpec>, Instant),
-    ) -> kube::Result<bool> {
+    async fn try_acquire_or_renew(&self, observed: &mut ObservedLease) -> kube::Result<bool> {
         let lease = self.leases.get_opt(&self.name).await?;
         let contact = self.next_contact(lease.as_ref());
         let is_held = self.take_if_possible(lease, contact, observed).await?;
-        // An API server that rejects writes counts as away: no kubelet can report to it.
+        // The contact is extended only if the write has not failed. An API server that rejects
+        // writes counts as unreachable, because no kubelet can report to it.
         *self.contact.lock() = contact;
         Ok(is_held)
     }
 
+    /// Writes this operator into the lease, unless another one holds it. Returns whether this
+    /// operator holds it afterwards.
     async fn take_if_possible(
         &self,
         lease: Option<Lease>,
         contact: Contact,
-        observed: &mut (Option<LeaseSpec>, Instant),
+        observed: &mut ObservedLease,
     ) -> kube::Result<bool> {
         let annotation = (CONTACT_ANNOTATION.to_owned(), contact.annotation());
         let Some(mut lease) = lease else {
@@ -166,13 +189,18 @@ impl Election {
             };
             return write_result(self.leases.create(&PostParams::default(), &lease).await);
         };
+
         let spec = lease.spec.clone().unwrap_or_default();
-        if observed.0.as_ref() != Some(&spec) {
-            *observed = (Some(spec.clone()), Instant::now());
+        if observed.spec.as_ref() != Some(&spec) {
+            *observed = ObservedLease {
+                spec: Some(spec.clone()),
+                since: Instant::now(),
+            };
         }
-        if decide(&spec, &self.identity, observed.1.elapsed()) == LeaseAction::Wait {
+        if decide(&spec, &self.identity, observed.since.elapsed()) == LeaseAction::Wait {
             return Ok(false);
         }
+
         lease.spec = Some(self.lease_spec(&spec));
         lease.annotations_mut().extend([annotation]);
         write_result(self.replace(&lease).await)
@@ -196,6 +224,7 @@ impl Election {
         self.leases.replace(&self.name, &parameters, lease).await
     }
 
+    /// Returns the content of the lease with this operator as its holder.
     fn lease_spec(&self, former: &LeaseSpec) -> LeaseSpec {
         let now = MicroTime(Timestamp::now());
         let is_renewal = former.holder_identity.as_ref() == Some(&self.identity);
@@ -214,8 +243,9 @@ impl Election {
     }
 }
 
-/// Calls `renew`, which returns whether the lease is held, until that is not the case or the
-/// deadline since the start of the last successful call has passed.
+/// Calls `renew` regularly; it returns whether the lease is still held. Returns when the lease is
+/// no longer held, or when [`RENEW_DEADLINE`] has passed since the start of the last successful
+/// call.
 async fn run_renewals(mut renewed: Instant, mut renew: impl AsyncFnMut() -> kube::Result<bool>) {
     loop {
         let next = async {
@@ -235,7 +265,8 @@ async fn run_renewals(mut renewed: Instant, mut renew: impl AsyncFnMut() -> kube
     }
 }
 
-/// A conflict means that another operator wrote the lease first.
+/// Returns whether a write of the lease has succeeded. A conflict is no error: it means that
+/// another operator wrote the lease first.
 fn write_result(result: kube::Result<Lease>) -> kube::Result<bool> {
     match result {
         Ok(_) => Ok(true),

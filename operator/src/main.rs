@@ -1,4 +1,5 @@
-//! The operator: it keeps clusters of MetaStore on Kubernetes as their objects specify.
+//! The operator's binary. It keeps clusters of MetaStore on Kubernetes as their objects specify. A
+//! reconcile pass for a cluster has these stages:
 //!
 //! ```text
 //! watch ─► observe ─► plan ─► apply ─► report
@@ -52,14 +53,15 @@ use arguments::Arguments;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Options of the allocator: it returns free memory immediately. After a start the operator needs
-/// much less than while it reads all objects and connects to all members, and the buffers of idle
-/// connections are mostly unused.
+/// Makes the allocator return free memory to the system immediately. The operator needs the most
+/// memory at its start, while it reads all objects and connects to all members, and much less
+/// afterwards. Also, the buffers of idle connections are mostly unused.
 #[allow(unsafe_code, reason = "the allocator reads a symbol of this name")]
 #[unsafe(export_name = "malloc_conf")]
 static ALLOCATOR_OPTIONS: &u8 = &b"narenas:1,dirty_decay_ms:0,muzzy_decay_ms:0\0"[0];
 
-/// The operator mostly waits for the API server and the members.
+/// Maximum number of worker threads. Few are enough, because the operator mostly waits for the API
+/// server and the members.
 const MAX_WORKERS: usize = 4;
 
 fn main() -> anyhow::Result<()> {

@@ -1,5 +1,6 @@
-//! Client for the members: membership, their state, and changes of the membership. It uses the
-//! client port.
+//! The operator's gRPC client for the members of one cluster. The controllers use it to read the
+//! membership and the state of each member, and to change the membership. It connects to the client
+//! port.
 
 mod connections;
 mod failures;
@@ -38,7 +39,8 @@ const RECONNECT_AFTER: Duration = Duration::from_secs(2);
 /// Error of a learner for most requests.
 const LEARNER_ERROR: &str = "etcdserver: rpc not supported for learner";
 
-/// The members of one cluster, by the URLs of those that have a pod.
+/// A client for the members of one cluster. It knows the client URLs of the members that have a
+/// pod.
 #[derive(Clone)]
 pub(crate) struct MemberClient {
     urls: Vec<String>,
@@ -47,8 +49,8 @@ pub(crate) struct MemberClient {
 }
 
 impl MemberClient {
-    /// Creates a client for these URLs; it uses plaintext without `identity`. Reads use open
-    /// `connections`.
+    /// Creates a client for these URLs; without `identity` it uses plaintext. Read-only requests
+    /// reuse the open `connections`.
     pub(crate) fn new(
         urls: Vec<String>,
         identity: Option<ClientIdentity>,
@@ -193,6 +195,7 @@ impl MemberClient {
             }
             self.connections.close(url);
         }
+
         let channel = self.connect(url).await?;
         let response = request(channel.clone()).await?;
         self.connections.keep(url, identity, channel);
@@ -207,8 +210,8 @@ impl MemberClient {
         self.call_each(REQUEST_TIMEOUT, request).await.map(drop)
     }
 
-    /// Tries the members one by one until one responds for the cluster; a rejection is also a
-    /// response.
+    /// Sends a request to the members one by one, each over a new connection, until one responds
+    /// for the cluster. A rejection is also such a response.
     async fn call_each<T, F: Future<Output = Result<T, Status>>>(
         &self,
         timeout: Duration,
@@ -232,18 +235,21 @@ impl MemberClient {
         self.connect_for(url, REQUEST_TIMEOUT).await
     }
 
+    /// Opens a connection to a member. `timeout` applies to each request over it.
     async fn connect_for(&self, url: &str, timeout: Duration) -> Result<Channel, Status> {
         let unavailable = |error: &dyn Error| Status::unavailable(format!("{url}: {error}"));
-        // This library connects with plaintext, and the connector adds TLS.
+        // tonic is told to connect with plaintext, and the connector adds TLS.
         let address = format!("http://{}", host_and_port(&address(url)));
         let endpoint = Endpoint::from_shared(address).map_err(|error| unavailable(&error))?;
         let endpoint = endpoint.timeout(timeout);
+
         // While TLS is being introduced, the members of a cluster with certificates are still
         // reached with plaintext.
-        let identity = self
-            .identity
-            .as_ref()
-            .filter(|_| url.starts_with("https://"));
+        let identity = if url.starts_with("https://") {
+            self.identity.as_ref()
+        } else {
+            None
+        };
         let connected = match identity {
             None => {
                 let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT);
@@ -257,6 +263,7 @@ impl MemberClient {
                 async move { endpoint.connect_with_connector(connector).await }.boxed()
             }
         };
+
         // The connect timeout covers only the TCP handshake. The kernel completes that even for a
         // frozen member, which would never answer the TLS handshake.
         match tokio::time::timeout(REQUEST_TIMEOUT, connected).await {
@@ -266,7 +273,7 @@ impl MemberClient {
     }
 }
 
-/// Returns the address to connect to.
+/// Returns the URL at which a member is reached. That is its own URL, except in tests.
 #[cfg(not(test))]
 pub(crate) fn address(url: &str) -> String {
     url.to_owned()

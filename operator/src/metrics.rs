@@ -1,4 +1,6 @@
-//! The operator's metrics and their HTTP server.
+//! The operator's own Prometheus metrics, and the HTTP server for `/metrics` and `/healthz`. The
+//! controllers record their reconcile passes here. The metrics about the state of clusters are in
+//! `metrics/clusters.rs`.
 
 mod clusters;
 mod listener;
@@ -36,6 +38,7 @@ impl Metrics {
             "Duration of a reconcile pass of a cluster.",
         )
         .buckets(vec![0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 30.0]);
+
         let metrics = Self {
             clusters: ClusterMetrics::register(&registry)?,
             lease: IntGauge::new(
@@ -66,6 +69,7 @@ impl Metrics {
             )?,
             registry,
         };
+
         let registry = &metrics.registry;
         registry.register(Box::new(metrics.lease.clone()))?;
         registry.register(Box::new(metrics.durations.clone()))?;
@@ -80,8 +84,9 @@ impl Metrics {
         self.lease.set(1);
     }
 
-    /// Records the start of a reconcile pass. The first one counts as successful until there is a
-    /// success: without a value no alert could detect a cluster whose passes all fail.
+    /// Records the start of a reconcile pass. Until a pass of the cluster has succeeded, the start
+    /// of the first one is reported as the time of the last success. Without a value, no alert
+    /// could detect a cluster whose passes all fail.
     pub(crate) fn reconcile_started(&self, namespace: &str, name: &str, now_seconds: f64) {
         let last = self.successes.with_label_values(&[namespace, name]);
         if last.get() == 0.0 {
@@ -130,6 +135,7 @@ impl Metrics {
     }
 }
 
+/// Removes all series of a metric that belong to one cluster, whatever their other labels.
 fn remove_series<T: MetricVecBuilder>(metric: &MetricVec<T>, namespace: &str, name: &str) {
     let families = metric.collect();
     for series in families.iter().flat_map(|family| family.get_metric()) {

@@ -1,9 +1,12 @@
-//! One operator manages a namespace: the one that a Lease in it names
-//! (docs/decisions/0089-one-operator-for-a-namespace.md).
+//! Ensures that only one installation of the operator manages a namespace: the one that a Lease in
+//! that namespace names (docs/decisions/0089-one-operator-for-a-namespace.md). Each controller asks
+//! here before it reconciles an object. The election among the replicas of one installation is in
+//! `lease.rs`.
 //!
-//! The Lease costs no requests while one operator wants it. Another one challenges the holder with
-//! an annotation, and takes the Lease if the holder does not answer by removing that. An operator
-//! that cannot use the Lease manages the namespace without it.
+//! The Lease is not renewed regularly, so it costs no requests while only one operator wants it. A
+//! second operator *challenges* the holder by adding an annotation, and the holder *answers* by
+//! removing it. If there is no answer, the challenger takes the Lease. An operator that cannot read
+//! or write the Lease manages the namespace without it.
 
 mod contest;
 
@@ -43,9 +46,11 @@ const MAX_CONFLICTS: usize = 3;
 /// What this operator knows about the Leases of its namespaces.
 pub(crate) struct NamespaceLeases {
     client: Client,
-    /// The name of this operator, which its replicas share: that of their own Lease.
+    /// The name of this installation, which all its replicas share. It is the namespace and name of
+    /// their Lease for leader election.
     operator: String,
     recorder: Recorder,
+    /// The state of the contest for each Lease, by namespace.
     contests: Mutex<HashMap<String, Contest>>,
 }
 
@@ -72,7 +77,8 @@ impl NamespaceLeases {
         self.with_contest(namespace, |contest| contest.may_act())
     }
 
-    /// Returns a function for a controller that calls `reconcile` only in managed namespaces.
+    /// Wraps the `reconcile` function of a controller, so that it is called only in namespaces that
+    /// this operator manages.
     pub(crate) fn guard<K, C, E, F>(
         self: &Arc<Self>,
         reconcile: fn(Arc<K>, Arc<C>) -> F,
@@ -96,7 +102,8 @@ impl NamespaceLeases {
         }
     }
 
-    /// Publishes an event that names the operator of a cluster, if that is known to run.
+    /// Publishes an event about a cluster that names the other operator which manages it. It does
+    /// so only if that operator is known to run, and the last such event is old enough.
     pub(crate) async fn report_other_operator(&self, cluster: &MetaStoreCluster) {
         let namespace = cluster.namespace().unwrap_or_default();
         let holder = self.with_contest(&namespace, |contest| {
@@ -122,7 +129,8 @@ impl NamespaceLeases {
         publish(&self.recorder, cluster, &event).await;
     }
 
-    /// Answers challenges, and notices lost Leases. Never returns.
+    /// Watches the Leases, in order to answer challenges and to notice when a Lease is lost. Never
+    /// returns.
     pub(crate) async fn watch(&self, arguments: &Arguments) {
         let leases = namespaced_api::<Lease>(&self.client, arguments);
         let config = watcher::Config::default().fields(&format!("metadata.name={LEASE_NAME}"));
@@ -130,7 +138,8 @@ impl NamespaceLeases {
         while let Some(event) = events.next().await {
             match event {
                 Ok(event) => self.apply(event).await,
-                // The library's backoff starts again with each new list, so it would never grow.
+                // This does not use kube's backoff, which starts again with each new list, and so
+                // would never grow.
                 Err(error) => {
                     tracing::debug!(%error, "the leases of namespaces are read again");
                     sleep(retry_interval(&error)).await;
@@ -141,7 +150,8 @@ impl NamespaceLeases {
 
     async fn apply(&self, event: watcher::Event<Lease>) {
         match event {
-            // A Lease that was deleted during the interruption causes no event.
+            // The watch starts again, and a Lease that was deleted during the interruption causes
+            // no event. So the held Leases are forgotten, and checked again.
             watcher::Event::Init => self.contests.lock().retain(|_, other| !other.is_held()),
             watcher::Event::InitDone => {}
             watcher::Event::Delete(lease) => {
@@ -156,14 +166,17 @@ impl NamespaceLeases {
                     self.with_contest(&namespace, Contest::record_held);
                     return;
                 }
+
                 self.with_contest(&namespace, Contest::doubt_held);
                 if is_own {
+                    // The check answers the challenge.
                     self.is_managed(&namespace).await;
                 }
             }
         }
     }
 
+    /// Calls [`Self::try_check`], and repeats it if another client has written the Lease first.
     async fn check(&self, namespace: &str) -> anyhow::Result<()> {
         for _ in 0..MAX_CONFLICTS {
             match self.try_check(namespace).await {
@@ -207,7 +220,8 @@ impl NamespaceLeases {
     }
 }
 
-/// A refused list needs an administrator. After other errors a challenge must soon be answered.
+/// Returns the pause after an error of the watch. A forbidden list needs an administrator, so its
+/// pause is long. After other errors it is short, because a challenge must be answered soon.
 fn retry_interval(error: &watcher::Error) -> Duration {
     match error {
         watcher::Error::InitialListFailed(kube::Error::Api(status)) if status.code == 403 => {

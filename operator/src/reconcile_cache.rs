@@ -1,5 +1,9 @@
-//! Limits how often a cluster is reconciled. Controllers are triggered by every change of its
-//! status, including those by the operator itself, and a pass sends requests to every member, or
+//! Remembers the last reconcile pass of each cluster, in order to limit how often it is reconciled.
+//! The controller for clusters and the controller for users and roles each have such a cache, and
+//! ask it at the start of every pass.
+//!
+//! The limit is needed because every change of a cluster's status triggers the controllers, even a
+//! change by the operator itself. And a pass is expensive: it sends requests to every member, or
 //! reads every user, role and Secret.
 
 use std::collections::HashMap;
@@ -20,11 +24,12 @@ use crate::status::without_volatile_fields;
 /// Maximum time between two reconcile passes of a cluster.
 pub(crate) const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 
-/// A cluster whose pass is overdue for longer than this no longer exists, or is read anew.
+/// The entry of a cluster is discarded when its pass is overdue for longer than this. Such a
+/// cluster either no longer exists, or gets a full pass.
 const MAX_DELAY: Duration = Duration::from_secs(600);
 
-/// The parts of a cluster that matter to its members: all but values that change continuously. Only
-/// their hash is stored, because the status of a cluster is large.
+/// The parts of a cluster that matter to the controller for clusters: all but the values that
+/// change continuously. Only their hash is stored, because the status of a cluster is large.
 #[derive(PartialEq, Eq)]
 pub(crate) struct MemberInputs(u64);
 
@@ -81,7 +86,8 @@ impl From<&MetaStoreCluster> for AccessInputs {
 pub(crate) enum Trigger<Idle> {
     /// The cluster or one of its objects has changed, or the last pass changed something.
     Change,
-    /// No object is known to have changed since a pass that had nothing to do and returned this.
+    /// The pass is a periodic one: no object is known to have changed since a pass that had nothing
+    /// to do. The value is what that pass has remembered.
     Resync(Arc<Idle>),
 }
 
@@ -96,8 +102,9 @@ struct LastPass<Inputs, Idle> {
     idle: Option<Arc<Idle>>,
 }
 
-/// The last pass of each cluster, by namespace and name. `Idle` is what a controller remembers of
-/// an idle cluster, in order to recognize that it is still idle.
+/// The last pass of each cluster, by namespace and name. `Inputs` are the parts of a cluster whose
+/// change makes a pass due at once. `Idle` is what a controller remembers of an idle cluster, in
+/// order to recognize that it is still idle.
 pub(crate) struct ReconcileCache<Inputs, Idle>(
     Mutex<HashMap<(String, String), LastPass<Inputs, Idle>>>,
 );
@@ -125,11 +132,13 @@ where
             // Before the map grows, remove clusters that no longer exist.
             passes.retain(|_, last| is_current(last));
         }
+
         let last = passes.get(&key(cluster));
         let last = last.filter(|last| is_current(last) && last.inputs == inputs);
         if let Some(last) = last.filter(|last| last.due > now) {
             return Err(last.due.duration_since(now));
         }
+
         let idle = last.and_then(|last| last.idle.clone());
         let started = LastPass {
             due: now + RESYNC_INTERVAL,
@@ -141,8 +150,9 @@ where
         Ok(idle.map_or(Trigger::Change, Trigger::Resync))
     }
 
-    /// Sets the time of the next pass at the end of a pass. `idle` is what a pass found that had
-    /// nothing to do. An urgent change that occurred meanwhile triggers a pass immediately.
+    /// Sets the time of the next pass at the end of a pass. If the pass had nothing to do, `idle`
+    /// is what it remembers. After an urgent change during the pass, this does nothing, so that the
+    /// next pass is due immediately.
     pub(crate) fn finish(&self, cluster: &MetaStoreCluster, due: Instant, idle: Option<Arc<Idle>>) {
         if let Some(last) = self.0.lock().get_mut(&key(cluster)) {
             last.due = due;
@@ -152,17 +162,16 @@ where
 
     /// Records that an object of a cluster has changed. Returns the cluster if its next pass is due
     /// immediately.
-    pub(crate) fn record_change(
-        &self,
-        (cluster, urgency): Change,
-    ) -> Option<ObjectRef<MetaStoreCluster>> {
+    pub(crate) fn record_change(&self, change: Change) -> Option<ObjectRef<MetaStoreCluster>> {
+        let (cluster, urgency) = change;
         let key = (cluster.namespace.clone()?, cluster.name.clone());
         match urgency {
             Urgency::Now => {
                 self.0.lock().remove(&key);
                 Some(cluster)
             }
-            // The start of a pass compares the cluster with its state at the last one.
+            // [`Self::start`] decides whether the change is relevant, by comparing the inputs with
+            // those of the last pass.
             Urgency::IfRelevant => Some(cluster),
             Urgency::NextPass => {
                 if let Some(last) = self.0.lock().get_mut(&key) {

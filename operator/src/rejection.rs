@@ -1,5 +1,6 @@
-//! Requests that the API server rejects, for example because of a policy or a quota. The user has
-//! to know the error, so it becomes part of a condition.
+//! Recognizes requests that the API server rejects, for example because of a policy or a quota, and
+//! tests for such rejections with dry runs. The user has to know the error, so the controllers make
+//! it part of a condition.
 
 use std::fmt::Debug;
 
@@ -10,13 +11,15 @@ use kube::core::{NamespaceResourceScope, Status};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use metastore_crd::MetaStoreCluster;
 
-/// Returns whether an unchanged request would be rejected again. A missing object, a conflicting
-/// write and an exhausted budget resolve by themselves.
+/// Returns whether the API server has rejected a request in such a way that it would reject it
+/// again. That excludes errors that resolve by themselves: a missing object (404), a conflicting
+/// write (409) and an exhausted budget (429).
 pub(crate) fn is_rejected(status: &Status) -> bool {
     (400..500).contains(&status.code) && !matches!(status.code, 404 | 409 | 429)
 }
 
-/// Returns the response of the API server if it rejected a request. Other errors remain.
+/// Returns the message of the API server if it has rejected a request, and `None` if the request
+/// has succeeded. Other errors remain errors.
 pub(crate) fn rejection_message<T>(result: kube::Result<T>) -> kube::Result<Option<String>> {
     match result {
         Err(kube::Error::Api(status)) if is_rejected(&status) => Ok(Some(status.message)),
@@ -41,7 +44,7 @@ where
         ..PostParams::default()
     };
     match rejection_message(objects.create(&parameters, object).await) {
-        // The object exists meanwhile, or the error resolves by itself.
+        // The object has been created meanwhile, or the error is one that resolves by itself.
         Err(kube::Error::Api(_)) => Ok(None),
         checked => checked,
     }

@@ -1,4 +1,5 @@
-//! What all controllers share: the namespace, the concurrency and the shutdown.
+//! What all controllers share: how they are restricted to a namespace, how many passes they run at
+//! once, and how they shut down.
 
 use std::fmt::{Debug, Display};
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use crate::arguments::Arguments;
 /// Name of the operator in server-side apply.
 pub(crate) const FIELD_MANAGER: &str = "metastore-operator";
 
-/// What the controllers that create Jobs share.
+/// The context of the controllers that create Jobs: those for backups and for schedules.
 pub(crate) struct JobContext {
     pub(crate) client: Client,
     /// Image of members if the cluster's spec has none.
@@ -70,11 +71,13 @@ where
         },
         ..SelfSubjectAccessReview::default()
     };
+
     let reviews: Api<SelfSubjectAccessReview> = Api::all(client.clone());
     match reviews.create(&PostParams::default(), &review).await {
         Ok(reviewed) => reviewed.status.is_some_and(|status| status.allowed),
         Err(kube::Error::Api(_)) => false,
-        // The watch is tried again until the API server is reachable.
+        // The API server is unreachable. The watch is started anyway, and tries again until it is
+        // reachable.
         Err(_) => true,
     }
 }
@@ -123,8 +126,8 @@ where
         .graceful_shutdown_on(shutdown_signal())
 }
 
-/// Runs a controller until it shuts down. The error policy has already logged each error, so only a
-/// debug line with the text `retry` is added.
+/// Runs a controller until it shuts down. The error policy has already logged each error, so this
+/// only adds a debug line, whose text is the argument `retry`.
 pub(crate) async fn drive_controller<T, E: Display>(
     controller: impl Stream<Item = Result<T, E>>,
     retry: &str,

@@ -1,5 +1,6 @@
-//! Controller for backup schedules: creates backups when they are due, has them copied, and deletes
-//! expired ones, each after its file.
+//! The controller for MetaStoreBackupSchedules. It creates a MetaStoreBackup whenever one is due,
+//! creates the copies that the schedule requests, and deletes expired backups, each after its file.
+//! The controller for backups does the actual work for each backup.
 
 mod references;
 mod retention;
@@ -42,9 +43,11 @@ pub(crate) use references::{RestoreCache, RestoreCaches};
 
 /// Maximum time between two reconcile passes of a schedule, in seconds.
 const RESYNC_INTERVAL: u64 = 60;
-/// The same while the cluster does not exist. It may have been applied together with the schedule.
+/// Maximum time between two passes while the cluster does not exist, in seconds. The cluster may
+/// have been applied together with the schedule.
 const MISSING_CLUSTER_REQUEUE: u64 = 10;
-/// The same while backups are expired. The Jobs that delete their files trigger no pass.
+/// Maximum time between two passes while expired backups are being deleted, in seconds. The Jobs
+/// that delete their files trigger no pass.
 const DELETION_REQUEUE: u64 = 15;
 
 struct Context {
@@ -85,6 +88,8 @@ fn error_policy(
     Action::requeue(Duration::from_secs(10))
 }
 
+/// Runs one pass for a schedule: creates the backup and the copy that are due, deletes what is
+/// superseded or expired, and writes the status.
 async fn reconcile(
     schedule: Arc<MetaStoreBackupSchedule>,
     context: Arc<Context>,
@@ -92,6 +97,7 @@ async fn reconcile(
     if schedule.metadata.deletion_timestamp.is_some() {
         return Ok(Action::await_change());
     }
+
     let client = &context.jobs.client;
     let now = Timestamp::now();
     let api = Api::namespaced(client.clone(), &schedule.namespace().unwrap_or_default());
@@ -107,6 +113,7 @@ async fn reconcile(
     let mut pause = RESYNC_INTERVAL;
     let mut invalid = None;
     let mut rejection = None;
+
     match next(&schedule.spec.schedule, last(&schedule, now)) {
         Err(error) => {
             let message = format!("`schedule` is no valid cron schedule: {error}");
@@ -121,7 +128,8 @@ async fn reconcile(
                 rejection = create_backup(&api, &new_backup(&schedule, time, replacement)).await?;
                 // A rejected backup remains due.
                 if rejection.is_none() {
-                    // The next backup must not get the name of this one.
+                    // The recorded time is not before the one in this backup's name, so that the
+                    // next backup does not get the same name.
                     let time = Timestamp::from_second(time).map_or(now, |time| time.max(now));
                     status.last_schedule_time = Some(Time(time));
                 }
@@ -131,10 +139,12 @@ async fn reconcile(
             }
         }
     }
+
     let is_continuous = schedule.spec.continuous.is_some() && !schedule.spec.suspended;
     if is_continuous && condition.status != Some(false) {
         condition = change_archive::archive_warning(&states, now.as_second()).unwrap_or(condition);
     }
+
     let mut expired = expired_backups(&backups, &states, &schedule.spec.retention);
     if let Some(copy_spec) = &schedule.spec.copies {
         let rejected_copy = copy_next(&api, &schedule, &backups, all_states).await?;
@@ -146,6 +156,7 @@ async fn reconcile(
             condition = copy_condition;
         }
     }
+
     expired.retain(|backup| !is_superseded(&schedule, backup));
     let deletions = delete_expired(&schedule, expired, &all, all_states, &context).await?;
     if deletions.is_in_progress {
@@ -153,24 +164,31 @@ async fn reconcile(
     }
     condition = rejection.or(deletions.problem).unwrap_or(condition);
     condition = with_kept_backups(condition, &deletions.kept);
+
     let has_cluster = has_cluster(client.clone(), &schedule).await?;
     if !has_cluster {
         pause = pause.min(MISSING_CLUSTER_REQUEUE);
         condition = with_missing_cluster(condition);
     }
+
     let readiness = Readiness::of_schedule(invalid.as_deref(), has_cluster);
-    write_schedule_status(client, &schedule, status, &backups, (condition, readiness)).await?;
+    write_schedule_status(client, &schedule, status, &backups, condition, readiness).await?;
     Ok(Action::requeue(Duration::from_secs(pause)))
 }
 
-/// Creates the next copy of a backup, if one is due. Returns the condition if it was rejected.
+/// Creates the next copy of a backup, if one is due. Returns the problem if the API server rejects
+/// it.
 async fn copy_next(
     api: &Api<MetaStoreBackup>,
     schedule: &MetaStoreBackupSchedule,
     backups: &[MetaStoreBackup],
     [states, copy_states]: [&[ScheduledBackup]; 2],
 ) -> kube::Result<Option<ConditionUpdate>> {
-    let next = copies::next(states, copy_states).filter(|_| !schedule.spec.suspended);
+    let next = copies::next(states, copy_states);
+    if schedule.spec.suspended {
+        return Ok(None);
+    }
+
     let is_next =
         |backup: &&MetaStoreBackup| next.is_some_and(|next| next.name == backup.name_any());
     match backups
@@ -209,9 +227,12 @@ fn requeue_interval(remaining: i64) -> u64 {
     }
 }
 
-/// Returns the scheduled time of a backup that is due now, and its
-/// [`ScheduledBackup::replacement`]. `next` is the next time of the cron expression. A backup is
-/// also due if the last one is superseded, or if the change archive needs one.
+/// Returns the scheduled time of a backup that is due now, and its number as a replacement
+/// ([`ScheduledBackup::replacement`]), which is 0 for a regular backup. `next` is the next time of
+/// the cron expression.
+///
+/// Besides at that time, a backup is due if the last one is superseded by a changed spec, or if the
+/// change archive needs a new backup to continue from.
 fn due_backup(
     schedule: &MetaStoreBackupSchedule,
     backups: &[MetaStoreBackup],
@@ -224,19 +245,24 @@ fn due_backup(
     if let Some(time) = retry_time(schedule, backups, now) {
         return Some((time, 0));
     }
+
     let backups: &[_] = &backups.iter().map(to_scheduled_backup).collect::<Vec<_>>();
     // One backup makes up for all missed times, after the previous one has finished.
     let is_due = next <= now && backups.iter().all(|backup| backup.succeeded.is_some());
     if is_due {
         return Some((next, 0));
     }
-    let due_at =
-        change_archive::replacement_due_at(backups).filter(|_| schedule.spec.continuous.is_some());
-    let needs_replacement = due_at.is_some_and(|due_at| due_at <= now);
-    needs_replacement.then(|| (now, change_archive::next_replacement(backups, now)))
+
+    schedule.spec.continuous.as_ref()?;
+    let due_at = change_archive::replacement_due_at(backups)?;
+    if due_at > now {
+        return None;
+    }
+    Some((now, change_archive::next_replacement(backups, now)))
 }
 
-/// Returns the time from which the cron expression is evaluated.
+/// Returns the Unix time from which the cron expression is evaluated: that of the last scheduled
+/// backup, or the creation of the schedule.
 fn last(schedule: &MetaStoreBackupSchedule, now: Timestamp) -> i64 {
     let status = schedule.status.as_ref();
     let last = status.and_then(|status| status.last_schedule_time.clone());
@@ -251,6 +277,7 @@ fn new_backup(schedule: &MetaStoreBackupSchedule, time: i64, replacement: u32) -
     let number = (REPLACEMENT_LABEL.to_owned(), replacement.to_string());
     let number = (replacement > 0).then_some(number);
     let labels = [(SCHEDULE_LABEL.to_owned(), name.clone())].into_iter();
+
     MetaStoreBackup {
         metadata: ObjectMeta {
             name: Some(scheduled_name(&name, time)),
@@ -301,7 +328,7 @@ async fn create_backup(
     Ok(error.map(|error| backup_problem(format!("{name} could not be created: {error}"))))
 }
 
-/// Deletes those of the backups that the schedule's spec has superseded. Returns the problem, if
+/// Deletes the backups that a change of the schedule's spec has superseded. Returns the problem, if
 /// there is one.
 async fn delete_superseded(
     api: &Api<MetaStoreBackup>,
@@ -317,8 +344,8 @@ async fn delete_superseded(
     Ok(problem)
 }
 
-/// Deletes the object of a backup unless it has changed: it may have written its file meanwhile.
-/// Returns the problem, if there is one.
+/// Deletes the object of a backup, unless it has changed since it was read: a backup that has
+/// changed may have written its file meanwhile. Returns the problem, if there is one.
 async fn delete_object(
     api: &Api<MetaStoreBackup>,
     backup: &MetaStoreBackup,
@@ -337,12 +364,15 @@ fn backup_problem(message: String) -> ConditionUpdate {
     backup_condition(Some(false), Reason::BackupFailed, message)
 }
 
+/// Completes the status with the time of the last success and with the conditions, and writes it if
+/// it has changed.
 async fn write_schedule_status(
     client: &Client,
     schedule: &MetaStoreBackupSchedule,
     mut status: ScheduleStatus,
     backups: &[MetaStoreBackup],
-    (update, readiness): (ConditionUpdate, Readiness),
+    update: ConditionUpdate,
+    readiness: Readiness,
 ) -> kube::Result<()> {
     let successful = backups.iter().filter_map(|backup| backup.status.as_ref());
     let successful = successful.filter(|status| has_succeeded(Some(status)) == Some(true));
@@ -350,6 +380,7 @@ async fn write_schedule_status(
         .filter_map(|status| status.completed_at.clone())
         .max();
     status.last_successful_time = newest.or(status.last_successful_time);
+
     let generation = schedule.metadata.generation.unwrap_or_default();
     let now = Time(Timestamp::now());
     let before = std::mem::take(&mut status.conditions);
@@ -357,6 +388,7 @@ async fn write_schedule_status(
     status.conditions = vec![condition(&before, update, generation, &now)];
     let ready = readiness_conditions(&before, readiness, generation, &now);
     status.conditions.extend(ready);
+
     if schedule.status.as_ref() == Some(&status) {
         return Ok(());
     }

@@ -1,4 +1,5 @@
-//! Secrets with text values.
+//! Helpers that read and build Kubernetes Secrets whose values are texts, such as certificates and
+//! passwords. They send no requests.
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;

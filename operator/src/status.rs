@@ -1,5 +1,8 @@
-//! Writes the observed state and the result of a reconcile pass into the statuses of the cluster
-//! and its tasks.
+//! Builds the status of a cluster from the observation and the result of a reconcile pass, and
+//! writes it. `status/tasks.rs` does the same for the cluster's tasks.
+//!
+//! Some values change continuously, such as the revision and the size of the database. These
+//! *volatile* fields alone cause a write only at long intervals.
 
 mod stranded;
 mod tasks;
@@ -30,8 +33,8 @@ use crate::observe::{Observation, lag, revision_status};
 pub(crate) use tasks::unrecorded;
 pub(crate) use tasks::{record_tasks, update_task_status};
 
-/// Maximum age in seconds of values that change continuously. They are also written together with
-/// other changes.
+/// Seconds after which a change of only the volatile fields is written. They are also written
+/// together with any other change.
 const VOLATILE_UPDATE_INTERVAL: i64 = 30;
 
 /// Writes the status if it has changed. Returns the cluster with the stored status.
@@ -55,7 +58,8 @@ pub(crate) async fn write_cluster_status(
     let stranded_volumes = after.stranded_volumes.clone();
     let mut object = object.clone();
     object.status = Some(after);
-    // The API server maintains them, and a cached object has only parts.
+    // The managed fields are left out: the API server maintains them, and a cached object has only
+    // parts of them.
     object.metadata.managed_fields = None;
     let mut stored = write_status(client, &object).await?;
 
@@ -106,6 +110,7 @@ pub(crate) fn without_volatile_fields(status: &MetaStoreClusterStatus) -> MetaSt
     status
 }
 
+/// Returns the new status. Fields that only steps change are taken over from the status `before`.
 fn status(
     before: &MetaStoreClusterStatus,
     observation: &Observation,
@@ -116,6 +121,7 @@ fn status(
     let observed = &observation.observed;
     let cluster = &observed.cluster;
     let ready = i32::try_from(serving_members(observed)).unwrap_or(i32::MAX);
+
     MetaStoreClusterStatus {
         observed_generation: Some(cluster.generation),
         cluster_id: observation
@@ -124,26 +130,29 @@ fn status(
             .or_else(|| before.cluster_id.clone()),
         volumes: before.volumes.clone(),
         incarnation: before.incarnation,
-        // A quorum responds, so the recovery has finished.
+        // The survivor is forgotten once a quorum responds, because the recovery has then finished.
         survivor: before.survivor.filter(|_| observed.members.is_none()),
         migration: migration_status(
             before.migration.as_ref(),
             observed.restoration.as_ref(),
             now,
         ),
-        // The source of the initial data may have been corrected.
+        // While the initial data is being restored, an earlier selection is not kept, because the
+        // user may have corrected the source.
         selected_backup: observed.selected_backup.clone().or_else(|| {
             let before = before.selected_backup.clone();
             before.filter(|_| observed.restoration.is_none())
         }),
         kept_claims: retained_claim_names(before, observed),
         stranded_volumes: stranded::stranded_volumes(observed),
-        // Until a new StatefulSet exists.
+        // The UID of a StatefulSet that the operator has deleted without its pods stays until a new
+        // StatefulSet exists.
         let_go: before.let_go.clone().filter(|former| {
             let current = outcome.set(observation).and_then(|set| set.uid());
             current.is_none_or(|current| current == *former)
         }),
-        // The current certificates must be recorded before another issuer is requested.
+        // The issuer of the current certificates must be recorded before the spec requests another
+        // one.
         certificate_issuer: if cluster.is_secure() {
             Some(cluster.issuer_status(cluster.issuer_change.phase))
         } else {
@@ -193,6 +202,7 @@ fn all_conditions(
     let cluster_conditions = conditions(input, plan);
     let readiness = Readiness::of_cluster(input, plan, &cluster_conditions);
     let readiness = readiness.requiring(observation.protection.as_ref());
+
     let additional = [
         outcome.tls_condition.clone(),
         observation.backups.condition.clone(),
@@ -222,7 +232,8 @@ fn certificates(outcome: &Outcome) -> Vec<CertificateStatus> {
     statuses.collect()
 }
 
-/// Returns the migration's status: a new revision means that the source received a write.
+/// Returns the status of a running migration. A new revision means that the source has received a
+/// write.
 fn migration_status(
     before: Option<&MigrationStatus>,
     restoration: Option<&RestoreProgress>,
@@ -248,7 +259,7 @@ fn count_pods(observed: &ObservedCluster, predicate: impl Fn(&Pod) -> bool) -> i
     i32::try_from(pods.count()).unwrap_or(i32::MAX)
 }
 
-/// Returns the retained claims that still exist.
+/// Returns the UIDs of the claims that a recovery has retained, as far as they still exist.
 fn retained_claim_names(
     before: &MetaStoreClusterStatus,
     observed: &ObservedCluster,
@@ -307,12 +318,14 @@ fn member_status(
         _ if member.is_leader => Some(MemberRole::Leader),
         _ => Some(MemberRole::Follower),
     };
+
     let reported = observation
         .statuses
         .get(&member.ordinal)
         .filter(|_| role.is_some());
     let former = before.members.iter().find(|former| former.name == name);
     let observed = &observation.observed;
+
     MemberStatus {
         ordinal: Some(member.ordinal),
         id: Some(format!("{:016x}", member.id)),
@@ -373,7 +386,7 @@ pub(crate) fn member_of(observation: &Observation, step: &Step) -> Option<String
         | Step::RecordRestoredVolume { .. }
         | Step::PrepareDetach { .. }
         | Step::PrepareRestore { .. } => Some(0),
-        // The pod that is created or deleted.
+        // This is the pod that is created or deleted.
         Step::Scale { from, to } if from.abs_diff(*to) == 1 => Some(*from.min(to)),
         Step::NoOp
         | Step::ChangeJob { .. }

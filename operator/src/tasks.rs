@@ -1,8 +1,9 @@
-//! Tasks: one-time operations that users request. A cluster runs one task at a time, by priority
-//! and age.
+//! The controller for MetaStoreTasks, the one-time operations that users request. A cluster runs
+//! one task at a time, by priority and age.
 //!
-//! The cluster controller executes them. This controller finishes tasks without a matching cluster,
-//! and deletes expired ones, which may outlive their cluster.
+//! It is the controller for clusters that executes tasks. This one only finishes the tasks that
+//! will never run, such as those without a matching cluster, and deletes expired tasks, which may
+//! outlive their cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +25,7 @@ use crate::runtime::{drive_controller, new_controller};
 
 /// Interval of reconcile passes for an unfinished task, whose cluster may be deleted.
 const REQUEUE_INTERVAL: Duration = Duration::from_secs(60);
-/// When a finished task is checked again whose end its cluster has not recorded yet.
+/// Pause before an expired task is checked again, if its cluster has not recorded its end yet.
 const RECORD_PERIOD: Duration = Duration::from_secs(5);
 
 pub(crate) async fn run_controller(
@@ -51,12 +52,16 @@ async fn reconcile(task: Arc<MetaStoreTask>, client: Arc<Client>) -> kube::Resul
     if let Some(seconds) = remaining.filter(|seconds| *seconds > 0) {
         return Ok(Action::requeue(Duration::from_secs(seconds)));
     }
-    // Read directly, since watches of different kinds can arrive in any order.
+
+    // The cluster is read from the API server, because the watches of different kinds can arrive in
+    // any order.
     let clusters: Api<MetaStoreCluster> = Api::namespaced(Client::clone(&client), &namespace);
     let cluster = clusters.get_opt(&task.spec.cluster_name).await?;
     let cluster = cluster
         .as_ref()
         .map(|cluster| (created(cluster), history_of(cluster)));
+
+    // The task has finished and expired.
     if remaining.is_some() {
         if cluster.is_some_and(|(_, history)| !history::can_delete(history, &task)) {
             return Ok(Action::requeue(RECORD_PERIOD));
@@ -65,6 +70,7 @@ async fn reconcile(task: Arc<MetaStoreTask>, client: Arc<Client>) -> kube::Resul
         ignore_not_found(tasks.delete(&name, &precondition_uid(&uid)).await)?;
         return Ok(Action::await_change());
     }
+
     if let Some(condition) = rejection(&task, cluster) {
         let finished = finished_task(&task, condition, &now);
         write_status(Client::clone(&client), &finished).await?;

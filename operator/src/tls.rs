@@ -1,4 +1,6 @@
-//! Keys and certificates: CAs, their rotation, and TLS handshakes that check a member.
+//! Keys and certificates for the controllers: generating them, the operator's CAs and their
+//! rotation, and TLS handshakes that check which certificates a member accepts. Nothing here sends
+//! a request to the API server.
 
 mod ca;
 mod issue;

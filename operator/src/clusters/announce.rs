@@ -1,4 +1,5 @@
-//! Announces by an event which volume will be deleted, and when.
+//! Warns users by an event that the volume of a stranded member will be deleted, and when. A
+//! reconcile pass calls this before it executes its step.
 
 use kube::runtime::events::{Event, EventType, Recorder};
 use metastore_crd::MetaStoreCluster;
@@ -8,7 +9,7 @@ use metastore_plan::{ObservedCluster, Reason};
 use super::Context;
 use crate::events::publish;
 
-/// Publishes an event for each deletion that the status does not have with this time yet.
+/// Publishes an event for each planned deletion whose time is not in the cluster's status yet.
 pub(super) async fn announce_deletions(
     context: &Context,
     object: &MetaStoreCluster,
@@ -22,8 +23,8 @@ pub(super) async fn announce_deletions(
             action: "Announce".into(),
             secondary: None,
         };
-        // A recorder merges events that differ only in their notes, and would show only the first
-        // volume and time.
+        // Each event gets a new recorder. A shared one would merge events that differ only in their
+        // notes, and show only the first volume and time.
         let recorder = Recorder::new(context.client.clone(), context.reporter.clone());
         publish(&recorder, object, &event).await;
     }

@@ -1,6 +1,7 @@
-//! Remembers `status.strandedVolumes` for an API server that does not store it. The CRDs can be
-//! older than the operator, and no stranded member is rebuilt unless a later pass finds that field
-//! again.
+//! Remembers `status.strandedVolumes` between the reconcile passes of a cluster, in case the API
+//! server does not store it. That field holds the countdowns of stranded members. The API server
+//! drops it if the CRDs are older than the operator, and no stranded member is rebuilt unless a
+//! later pass finds its countdown again.
 
 use std::collections::HashMap;
 
@@ -8,8 +9,8 @@ use kube::ResourceExt as _;
 use metastore_crd::{MetaStoreCluster, StrandedVolume};
 use parking_lot::Mutex;
 
-/// The last value of the field for each cluster that has one, by namespace and name. Each entry has
-/// the UID of its claim, so none applies to a later cluster of the same name.
+/// The last value of the field for each cluster that has one, by namespace and name. Each countdown
+/// has the UID of its claim, so none applies to a later cluster of the same name.
 #[derive(Default)]
 pub(super) struct CountdownMemory(Mutex<HashMap<(String, String), Vec<StrandedVolume>>>);
 

@@ -1,5 +1,6 @@
-//! Checks whether a cluster that had nothing to do still has nothing to do, without requests to the
-//! API server.
+//! Checks whether an idle cluster, one that had nothing to do in its last pass, still has nothing
+//! to do. The controller for clusters runs this check instead of a full periodic pass. It asks the
+//! members and the caches, in order to spare the API server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +22,9 @@ use crate::observe::{
 };
 use crate::status::{has_status_changes, write_cluster_status};
 
-/// Maximum time between two checks of all objects and members of a cluster: for what depends only
-/// on the time, and for a member that does not respond although Kubernetes considers it ready.
+/// Maximum time between two checks of all objects and members of a cluster. Such a check finds work
+/// that becomes due only with time, and a member that does not respond although Kubernetes
+/// considers it ready.
 const CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
 /// A cluster that had nothing to do when it was last checked.
@@ -30,15 +32,18 @@ pub(super) struct IdleCluster {
     members: MemberClient,
     /// The state of each member at that time.
     statuses: Vec<Option<StatusResponse>>,
-    /// Objects whose changes cause no event.
+    /// The versions of the cluster's objects that the operator does not watch, so that their
+    /// changes cause no event.
     unwatched: ObjectVersions,
-    /// Until then the other objects are not checked if the members remain in the same state.
+    /// Until this time, the watched objects are not checked as long as the members remain in the
+    /// same state.
     settled_until: Instant,
 }
 
 impl IdleCluster {
-    /// Returns the state of a cluster after a pass; `None` if there was something to do, or if a
-    /// user is expected to correct something that causes no event.
+    /// Returns the state to remember after a pass if the cluster is idle. Returns `None` if the
+    /// pass had something to do, or if a user is expected to correct something that causes no
+    /// event.
     pub(super) async fn after_pass(
         context: &Context,
         observation: &Observation,
@@ -48,8 +53,8 @@ impl IdleCluster {
     ) -> kube::Result<Option<Arc<Self>>> {
         let certificates = outcome.tls_condition.as_ref();
         let certificates = certificates.map_or(Reason::AsWanted, |condition| condition.reason);
-        // The caches lack what decides where a stranded member could run, and a new node or volume
-        // causes no event.
+        // A cluster with a stranded member is never idle. The caches lack what decides where that
+        // member could run, and a new node or volume causes no event.
         let mut countdowns = countdowns(&observation.observed).into_values();
         let has_stranded_member = countdowns.any(|countdown| countdown.paused_at.is_none());
         let is_idle = plan.step == Step::NoOp
@@ -68,20 +73,23 @@ impl IdleCluster {
         if !is_idle {
             return Ok(None);
         }
+
         let statuses = observation
             .statuses
             .values()
             .cloned()
             .map(comparable_status);
         let statuses: Vec<_> = statuses.map(Some).collect();
-        // What the cluster waits for may depend on the time.
+        // If the cluster waits for something, the end of the wait may depend on the time. Such a
+        // cluster is not settled, so each pass checks all its objects.
         let is_settled = *plan == Plan::idle() && statuses.len() == observation.observed.pods.len();
-        // The checks of many clusters are spread over the interval.
+        // The pause is random, so that the checks of many clusters are spread over the interval.
         let pause = if is_settled {
             CHECK_INTERVAL.mul_f64(rand::rng().random_range(0.5..1.0))
         } else {
             Duration::ZERO
         };
+
         let reader = Reader::cached(context.client.clone(), context.caches.clone());
         let unwatched = ObjectVersions::of_unwatched(
             &reader,
@@ -97,8 +105,9 @@ impl IdleCluster {
         })))
     }
 
-    /// Returns whether a member is in the same state as before, and the others and the objects need
-    /// no check yet. Each write and each alarm changes the state of all members.
+    /// Returns whether the full check is not due yet, and one member is in the same state as
+    /// before. Asking one member is enough, because each write and each alarm changes the state of
+    /// all members.
     async fn is_settled(&self) -> bool {
         if Instant::now() >= self.settled_until {
             return false;
@@ -120,10 +129,12 @@ fn comparable_status(status: StatusResponse) -> StatusResponse {
     }
 }
 
-/// Queries a member, and checks the other members and the cluster's objects in the caches if that
-/// is due. Returns the time until the next pass if there is nothing to do. Otherwise returns
-/// `None`: what to do is decided by a pass that reads everything from the API server, because the
-/// caches may be outdated.
+/// Checks an idle cluster. It asks one member, and if necessary also observes the other members and
+/// the cluster's objects in the caches.
+///
+/// Returns the time until the next pass if there is nothing to do. Otherwise it returns `None`, and
+/// the caller runs a full pass that reads everything from the API server, because the caches may be
+/// outdated.
 pub(super) async fn check_idle(
     context: &Context,
     object: &MetaStoreCluster,
@@ -134,11 +145,13 @@ pub(super) async fn check_idle(
     if !last.unwatched.are_current(&reader).await {
         return Ok(None);
     }
+
     if last.is_settled().await {
         let pause = Plan::idle().requeue_after;
         record_idle_pass(context, object, pause, last);
         return Ok(Some(pause));
     }
+
     let desired = context.desired_cluster(object);
     let tls = Certificates::read(&reader, &desired).await;
     let tls = tls.map_err(Error::Certificates)?;
@@ -148,23 +161,28 @@ pub(super) async fn check_idle(
     if !writes(&observation.observed, &observation.objects, runbooks).is_empty() {
         return Ok(None);
     }
-    // There is nothing to write. This only determines the condition of the certificates.
+
+    // There is nothing to write. This call only determines the condition of the certificates.
     let outcome = &execute_writes(client.clone(), object, observation, tls, &[], known).await?;
     let plan = plan(outcome.plan_input(observation));
     let idle = IdleCluster::after_pass(context, observation, outcome, &[], &plan).await?;
-    let Some(idle) = idle.filter(|_| !has_status_changes(object, observation, outcome, &plan))
-    else {
+    let Some(idle) = idle else {
         return Ok(None);
     };
+    if has_status_changes(object, observation, outcome, &plan) {
+        return Ok(None);
+    }
+
     let clusters = &context.metrics.clusters;
     clusters.set_members(object, observation);
     clusters.set_certificates(object, &outcome.tls.validities());
-    // Values that change continuously, if they have changed. The API server rejects them if the
-    // cached object is outdated.
+    // Only values that change continuously, such as the revision, can differ here. The API server
+    // rejects the write if the cached object is outdated.
     match write_cluster_status(client, object, observation, outcome, &plan).await {
         Err(kube::Error::Api(status)) if status.code == 409 => return Ok(None),
         written => drop(written?),
     }
+
     let pause = requeue_after(outcome.tls_condition.as_ref(), plan.requeue_after);
     record_idle_pass(context, object, pause, idle);
     Ok(Some(pause))

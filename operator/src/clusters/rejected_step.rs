@@ -1,4 +1,5 @@
-//! Reports an object that a step could not create or change because the API server rejected it.
+//! Finds out which object a failed step could not create or change because the API server rejected
+//! it. The reconcile pass reports that object as a conflict in the cluster's status.
 
 use kube::ResourceExt as _;
 use metastore_plan::build::backup_jobs::{restore_job_name, restore_name, restore_trial_job_name};
@@ -19,7 +20,11 @@ pub(super) fn rejected_object(
     let Err(apply::Error::Kubernetes(kube::Error::Api(status))) = result else {
         return None;
     };
-    let (kind, name) = changed_object(observation, step).filter(|_| is_rejected(status))?;
+    if !is_rejected(status) {
+        return None;
+    }
+
+    let (kind, name) = changed_object(observation, step)?;
     Some(ObjectConflict {
         kind: kind.to_owned(),
         name,

@@ -1,4 +1,5 @@
-//! Reports a reconcile pass in the log, as events, and in the metrics.
+//! Reports a reconcile pass of a cluster in the log, as events, and in the metrics. The controller
+//! for clusters calls this after it has executed the step.
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -27,6 +28,7 @@ pub(super) async fn publish_step(
     if plan.step == Step::NoOp {
         return;
     }
+
     let namespace = object.namespace().unwrap_or_default();
     let name = object.name_any();
     let reason = plan.reason.name();
@@ -39,6 +41,7 @@ pub(super) async fn publish_step(
             format!("failed while {description}: {error}"),
         ),
     };
+
     tracing::info!(
         namespace,
         cluster = name,
@@ -48,8 +51,10 @@ pub(super) async fn publish_step(
         "step"
     );
     context.metrics.count_step(&namespace, &name, reason);
-    // Events that differ only in their notes are merged, and only the first note is shown. The
-    // related pod keeps them apart, and its UID those about a member and its successor.
+
+    // Events that differ only in their notes are merged, and only the first note is shown. So each
+    // event names the member's pod as its related object, which keeps the events about different
+    // members apart. The pod's UID does the same for a member and its successor.
     let uid_of = |member: &str| {
         Some(
             observation
@@ -67,6 +72,7 @@ pub(super) async fn publish_step(
         namespace: Some(namespace),
         ..ObjectReference::default()
     });
+
     let event = Event {
         type_,
         reason: reason.into(),
@@ -97,19 +103,22 @@ pub(super) async fn publish_warnings(
         if last.is_some_and(|last| last.reason == reason.name()) {
             continue;
         }
-        publish_warning(context, object, (reason, note), "Wait").await;
+        publish_warning(context, object, reason, note, "Wait").await;
     }
+
     let status = object.status.as_ref();
     let ready = status.and_then(|status| status.ready.as_deref());
     if let Some(note) = even_members(input.observed, ready) {
-        publish_warning(context, object, (Reason::EvenMembers, note), "Advise").await;
+        publish_warning(context, object, Reason::EvenMembers, note, "Advise").await;
     }
+
     if let Some(note) = new_memory_warning(object, input, plan) {
-        publish_warning(context, object, (Reason::MemoryLimitTooLow, note), "Advise").await;
+        publish_warning(context, object, Reason::MemoryLimitTooLow, note, "Advise").await;
     }
+
     let before = status.map_or(&[][..], |status| &status.conditions);
-    if let Some(warning) = new_space_warning(before, conditions(input, plan)) {
-        publish_warning(context, object, warning, "Report").await;
+    if let Some((reason, note)) = new_space_warning(before, conditions(input, plan)) {
+        publish_warning(context, object, reason, note, "Report").await;
     }
 }
 
@@ -147,7 +156,8 @@ fn new_space_warning(
 async fn publish_warning(
     context: &Context,
     object: &MetaStoreCluster,
-    (reason, note): (Reason, String),
+    reason: Reason,
+    note: String,
     action: &str,
 ) {
     let event = Event {

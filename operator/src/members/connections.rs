@@ -1,6 +1,9 @@
-//! Connections to members that stay open between reconcile passes. Opening one costs more than all
-//! requests of a pass: a TCP and a TLS handshake, and the parsing of certificates. But each needs
-//! about 56 kB, so an idle cluster keeps only one.
+//! The pool of connections to members that stay open between reconcile passes. Each `MemberClient`
+//! uses it for its read-only requests.
+//!
+//! Opening a connection costs more than all requests of a pass: a TCP and a TLS handshake, and the
+//! parsing of certificates. But each open connection needs about 56 kB, so an idle cluster keeps
+//! only one.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -17,7 +20,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 struct MemberConnection {
     channel: Channel,
-    /// Hash of the identity with which it was opened; `None` without TLS.
+    /// Hash of the client certificate, key and trusted CAs with which the connection was opened;
+    /// `None` without TLS.
     identity: Option<u64>,
     used: Instant,
 }
@@ -25,14 +29,15 @@ struct MemberConnection {
 /// The open connections of all clusters. Clones share them.
 #[derive(Clone, Default)]
 pub(crate) struct ConnectionPool {
-    /// By the URL of the member.
+    /// The connections by the URL of their member.
     open: Arc<Mutex<HashMap<String, MemberConnection>>>,
     /// The TLS clients that are in use, by the hash of their identity.
     tls: Arc<Mutex<HashMap<u64, Weak<TlsClient>>>>,
 }
 
 impl ConnectionPool {
-    /// Returns the TLS client that is in use for the same identity, or otherwise this one.
+    /// Returns the TLS client that is already in use for the same identity. If there is none, it
+    /// registers and returns `new`.
     pub(super) fn share_tls(&self, new: TlsClient) -> Arc<TlsClient> {
         let mut tls = self.tls.lock();
         if let Some(known) = tls.get(&new.hash).and_then(Weak::upgrade) {

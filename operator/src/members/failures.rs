@@ -1,5 +1,6 @@
-//! Selects the error to report after a request has failed at every member. The member that is
-//! being replaced cannot be reached, but that is not why the others have refused the request.
+//! Selects the error that `MemberClient` reports after a request has failed at every member. The
+//! last error may mislead: a member that is being replaced cannot be reached, but that is not why
+//! the others have refused the request.
 
 use tonic::Status;
 
@@ -26,7 +27,8 @@ enum Relevance {
 pub(super) struct Failures(Option<(Relevance, Status)>);
 
 impl Failures {
-    /// Adds the error of the member at `url`. An error of a connection starts with that URL.
+    /// Adds the error of the member at `url`. The message of a failed connection starts with that
+    /// URL.
     pub(super) fn add(&mut self, url: &str, status: Status) {
         let relevance = match status.message() {
             LEARNER_ERROR | NOT_LEADER_ERROR => Relevance::WrongRole,

@@ -1,4 +1,6 @@
-//! Maintenance requests to members. The duration of some depends on the size of the data.
+//! The maintenance requests of `MemberClient`: defragmentation, hashes, usage, compaction and
+//! alarms. Some of them take a time that depends on the size of the data, and so have a long
+//! timeout.
 
 use std::time::Duration;
 
@@ -29,7 +31,8 @@ impl MemberClient {
         let mut maintenance =
             MaintenanceClient::new(self.connect_for(url, MAINTENANCE_TIMEOUT).await?);
         match maintenance.defragment(DefragmentRequest {}).await {
-            // The member continues. A retry would start a second defragmentation at the same time.
+            // A timeout counts as success. The member continues, and a retry would start a second
+            // defragmentation at the same time.
             Err(status) if is_deadline_exceeded(&status) => Ok(()),
             result => result.map(drop),
         }
@@ -43,14 +46,15 @@ impl MemberClient {
         Ok(response.into_inner())
     }
 
-    /// Returns the groups of keys, the largest first; none if the member is of an earlier version.
+    /// Returns the usage of each group of keys, the largest first. The list is empty if the member
+    /// is of an earlier version, which lacks this request.
     pub(crate) async fn groups(&self) -> Result<Vec<GroupUsage>, Status> {
         self.read_any(|channel| async move {
             match UsageClient::new(channel)
                 .usage(UsageRequest::default())
                 .await
             {
-                // An error would close the connection.
+                // This is not returned as an error, because an error would close the connection.
                 Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
                 response => Ok(response?.into_inner().groups),
             }
@@ -58,7 +62,8 @@ impl MemberClient {
         .await
     }
 
-    /// Compacts the history before a revision. Returns when its space can be reused.
+    /// Compacts the old revisions before `revision`. Returns when their space can be reused. It
+    /// also succeeds if they were compacted already.
     pub(crate) async fn compact(&self, revision: i64) -> Result<(), Status> {
         let request = CompactionRequest {
             revision,

@@ -1,5 +1,5 @@
-//! TLS connections to members. They need little memory, because the operator keeps one open to each
-//! member of each cluster.
+//! Opens the TLS connections of `MemberClient`. They are set up to need little memory, because the
+//! operator may keep one open to each member of each cluster.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
@@ -33,8 +33,9 @@ pub(crate) struct ClientIdentity {
 /// An identity, with the TLS configuration that all connections to a cluster share.
 pub(super) struct TlsClient {
     identity: ClientIdentity,
+    /// Hash of the identity, by which the pool of connections recognizes it.
     pub(super) hash: u64,
-    /// Created for the first connection.
+    /// The TLS configuration. It is created when the first connection is opened.
     connector: OnceLock<TlsConnector>,
 }
 
@@ -49,11 +50,12 @@ impl TlsClient {
         }
     }
 
-    /// Returns what connects to the member with this host name.
+    /// Returns a connector for the member with this host name.
     pub(super) fn connector(&self, host: &str) -> io::Result<MemberConnector> {
         let mut tcp = HttpConnector::new();
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+
         let tls = match self.connector.get() {
             Some(tls) => tls,
             None => {
@@ -61,6 +63,7 @@ impl TlsClient {
                 self.connector.get_or_init(|| tls)
             }
         };
+
         Ok(MemberConnector {
             tcp,
             tls: tls.clone(),

@@ -1,5 +1,6 @@
-//! Metrics about the state of clusters, for alerts: members by state, conditions, and the expiry of
-//! certificates.
+//! The operator's metrics about the state of clusters, for alerts: members by state, conditions,
+//! the expiry of certificates, and the times of backups. The controller for clusters updates the
+//! state in each reconcile pass, and a scrape turns it into series.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use prometheus::proto::{Gauge, LabelPair, Metric, MetricFamily, MetricType};
 use crate::observe::Observation;
 
 const STATES: [&str; 5] = ["leader", "follower", "learner", "unreachable", "silent"];
-/// The state of an unreachable member, and its former name. Each has a series of its own.
+/// The two names for the state of an unreachable member; `silent` is the former one. Such a member
+/// is counted under both.
 const UNREACHABLE: [&str; 2] = ["unreachable", "silent"];
 const CONDITIONS: [ConditionType; 8] = [
     ConditionType::Available,
@@ -29,28 +31,32 @@ const CONDITIONS: [ConditionType; 8] = [
     ConditionType::CertificatesReady,
 ];
 
+/// What the metrics report about one cluster.
 #[derive(Default)]
 struct ClusterState {
     /// Number of members in each of [`STATES`]; `None` before the cluster is observed.
     members: Option<[f64; STATES.len()]>,
     /// Whether each of [`CONDITIONS`] is true.
     conditions: [Option<bool>; CONDITIONS.len()],
-    /// Whether one `member`, `node` or `zone` can end the quorum.
+    /// The kind of single failure that would end the quorum, if there is one: `member`, `node` or
+    /// `zone`.
     single_point_of_failure: Option<&'static str>,
     certificates: Vec<CertificateValidity>,
     /// Completion time of the newest scheduled backup, in Unix time.
     newest_backup: Option<i64>,
-    /// Time by which the next one must have succeeded.
+    /// Unix time by which the next scheduled backup must have succeeded.
     backup_deadline: Option<i64>,
 }
 
-/// Values of the labels that only this metric has, and the value of the metric.
+/// One series of a cluster: the values of its labels other than `namespace` and `name`, and its
+/// value.
 type Series<'a> = (Vec<&'a str>, f64);
 
-/// A metric with the labels `namespace` and `name` of a cluster, and more.
+/// The definition of a gauge that has series for each cluster.
 struct ClusterMetric {
     name: &'static str,
     help: &'static str,
+    /// The labels besides `namespace` and `name`, which every series has.
     labels: &'static [&'static str],
     series: fn(&ClusterState) -> Vec<Series<'_>>,
 }
@@ -160,8 +166,10 @@ impl ClusterMetric {
             for (values, value) in (self.series)(state) {
                 let specific = self.labels.iter().copied().zip(values);
                 let cluster = [("namespace", namespace.as_str()), ("name", name.as_str())];
-                let mut labels: Vec<_> = cluster.into_iter().chain(specific).map(label).collect();
+                let labels = cluster.into_iter().chain(specific);
+                let mut labels: Vec<_> = labels.map(|(name, value)| label(name, value)).collect();
                 labels.sort();
+
                 let mut gauge = Gauge::default();
                 gauge.set_value(value);
                 let mut metric = Metric::from_label(labels);
@@ -169,6 +177,7 @@ impl ClusterMetric {
                 metrics.push(metric);
             }
         }
+
         let mut family = MetricFamily::default();
         family.set_name(self.name.to_owned());
         family.set_help(self.help.to_owned());
@@ -178,7 +187,7 @@ impl ClusterMetric {
     }
 }
 
-fn label((name, value): (&str, &str)) -> LabelPair {
+fn label(name: &str, value: &str) -> LabelPair {
     let mut label = LabelPair::default();
     label.set_name(name.to_owned());
     label.set_value(value.to_owned());
@@ -188,8 +197,8 @@ fn label((name, value): (&str, &str)) -> LabelPair {
 /// The clusters by namespace and name.
 type Clusters = BTreeMap<(String, String), ClusterState>;
 
-/// The metrics of all clusters. Their series are created for each scrape, because they need much
-/// more memory than the state.
+/// The metrics of all clusters. Only the state of each cluster is stored, and its series are
+/// created for each scrape, because they need much more memory.
 #[derive(Clone)]
 pub(crate) struct ClusterMetrics {
     descriptions: Arc<Vec<Desc>>,
@@ -258,13 +267,15 @@ impl ClusterMetrics {
     }
 }
 
-/// Returns the kind of failure that the condition `FaultTolerant` names. Fewer than three members
-/// are not meant to survive one.
+/// Returns the kind of single failure that would end the quorum, according to the condition
+/// `FaultTolerant`. Returns `None` for fewer than three members, which are not meant to survive a
+/// failure.
 fn fatal_failure(object: &MetaStoreCluster) -> Option<&'static str> {
-    let status = object
-        .status
-        .as_ref()
-        .filter(|_| object.spec.replicas > 2)?;
+    if object.spec.replicas <= 2 {
+        return None;
+    }
+
+    let status = object.status.as_ref()?;
     let condition = ConditionType::FaultTolerant.find_in(&status.conditions)?;
     let kinds = [
         (Reason::NoSpareMember, "member"),
@@ -276,8 +287,8 @@ fn fatal_failure(object: &MetaStoreCluster) -> Option<&'static str> {
         .find_map(|(reason, kind)| (condition.reason == reason.name()).then_some(kind))
 }
 
-/// Returns whether a condition is true; `None` if it is unknown, or false on purpose, so that no
-/// alert fires.
+/// Returns whether a condition is true; `None` if it is unknown. It is also `None` for a cluster
+/// that is unavailable on purpose, so that no alert fires.
 fn is_true(object: &MetaStoreCluster, condition: ConditionType) -> Option<bool> {
     let status = object.status.as_ref();
     let is_migrating = status.is_some_and(|status| status.migration.is_some());

@@ -1,4 +1,4 @@
-//! The TCP listener of the HTTP server.
+//! Opens the TCP listener on which the operator serves `/metrics` and `/healthz`.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -9,8 +9,8 @@ use tokio::net::{TcpListener, TcpSocket};
 /// Maximum number of connections that wait to be accepted.
 const BACKLOG: u32 = 1024;
 
-/// Opens a listener. As for members, `0.0.0.0` includes IPv6: pods may have addresses of that
-/// family only.
+/// Opens a listener. `0.0.0.0` includes all IPv6 addresses, as it does for members, because a pod
+/// may have only IPv6 addresses.
 pub(super) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let mut result = Err(io::ErrorKind::AddrNotAvailable.into());
     for address in candidates(address) {
@@ -19,7 +19,7 @@ pub(super) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
             socket.listen(BACKLOG)
         });
         match &result {
-            // The kernel may not support IPv6.
+            // The next address is tried, because the kernel may not support IPv6.
             Err(error) if error.kind() != io::ErrorKind::AddrInUse => {}
             _ => break,
         }

@@ -1,4 +1,9 @@
-//! Decides what an operator does with the Lease of one namespace. Only its own clock counts.
+//! Decides, without I/O, what an operator does with the Lease that says which installation manages
+//! a namespace. `NamespaceLeases` reads and writes the Lease.
+//!
+//! An operator that wants the Lease *challenges* its holder with an annotation, and the holder
+//! *answers* by renewing the Lease without it. A challenger takes the Lease if the holder stays
+//! silent. It measures the silence with its own clock only, so clocks need not agree.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,17 +16,18 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Time for which the holder may leave a challenge unanswered. A failover between its replicas
 /// takes less.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time for which a namespace is managed without its Lease before that is tried again.
+/// Time for which a namespace is managed without its Lease, before the operator tries to use the
+/// Lease again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
-/// Number of consecutive answers after which the holder is reported. An operator that is being
-/// replaced may still answer once.
+/// Number of consecutive answers after which an event reports the other operator. One is not
+/// enough, because an operator that is being replaced may still answer once.
 const MIN_ANSWERS: u32 = 2;
 /// Time between two events about a cluster. Kubernetes deletes an event after an hour.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1800);
 
 /// The content of a Lease.
 pub(super) struct LeaseState {
-    /// Empty if there is no Lease, or no holder.
+    /// The name of the holder; empty if there is no Lease, or no holder.
     pub(super) holder: String,
     pub(super) renewed: Option<Timestamp>,
     pub(super) is_challenged: bool,
@@ -39,6 +45,7 @@ pub(super) enum LeaseAction {
     Wait,
 }
 
+/// What this operator knows about its right to manage the namespace.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Standing {
     #[default]
@@ -54,12 +61,13 @@ enum Standing {
 struct Holder {
     name: String,
     renewed: Option<Timestamp>,
-    /// Time since which it is known to be silent.
+    /// The time since which this operator has seen no answer of the holder.
     silent_since: Instant,
     /// Number of consecutive checks that have found an answer.
     answers: u32,
 }
 
+/// One operator's view of the Lease of one namespace.
 #[derive(Default)]
 pub(super) struct Contest {
     standing: Standing,
@@ -73,13 +81,15 @@ impl Contest {
         self.standing == Standing::Held
     }
 
+    /// Returns whether this operator may act in the namespace.
     pub(super) fn may_act(&self) -> bool {
-        // The standing is unknown if the watch has withdrawn it during a check.
+        // The standing can be unknown even after a check, if the watch has cast doubt on it
+        // meanwhile.
         matches!(self.standing, Standing::Held | Standing::Unusable(_))
     }
 
-    /// Returns whether the caller must check the Lease. Callers that come meanwhile rely on the
-    /// last result, if there is one.
+    /// Returns whether the caller must check the Lease now. Other callers that come during that
+    /// check rely on the last result, if there is one.
     pub(super) fn start_check(&mut self, now: Instant) -> bool {
         match &mut self.standing {
             Standing::Unknown => true,
@@ -94,6 +104,7 @@ impl Contest {
         }
     }
 
+    /// Decides what the operator with the name `operator` does with a Lease that it has just read.
     pub(super) fn decide(
         &mut self,
         lease: &LeaseState,
@@ -118,7 +129,8 @@ impl Contest {
         }
     }
 
-    /// Returns for how long the holder has not renewed the Lease.
+    /// Updates what is known about the other operator that holds the Lease. Returns for how long it
+    /// has not renewed the Lease.
     fn observe_holder(&mut self, lease: &LeaseState, now: Instant) -> Duration {
         let former = self
             .holder
@@ -130,6 +142,7 @@ impl Contest {
             silent_since: now,
             answers: 0,
         };
+
         if let Some(former) = former {
             if former.renewed == lease.renewed {
                 holder.silent_since = former.silent_since;
@@ -137,6 +150,7 @@ impl Contest {
                 holder.answers = former.answers.saturating_add(1);
             }
         }
+
         now - self.holder.insert(holder).silent_since
     }
 
@@ -168,7 +182,8 @@ impl Contest {
         }
     }
 
-    /// A failed check leaves the namespace to another operator only while that is known to run.
+    /// Records that the Lease could not be read or written. This operator then leaves the namespace
+    /// to another one only while that one is known to run.
     pub(super) fn record_failure(&mut self, now: Instant) {
         let holder = self.holder.as_ref();
         self.standing = if holder.is_some_and(|holder| now - holder.silent_since < ANSWER_TIMEOUT) {

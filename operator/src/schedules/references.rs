@@ -1,8 +1,9 @@
-//! Finds the restores and copies that need backups.
+//! Finds the restores and copies that still need a backup, so that the retention of a schedule does
+//! not delete it. Each of them is a *reference* to the backup.
 //!
-//! A schedule's own namespace is read from the API server. Restores in other namespaces can name
-//! a file in the same bucket; they are read from the caches, because there can be thousands of
-//! clusters.
+//! The schedule's own namespace is read from the API server. A restore in another namespace can
+//! name a file in the same bucket, so the other namespaces count, too. They are read from the
+//! caches, because there can be thousands of clusters.
 
 use std::time::Duration;
 
@@ -17,8 +18,9 @@ use tokio::time::Instant;
 
 use crate::observe::Reader;
 
-/// Time after the start for which no backup is deleted while a cache is not loaded. A namespace
-/// that the operator cannot read must not stop the retention in the others for good.
+/// Time after the start of the operator for which no backup is deleted while a cache is not loaded.
+/// It is limited, because a namespace that the operator cannot read must not stop the retention in
+/// the others for good.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The cached clusters and tasks of one namespace, or of all.
@@ -35,7 +37,7 @@ pub(crate) struct RestoreCaches {
 }
 
 impl RestoreCaches {
-    /// `expected` is the number of caches that will be added.
+    /// Creates an empty set of caches. `expected` is the number of caches that will be added.
     pub(crate) fn new(expected: usize) -> Self {
         Self {
             caches: Mutex::default(),
@@ -76,6 +78,8 @@ impl RestoreCaches {
         Ok(Some(references))
     }
 
+    /// Returns the cached references in all other namespaces; `None` while the caches are still
+    /// being loaded.
     fn references_outside(&self, namespace: &str) -> Option<Vec<BackupReference>> {
         let caches = self.caches.lock();
         let are_loaded =

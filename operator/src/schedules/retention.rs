@@ -1,4 +1,6 @@
-//! Deletes the expired backups of a schedule, except those that are still needed.
+//! Deletes the expired backups of a schedule, except those that are still needed. The controller
+//! for schedules calls this in each pass. A deletion takes several passes: a Job deletes the file,
+//! and only then is the object deleted.
 
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client, ResourceExt as _};
@@ -21,11 +23,14 @@ use crate::rejection::rejection_message;
 pub(super) struct Deletions {
     /// Whether a deletion needs another pass.
     pub(super) is_in_progress: bool,
+    /// The condition that reports a failed deletion, if there is one.
     pub(super) problem: Option<ConditionUpdate>,
+    /// The expired backups that are kept because they are still needed.
     pub(super) kept: Vec<KeptBackup>,
 }
 
-/// Returns the expired ones of the backups; `states` has the same backups.
+/// Returns the backups that have expired. `states` describes the same `backups`, in the form that
+/// the plan needs.
 pub(super) fn expired_backups<'a>(
     backups: &'a [MetaStoreBackup],
     states: &[ScheduledBackup],
@@ -39,8 +44,8 @@ pub(super) fn expired_backups<'a>(
     backups.iter().filter(is_expired).collect()
 }
 
-/// Deletes expired backups: a Job deletes the file, and then the object is deleted. `all` are the
-/// schedule's backups and copies, and `states` are the states of each of the two.
+/// Takes the next step in deleting each of the `expired` backups. `all` has the schedule's backups
+/// and copies. `states` has the states of the backups, and then those of the copies.
 pub(super) async fn delete_expired(
     schedule: &MetaStoreBackupSchedule,
     mut expired: Vec<&MetaStoreBackup>,
@@ -61,6 +66,7 @@ pub(super) async fn delete_expired(
         // Without its cluster no new backup is created, and the old ones may be the only data.
         return Ok(deletions);
     };
+
     let cluster_created = created(&object);
     let now = Timestamp::now().as_second();
     expired.retain(|backup| {
@@ -69,6 +75,8 @@ pub(super) async fn delete_expired(
     if expired.is_empty() {
         return Ok(deletions);
     }
+
+    // Nothing is deleted until it is known which backups are in use.
     let Some(references) = context.restores.references(client, &namespace).await? else {
         deletions.is_in_progress = true;
         return Ok(deletions);
@@ -90,8 +98,9 @@ pub(super) async fn delete_expired(
     Ok(deletions)
 }
 
-/// Deletes the Job that would delete the file of a backup, unless it has succeeded or is running.
-/// Returns whether the backup can be kept: an object must not promise a file that is gone.
+/// Cancels the deletion of a backup that is needed again, by deleting the Job that would delete its
+/// file. Returns whether the backup can be kept. It cannot if that Job is running or has succeeded,
+/// because an object must not promise a file that is gone.
 async fn cancel_deletion(client: &Client, backup: &MetaStoreBackup) -> kube::Result<bool> {
     let namespace = backup.namespace().unwrap_or_default();
     let name = remove_name(&backup.uid().unwrap_or_default());
@@ -113,6 +122,8 @@ async fn cancel_deletion(client: &Client, backup: &MetaStoreBackup) -> kube::Res
     Ok(true)
 }
 
+/// Returns whether an expired backup is kept because it is still needed for a former cluster of the
+/// same name. `cluster_created` is the Unix time at which the current cluster was created.
 fn is_last_of_former_cluster(
     schedule: &MetaStoreBackupSchedule,
     backup: &MetaStoreBackup,
@@ -143,13 +154,16 @@ pub(super) async fn delete_backup(
         let created = create_job(client.clone(), cluster, &remove(cluster, backup)).await;
         return Ok(rejection_message(created)?.map(file_problem));
     };
+
     if let Some(change) = job.next_change(&JobInputs::for_cluster(cluster), AfterFailure::Retry) {
         change_job(client.clone(), namespace, &change).await?;
     }
+
     match job.result {
         None => Ok(job.pending_reason.map(file_problem)),
         Some(Ok(())) => delete_object(&Api::namespaced(client.clone(), namespace), backup).await,
-        // The failed Job expires after a day, and the next one tries again.
+        // The failed Job expires after a day. A later pass then creates another one, which tries
+        // again.
         Some(Err(error)) => {
             let container = job.container_results.get(REMOVE_CONTAINER);
             let error = container.map_or(error, |container| container.message.clone());

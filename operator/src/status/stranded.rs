@@ -1,4 +1,5 @@
-//! The volumes of members that cannot run on their nodes, in the form of the status.
+//! Converts the countdowns of stranded members into `status.strandedVolumes`, when a reconcile pass
+//! writes the status of a cluster. The next pass reads them from there.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;

@@ -1,4 +1,5 @@
-//! Records the active task of a cluster, and writes its status.
+//! Records the tasks of a cluster in its task history, and writes the status of the active task:
+//! the one that runs now or next. A reconcile pass does both before it executes its step.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -53,8 +54,9 @@ pub(crate) async fn update_task_status(
     write_status(client, &task).await.map(drop)
 }
 
-/// Returns the status of a task that cannot start: the API server drops fields that the CRD of
-/// MetaStoreCluster does not have.
+/// Returns the status of a task that cannot start because it is missing in the task history. That
+/// happens if the CRD of MetaStoreCluster is older than the operator: the API server drops fields
+/// that the CRD does not have.
 pub(crate) fn unrecorded(task: &MetaStoreTask, now: &Time) -> TaskStatus {
     let mut status = task.status.clone().unwrap_or_default();
     let condition = ConditionUpdate {
@@ -71,6 +73,7 @@ pub(crate) fn unrecorded(task: &MetaStoreTask, now: &Time) -> TaskStatus {
     status
 }
 
+/// Returns the new status of the active task. The first one records its start.
 fn status(
     object: &MetaStoreCluster,
     observation: &Observation,
@@ -82,7 +85,12 @@ fn status(
     let condition = task::task_condition(&observation.observed, &started);
     let is_finished = condition.status.is_some();
     let is_rejected = condition.status == Some(false);
-    let survivor = task.spec.recover_quorum.as_ref().filter(|_| !is_rejected);
+    let survivor = if is_rejected {
+        None
+    } else {
+        task.spec.recover_quorum.as_ref()
+    };
+
     let generation = task.metadata.generation.unwrap_or_default();
     TaskStatus {
         observed_generation: Some(generation),
@@ -91,7 +99,8 @@ fn status(
         member_id: started.member.map(|id| format!("{id:016x}")),
         fenced_pod: started.fenced,
         revision: started.revision,
-        // Computed once at the start: later values include the recovery itself.
+        // This is computed only once, at the start, because later values would include the recovery
+        // itself.
         recovery: before
             .recovery
             .or_else(|| survivor.map(|spec| recovery_status(object, observation, spec.survivor))),
@@ -99,7 +108,7 @@ fn status(
     }
 }
 
-/// Returns what a survivor has and what it may lack.
+/// Returns which data the survivor of a recovery has, and which it may lack.
 fn recovery_status(
     object: &MetaStoreCluster,
     observation: &Observation,

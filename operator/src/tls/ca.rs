@@ -1,6 +1,10 @@
-//! A CA as stored in its Secret, which no pod mounts. During a rotation the Secret contains both
-//! CAs. Each phase begins with a single write, so that the next operator can continue after a
-//! crash.
+//! One of the operator's CAs, as it is stored in its Secret, which no pod mounts. A reconcile pass
+//! reads it to issue certificates, and to move its rotation to the next phase.
+//!
+//! A rotation replaces the CA in phases: members first trust both CAs, then get certificates of the
+//! new one, and finally trust only the new one. Meanwhile the Secret contains both CAs. Each phase
+//! begins with a single write, so that the next operator can continue after a crash. A user starts
+//! a rotation with an annotation of the cluster, whose value is the *rotation request*.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -22,7 +26,7 @@ const PHASE_ANNOTATION: &str = "metastore.io/rotation";
 const ROTATED_FOR_ANNOTATION: &str = "metastore.io/rotated-for";
 /// Annotation with the requests that led to former CAs, as a JSON list.
 const EARLIER_REQUESTS_ANNOTATION: &str = "metastore.io/rotated-earlier-for";
-/// Number of these requests that are recorded.
+/// Maximum number of earlier requests that are recorded.
 const MAX_EARLIER_REQUESTS: usize = 32;
 
 /// A CA, together with its successor or predecessor during a rotation.
@@ -38,12 +42,15 @@ pub(crate) struct Ca {
     /// The next CA, or the former one.
     pub(crate) other: Option<PemKeyPair>,
     /// Cross-signed certificates: the former CA signs the current one, its predecessor signs the
-    /// former one, and so on. Many clients load their trusted CAs only when they start.
+    /// former one, and so on. They let a client that trusts only an earlier CA accept new
+    /// certificates, for many clients load their trusted CAs only when they start.
     cross_signed: String,
     /// The rotation request that led to this CA.
     rotated_for: Option<String>,
-    /// Earlier rotation requests. A GitOps tool may apply one of them again.
+    /// The requests that led to former CAs. A GitOps tool may apply one of them again, which must
+    /// not start another rotation.
     earlier_requests: Vec<String>,
+    /// The resource version of the Secret; `None` if this CA was not read from one.
     version: Option<String>,
 }
 
@@ -81,6 +88,7 @@ impl Ca {
         let phase = annotations
             .get(PHASE_ANNOTATION)
             .and_then(|name| RotationPhase::from_name(name));
+
         Some(Self {
             name: secret.name_any(),
             kind,
@@ -98,8 +106,8 @@ impl Ca {
         })
     }
 
-    /// Returns the trusted CA certificates. The issuing one comes first, so that a change of the
-    /// issuer changes the text.
+    /// Returns the certificates of the trusted CAs. The one that issues certificates comes first,
+    /// so that the text changes when the other one takes over.
     pub(crate) fn trust_bundle(&self) -> String {
         let other = self
             .other
@@ -122,7 +130,8 @@ impl Ca {
         now: SystemTime,
     ) -> ca_rotation::CaState {
         let until = |end: Option<SystemTime>| end.and_then(|end| end.duration_since(now).ok());
-        // The former CA issued certificates until it cross-signed this one.
+        // The former CA issued certificates until it cross-signed this one. Clients may use those
+        // until they expire.
         let replaced = issue::issued_at(&self.cross_signed).filter(|_| self.kind == CaKind::Client);
         ca_rotation::CaState {
             phase: self.phase,
@@ -137,6 +146,8 @@ impl Ca {
         }
     }
 
+    /// Returns this CA at the start of another phase of its rotation. `requested` is the current
+    /// rotation request.
     pub(crate) fn with_phase(
         mut self,
         phase: RotationPhase,
@@ -158,11 +169,12 @@ impl Ca {
             (RotationPhase::TrustNewOnly, other) => self.other = other,
             (RotationPhase::Stable | RotationPhase::ReissueCertificates, _) => {}
         }
+
         self.phase = phase;
         Ok(self)
     }
 
-    /// Returns whether a request led to a former CA, and another one to the current CA.
+    /// Returns whether a request is an old one: it led to a former CA, and not to the current one.
     fn is_earlier_request(&self, requested: &str) -> bool {
         let requested = request_id(requested);
         let is_current = self.rotated_for.as_deref().map(request_id) == Some(requested);
@@ -211,6 +223,7 @@ impl Ca {
         if let Some(version) = &self.version {
             metadata["resourceVersion"] = json!(version);
         }
+
         json!({
             "metadata": metadata,
             "data": {

@@ -1,4 +1,5 @@
-//! Generates keys and certificates. All of them are in PEM format.
+//! Generates keys and certificates for the operator's CAs, and reads single fields of certificates.
+//! All keys and certificates are texts in PEM format.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,11 +9,12 @@ use rcgen::{
 };
 use x509_parser::pem::parse_x509_pem;
 
-/// Maximum length of the chain of cross-signed CAs: a client that trusts the first one accepts the
-/// last one. Some clients reject much longer chains. CAs that earlier operators created allow only
-/// one.
+/// Maximum length of the chain of cross-signed CAs, through which a client that trusts the oldest
+/// CA accepts certificates of the newest. It is limited because some clients reject much longer
+/// chains. CAs that earlier versions of the operator have created allow only one.
 pub(crate) const MAX_CROSS_SIGNED: u8 = 3;
 const CA_LIFETIME: Duration = Duration::from_secs(3650 * 24 * 3600);
+/// Certificates are valid from this long before they are issued, for peers whose clocks are behind.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(3600);
 
 /// A key and its certificate. It does not implement `Debug`, so that the key never appears in logs.
@@ -65,6 +67,7 @@ pub(crate) fn issue_leaf(
 ) -> Result<PemKeyPair, Error> {
     let issuer = Issuer::from_ca_cert_pem(&ca.certificate, KeyPair::from_pem(&ca.key)?)?;
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+
     let mut parameters = parameters(subject.common_name, now, subject.lifetime);
     parameters.use_authority_key_identifier_extension = true;
     parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -79,6 +82,7 @@ pub(crate) fn issue_leaf(
         };
         parameters.subject_alt_names.push(name);
     }
+
     let certificate = parameters.signed_by(&key, &issuer)?.pem();
     Ok(PemKeyPair {
         certificate,

@@ -1,4 +1,5 @@
-//! Certificates of members and clients, in the Secrets that store them.
+//! Builds the Secret with the certificate of a member or client, and checks whether an existing one
+//! is still good. The controllers use this for certificates that the operator's own CAs issue.
 
 use std::time::SystemTime;
 
@@ -35,15 +36,16 @@ pub(crate) fn new_certificate(
         ("tls.key", leaf.key),
         ("ca.crt", issuer.trust_bundle()),
     ];
+
     let mut secret = new_secret(cluster, &desired.secret, TLS_SECRET_TYPE, data);
     let names = (NAMES_ANNOTATION.to_owned(), desired.names.join(","));
     secret.annotations_mut().extend([names]);
     Ok(secret)
 }
 
-/// Returns whether a certificate is valid for long enough and correct: its names, its key and its
-/// issuer. Otherwise a member could not restart after a user changed the Secret. If `is_paused` is
-/// set, only the remaining lifetime counts.
+/// Returns whether a certificate is valid for more than a third of its lifetime, and has the right
+/// names, key and issuer. Without the second check, a member could not restart after a user has
+/// changed the Secret. If `is_paused` is set, only the remaining lifetime counts.
 pub(crate) fn is_still_valid(
     secret: &Secret,
     desired: &Certificate,
@@ -61,6 +63,7 @@ pub(crate) fn is_still_valid(
         certificate: part("tls.crt"),
         key: part("tls.key"),
     };
+
     let has_time_left =
         not_after(&pair.certificate).is_some_and(|end| end > now + desired.lifetime / 3);
     let is_current = part("ca.crt") == issuer.trust_bundle() && names == desired.names.join(",");

@@ -1,6 +1,11 @@
-//! Checks which certificate a member presents, and whether it accepts another one, with a TLS
-//! handshake and an HTTP request. In TLS 1.3 the client completes the handshake before the server
-//! has checked the client's certificate, so only a response confirms it.
+//! Checks whether a member presents a trusted certificate and accepts a given client certificate.
+//! The operator probes the members in this way before it moves on in enabling TLS, rotating a CA or
+//! changing the issuer. The module also builds the TLS configuration for the operator's other
+//! connections.
+//!
+//! A probe is a TLS handshake followed by an HTTP request. In TLS 1.3 the client completes the
+//! handshake before the server has checked the client's certificate, so only a response confirms
+//! it.
 
 use std::io;
 use std::sync::Arc;
@@ -58,8 +63,8 @@ fn check_issuer(certificate: &str, ca: &str, now: SystemTime) -> Result<(), Erro
 }
 
 impl TlsProber {
-    /// Trusts only the CAs in `ca_bundle`. Fails if the key of `pair` does not match its
-    /// certificate.
+    /// Creates a prober that presents `pair` and trusts only the CAs in `ca_bundle`. Fails if the
+    /// key of `pair` does not match its certificate.
     pub(crate) fn new(ca_bundle: &str, pair: &PemKeyPair) -> Result<Self, Error> {
         let config = client_config(ca_bundle, &pair.certificate, &pair.key)?;
         Ok(Self(TlsConnector::from(Arc::new(config))))
@@ -77,6 +82,7 @@ impl TlsProber {
         }
     }
 
+    /// Makes the handshake and sends the request. Returns whether the server has responded.
     async fn send_request(&self, address: &str, socket: TcpStream) -> io::Result<bool> {
         let host = address.split(':').next().unwrap_or_default().to_owned();
         let request = format!("GET /version HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");

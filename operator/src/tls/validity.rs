@@ -1,4 +1,5 @@
-//! Validity periods of the certificates in a Secret: the presented one and that of its CA.
+//! Reads the validity periods of the certificates in a Secret, for the status and the metrics of a
+//! cluster. It also compares and merges PEM texts with several CAs.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
@@ -20,14 +21,14 @@ struct Certificate {
 /// Returns the validity of `tls.crt` and of `ca.crt`, if the Secret has them.
 pub(crate) fn validities(secret: &Secret) -> Vec<CertificateValidity> {
     let read = |file| text_value(secret, file).map(|text| certificates(&text));
-    let presented = read("tls.crt");
-    let trusted = read("ca.crt");
-    let presented = presented.unwrap_or_default();
-    let trusted = trusted.unwrap_or_default();
+    let presented = read("tls.crt").unwrap_or_default();
+    let trusted = read("ca.crt").unwrap_or_default();
+
     // During a CA rotation both CAs are trusted, but only the expiry of the issuing one matters.
     let has_issued = |ca: &&Certificate| presented.iter().any(|leaf| leaf.issuer == ca.subject);
     let cas = trusted.iter().filter(has_issued);
     let ca = cas.max_by_key(|ca| ca.not_after);
+
     let files = [("tls.crt", presented.first()), ("ca.crt", ca)].into_iter();
     let validity = |(file, certificate): (&'static str, Option<&Certificate>)| {
         let certificate = certificate?;
