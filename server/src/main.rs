@@ -55,7 +55,8 @@ fn run() -> ExitCode {
         }
         Ok(line) => start(redact_arguments(arguments), line),
         Err(command_line::Error::Help) => {
-            let (commands, flags) = (command::list(), usage::flags_text());
+            let commands = command::list();
+            let flags = usage::flags_text();
             let text = format!(
                 "{}\n{commands}\n{}\n{flags}\n",
                 usage::USAGE,

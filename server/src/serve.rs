@@ -257,7 +257,9 @@ fn serve_peers(
     }
     let mut tasks = JoinSet::new();
     for port in ports {
-        let (tls, router, limit) = (tls.clone(), router.clone(), files.peers.clone());
+        let tls = tls.clone();
+        let router = router.clone();
+        let limit = files.peers.clone();
         let serving = async move { peer_port::serve(&port, tls, router, limit).await };
         tasks.spawn_on(serving, node.peer_runtime());
     }

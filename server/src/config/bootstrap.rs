@@ -190,7 +190,8 @@ fn url_lists_equal(
     }
     let resolve_url = |url: &Url| match resolve(url) {
         Ok(Some(address)) => {
-            let (host, port) = (address.ip().to_string(), address.port().to_string());
+            let host = address.ip().to_string();
+            let port = address.port().to_string();
             Ok(Url::tcp(url.scheme(), &host, &port))
         }
         Ok(None) => Ok(url.clone()),
@@ -201,7 +202,8 @@ fn url_lists_equal(
         urls.sort();
         Ok(urls)
     };
-    let (a, b) = (resolved(a)?, resolved(b)?);
+    let a = resolved(a)?;
+    let b = resolved(b)?;
     match a.iter().zip(&b).find(|(a, b)| !urls_equal(a, b)) {
         Some((a, b)) => Err(format!(
             "resolved urls: {:?} != {:?}",

@@ -37,7 +37,8 @@ pub(super) fn build(
     let positive =
         |flag: &str, default: Duration| values.duration(flag).positive().unwrap_or(default);
     let memory = memory(values);
-    let (data, limits) = (data(values, &name, events), limits(values));
+    let data = data(values, &name, events);
+    let limits = limits(values);
     Ok(Config {
         backups: backup::options(values, &data.location, limits.quota_backend_bytes)?,
         data,

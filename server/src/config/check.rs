@@ -141,7 +141,8 @@ fn check_tls_versions(values: &Values) -> Result<(), ConfigError> {
         "TLS1.3" => Ok(3),
         other => Err(ConfigError::TlsVersion(other.to_owned())),
     };
-    let (min, max) = (rank("tls-min-version")?, rank("tls-max-version")?);
+    let min = rank("tls-min-version")?;
+    let max = rank("tls-max-version")?;
     if max != 0 && min > max {
         let text = |name: &str| values.text(name).to_owned();
         return Err(ConfigError::TlsVersions {

@@ -40,10 +40,8 @@ pub(super) fn rules(
             "--group-quota-enforce has no share to enforce: --group-quota-percent is 0, or the store has no quota",
         ));
     }
-    let (bytes, keys) = (
-        limits(values, "prefix-quota-bytes", parse_bytes, events)?,
-        limits(values, "prefix-quota-keys", parse_count, events)?,
-    );
+    let bytes = limits(values, "prefix-quota-bytes", parse_bytes, events)?;
+    let keys = limits(values, "prefix-quota-keys", parse_count, events)?;
     let mut prefixes: Vec<&str> = bytes.keys().chain(keys.keys()).copied().collect();
     prefixes.sort_unstable();
     prefixes.dedup();

@@ -92,7 +92,8 @@ impl RegisteredMembers {
         let mut registered = Vec::new();
         for kv in by_revision {
             let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-            let (key, urls) = (text(&kv.key), text(&kv.value));
+            let key = text(&kv.key);
+            let urls = text(&kv.value);
             if urls.contains('=') {
                 registered.push(RegisteredMember { key, urls });
             } else {

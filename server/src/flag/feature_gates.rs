@@ -133,7 +133,8 @@ impl FeatureGates {
             let Some((name, value)) = setting.split_once('=') else {
                 return Err(Error::MissingValue(setting.trim().to_owned()));
             };
-            let (name, value) = (name.trim(), value.trim());
+            let name = name.trim();
+            let value = value.trim();
             let enabled = parse_bool(value).map_err(|_| Error::InvalidValue {
                 gate: name.to_owned(),
                 value: value.to_owned(),

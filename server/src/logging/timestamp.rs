@@ -32,7 +32,8 @@ pub(super) fn of_file(time: SystemTime) -> String {
 fn civil(seconds: u64) -> (u64, u64, u64, u64) {
     // Days since 0000-03-01, so that the leap day is the last day of a year.
     let days = seconds / DAY + 719_468;
-    let (era, day_of_era) = (days / 146_097, days % 146_097);
+    let era = days / 146_097;
+    let day_of_era = days % 146_097;
     let year_of_era =
         (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);

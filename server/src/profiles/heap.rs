@@ -44,7 +44,8 @@ fn parse(dump: &str) -> anyhow::Result<Vec<StackUsage>> {
     let interval: f64 = first
         .context("jemalloc has written no heap dump")?
         .parse()?;
-    let (mut usages, mut stack) = (Vec::new(), None);
+    let mut usages = Vec::new();
+    let mut stack = None;
     for line in lines {
         let mut words = line.split_whitespace();
         match words.next() {

@@ -34,7 +34,9 @@ const HTTP2_SETTINGS: ListenerSettings = ListenerSettings {
 };
 
 pub(super) fn router(node: &Node) -> Router {
-    let (members, version, switch) = (node.clone(), node.clone(), node.clone());
+    let members = node.clone();
+    let version = node.clone();
+    let switch = node.clone();
     node.peer_routes()
         .into_axum_router()
         .route(
@@ -91,7 +93,8 @@ pub(super) async fn serve(
         limit,
     };
     let serving = acceptor.serve(|connection| {
-        let (router, usage) = (router.clone(), Arc::new(Usage::default()));
+        let router = router.clone();
+        let usage = Arc::new(Usage::default());
         serve_until_closed(acceptor.limit.clone(), usage.clone(), async move {
             let source = connection.remote().ip().to_canonical();
             if let Ok(stream) = connection.handshake(EndpointKind::Peer).await {

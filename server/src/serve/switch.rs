@@ -187,7 +187,8 @@ async fn serve_and_wait(
     let client_limit = options.client_limit.clone();
     let member = WaitingMember::new(record, options);
     let serve_peers = ports.peers.iter().map(|port| {
-        let (tls, limit) = (ports.peer_tls.clone(), files.peers.clone());
+        let tls = ports.peer_tls.clone();
+        let limit = files.peers.clone();
         peer_port::serve(port, tls, member.peer_routes(), limit)
     });
     let client_ports = [

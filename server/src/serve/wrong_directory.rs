@@ -28,10 +28,8 @@ pub(super) fn check_level(data_dir: &Path) -> anyhow::Result<()> {
 /// Returns an error if the flags are those of another member than the data. A copy would vote under the ID of its original,
 /// and take over its connections.
 pub(super) fn check_owner(config: &Config, node: &Node, member_id: u64) -> anyhow::Result<()> {
-    let (members, urls) = (
-        node.view().members(),
-        url::to_strings(&config.advertise.peer),
-    );
+    let members = node.view().members();
+    let urls = url::to_strings(&config.advertise.peer);
     let is_other = members.iter().any(|member| {
         let has_name = member.name.is_empty() || member.name == config.name;
         member.id != member_id && has_name && member.peer_urls == urls
