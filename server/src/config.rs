@@ -1,9 +1,9 @@
 //! The configuration of a member, typed and validated once.
 //!
-//! Guarantees that etcd 3.7 would have started with the same configuration, and that what etcd rejects is rejected with
-//! its message ([`ConfigError`]). [`Config::members_of_new_cluster`] checks what only matters for an empty data
-//! directory (the initial cluster), because etcd ignores it otherwise. Opens no files except for the configuration
-//! file and those with the memory limit.
+//! Guarantees that etcd 3.7 would have started with the same configuration, and that what etcd
+//! rejects is rejected with its message ([`ConfigError`]). [`Config::members_of_new_cluster`]
+//! checks what only matters for an empty data directory (the initial cluster), because etcd ignores
+//! it otherwise. Opens no files except for the configuration file and those with the memory limit.
 
 mod advertise;
 mod auth;
@@ -63,7 +63,8 @@ pub struct Config {
     pub auth: Auth,
     pub compaction: Compaction,
     pub checks: ConsistencyChecks,
-    /// Interval between progress notifications of a watch that requests them (--watch-progress-notify-interval).
+    /// Interval between progress notifications of a watch that requests them
+    /// (--watch-progress-notify-interval).
     pub watch_progress_interval: Duration,
     /// A unary request that takes longer is logged (--warning-unary-request-duration).
     pub warning_unary_request: Duration,

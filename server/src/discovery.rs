@@ -1,8 +1,8 @@
-//! Discovers the other members of a new cluster if `--initial-cluster` does not name them: by the SRV records of a
-//! domain, or in a registry that another cluster provides.
+//! Discovers the other members of a new cluster if `--initial-cluster` does not name them: by the
+//! SRV records of a domain, or in a registry that another cluster provides.
 //!
-//! Guarantees the same result as etcd 3.7 for the same records or keys. Afterwards the configuration names the members
-//! as if they had been given.
+//! Guarantees the same result as etcd 3.7 for the same records or keys. Afterwards the
+//! configuration names the members as if they had been given.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
@@ -48,8 +48,8 @@ impl Error {
     }
 }
 
-/// Discovers the members if that is requested, and adds them to the configuration. Waits, possibly forever, until all
-/// of them have registered. Nothing has been changed if the future is dropped.
+/// Discovers the members if that is requested, and adds them to the configuration. Waits, possibly
+/// forever, until all of them have registered. Nothing has been changed if the future is dropped.
 ///
 /// # Errors
 /// The cluster is unknown or full.

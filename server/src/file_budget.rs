@@ -1,6 +1,7 @@
 //! Divides the file descriptors of the process.
 //!
-//! Guarantees that a member can open its own files and connect to the other members, whatever its clients do.
+//! Guarantees that a member can open its own files and connect to the other members, whatever its
+//! clients do.
 
 use std::sync::Arc;
 
@@ -9,12 +10,13 @@ use tokio::sync::Semaphore;
 
 /// etcd does not start with fewer either (`reservedInternalFDNum` in `server/embed/etcd.go`).
 const MIN_FILE_LIMIT: u64 = 150;
-/// Descriptors for listeners, threads of the runtimes, locks, files that RocksDB always has open, and connections that
-/// the member opens itself.
+/// Descriptors for listeners, threads of the runtimes, locks, files that RocksDB always has open,
+/// and connections that the member opens itself.
 const RESERVED_FILES: u64 = 64;
 /// Length of a file of the raft log.
 const LOG_FILE_BYTES: u64 = 64 << 20;
-/// Files of the raft log besides the filled ones: short ones at its start, the current one and the next.
+/// Files of the raft log besides the filled ones: short ones at its start, the current one and the
+/// next.
 const OTHER_LOG_FILES: u64 = 5;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -38,8 +40,8 @@ pub struct FileBudget {
 }
 
 impl FileBudget {
-    /// Divides `limit`, which is none if there is no limit, for a member that retains `log_retention_bytes` of the raft
-    /// log.
+    /// Divides `limit`, which is none if there is no limit, for a member that retains
+    /// `log_retention_bytes` of the raft log.
     ///
     /// # Errors
     /// The limit is too low for a member.
@@ -57,8 +59,8 @@ impl FileBudget {
         let peers = (limit / 12).clamp(16, 128);
         let metrics = (limit / 50).clamp(4, 64);
         let clients = limit - (RESERVED_FILES + log_files + engine_files + peers + metrics);
-        // Most descriptors can be used by every port, so that no port rejects connections while others have unused
-        // ones.
+        // Most descriptors can be used by every port, so that no port rejects connections while
+        // others have unused ones.
         let spare = clients.saturating_sub(8) / 8 * 5;
         let number = |max| {
             let max = usize::try_from(max).unwrap_or(usize::MAX);

@@ -1,9 +1,9 @@
 //! etcd's flags: one table, Go's command line, the environment and the configuration file.
 //!
-//! Guarantees that what etcd 3.7 accepts is accepted, and that what it rejects is rejected with its message and exit
-//! code, except for the flags of [`experimental`]. Everything about a flag (name, kind, default, effect) is defined
-//! once, in [`table::FLAGS`]. Usage, environment, file and documentation are derived from it. `config` interprets the
-//! combination of values.
+//! Guarantees that what etcd 3.7 accepts is accepted, and that what it rejects is rejected with its
+//! message and exit code, except for the flags of [`experimental`]. Everything about a flag (name,
+//! kind, default, effect) is defined once, in [`table::FLAGS`]. Usage, environment, file and
+//! documentation are derived from it. `config` interprets the combination of values.
 
 pub mod command_line;
 pub mod environment;

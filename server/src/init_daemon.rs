@@ -1,4 +1,5 @@
-//! Notifies systemd over the socket in `NOTIFY_SOCKET`: that a start takes longer, and that the member serves requests.
+//! Notifies systemd over the socket in `NOTIFY_SOCKET`: that a start takes longer, and that the
+//! member serves requests.
 //!
 //! The second follows `notifySystemd` in `server/etcdmain/main.go`.
 
@@ -12,7 +13,8 @@ const READY: &[u8] = b"READY=1";
 /// Lets systemd wait for another minute, in microseconds.
 const STILL_STARTING: &[u8] = b"EXTEND_TIMEOUT_USEC=60000000";
 
-/// Notifies the init daemon. Only logs if there is none. To be called after the line `ready to serve client requests`.
+/// Notifies the init daemon. Only logs if there is none. To be called after the line
+/// `ready to serve client requests`.
 pub fn notify_ready() {
     tracing::info!("notifying init daemon");
     match notify(READY) {
@@ -21,7 +23,8 @@ pub fn notify_ready() {
     }
 }
 
-/// Keeps systemd from stopping a member that is still starting. To be called at least once a minute.
+/// Keeps systemd from stopping a member that is still starting. To be called at least once a
+/// minute.
 pub fn notify_still_starting() {
     if let Err(error) = notify(STILL_STARTING) {
         tracing::debug!(%error, "cannot notify systemd that the member is still starting");

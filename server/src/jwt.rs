@@ -1,7 +1,7 @@
 //! JSON web tokens: `--auth-token=jwt,...` (etcd: `server/auth/jwt.go`; RFC 7515 and 7519).
 //!
-//! Tokens are compatible with etcd's members in both directions. A replaced key file takes effect within a second.
-//! Tokens are not stored: everyone with the private key can create them.
+//! Tokens are compatible with etcd's members in both directions. A replaced key file takes effect
+//! within a second. Tokens are not stored: everyone with the private key can create them.
 
 mod key;
 
@@ -26,7 +26,8 @@ pub use key::Error;
 /// The validity of a token without the option `ttl`.
 const DEFAULT_TTL: Duration = Duration::from_secs(300);
 
-/// Interval between two checks of the key files. Checking at each request would load the file system.
+/// Interval between two checks of the key files. Checking at each request would load the file
+/// system.
 const KEY_FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Signs and verifies tokens.

@@ -1,12 +1,14 @@
 //! The log: one line per event, in etcd's format.
 //!
-//! Guarantees complete lines with `level`, `ts`, `caller`, `msg` and the event's fields. `--log-level`, `--log-format`,
-//! `--log-outputs` and rotation work as in etcd. Events of other libraries are logged from level `warn`, and never
-//! above it, because a library cannot know what is an error of the member. Of equal lines, the first hundred per second
-//! and then every hundredth are written, as in etcd. The fields of the others are not formatted, and long fields are
+//! Guarantees complete lines with `level`, `ts`, `caller`, `msg` and the event's fields.
+//! `--log-level`, `--log-format`, `--log-outputs` and rotation work as in etcd. Events of other
+//! libraries are logged from level `warn`, and never above it, because a library cannot know what
+//! is an error of the member. Of equal lines, the first hundred per second and then every hundredth
+//! are written, as in etcd. The fields of the others are not formatted, and long fields are
 //! shortened, so that a client cannot fill the disk with the content of its requests.
 //!
-//! Logging never waits for an output: each has its own buffer and thread. Therefore every exit must call [`close`].
+//! Logging never waits for an output: each has its own buffer and thread. Therefore every exit must
+//! call [`close`].
 
 mod buffer;
 mod deferred_event;
@@ -116,7 +118,8 @@ pub fn start(options: &LogOptions) -> Result<(), Error> {
     Ok(())
 }
 
-/// Enables [`tell_terminal`] if standard error is a terminal. `options` are those of the started log.
+/// Enables [`tell_terminal`] if standard error is a terminal. `options` are those of the started
+/// log.
 pub fn open_terminal(options: &LogOptions) {
     if !io::stderr().is_terminal() {
         return;
@@ -167,7 +170,8 @@ pub fn close() {
     buffer::close(&all);
 }
 
-/// Closes the log, and prints `text` to standard error. If the process has a log, this wait is limited, too.
+/// Closes the log, and prints `text` to standard error. If the process has a log, this wait is
+/// limited, too.
 pub fn close_with_error(text: &str) {
     close();
     let line = EncodedLine::plain(Level::Fatal, text);
@@ -182,8 +186,8 @@ pub fn close_with_error(text: &str) {
     }
 }
 
-/// Logs a panic as a line of level `panic` and aborts the process, in every build. A member must not continue with a
-/// failed task.
+/// Logs a panic as a line of level `panic` and aborts the process, in every build. A member must
+/// not continue with a failed task.
 pub fn end_process_on_panic() {
     panic::set_hook(Box::new(|info| {
         // Most subcommands have no log.

@@ -19,8 +19,9 @@ use metastore::{process, profiles, serve, version};
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Options of the allocator, which `MALLOC_CONF` overrides. It has the arenas and threads of a machine with two cores. Freed
-/// memory returns to the kernel after two seconds: a busy member reuses it before, and a peak is released soon.
+/// Options of the allocator, which `MALLOC_CONF` overrides. It has the arenas and threads of a
+/// machine with two cores. Freed memory returns to the kernel after two seconds: a busy member
+/// reuses it before, and a peak is released soon.
 #[allow(unsafe_code, reason = "the allocator reads a symbol of this name")]
 #[unsafe(export_name = "malloc_conf")]
 static ALLOCATOR_OPTIONS: &u8 =

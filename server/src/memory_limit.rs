@@ -1,4 +1,5 @@
-//! The memory that this process may use, by its control groups and its machine, and the sizes that follow from it.
+//! The memory that this process may use, by its control groups and its machine, and the sizes that
+//! follow from it.
 
 use std::io;
 use std::path::Path;
@@ -13,7 +14,8 @@ const MIN_LIMIT_BYTES: u64 = 256 << 20;
 const MAX_LIMIT_BYTES: u64 = 4 << 30;
 /// cgroup v1 reports a number near `i64::MAX` if there is no limit.
 const UNLIMITED_BYTES: u64 = 1 << 60;
-/// The kernel does not report that a process was moved to another group, or that the machine's memory has changed.
+/// The kernel does not report that a process was moved to another group, or that the machine's
+/// memory has changed.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,7 +48,8 @@ impl MemoryLimit {
                 }
                 _ => continue,
             };
-            // In a container the group can be mounted as the root, which is the last of its ancestors.
+            // In a container the group can be mounted as the root, which is the last of its
+            // ancestors.
             for ancestor in Path::new(group.trim_start_matches('/')).ancestors() {
                 for file in files {
                     let text = read_if_visible(&root.join(ancestor).join(file))?;
@@ -64,8 +67,9 @@ impl MemoryLimit {
         self.group.into_iter().chain(self.machine).min()
     }
 
-    /// Returns the memory for the requests of a member or a proxy. Admitted messages get a third of it, which is what fits into
-    /// the queue of writes: a burst waits for its admission instead of being rejected there.
+    /// Returns the memory for the requests of a member or a proxy. Admitted messages get a third of
+    /// it, which is what fits into the queue of writes: a burst waits for its admission instead of
+    /// being rejected there.
     pub fn request_bytes(self) -> usize {
         3 * self.write_queue_bytes()
     }
@@ -86,7 +90,8 @@ impl MemoryLimit {
         }
     }
 
-    /// A large machine does not enlarge the caches: they are always in use, and its memory is not meant for this process alone.
+    /// A large machine does not enlarge the caches: they are always in use, and its memory is not
+    /// meant for this process alone.
     fn cache_bytes(self, size: CacheSize) -> usize {
         let limit = self
             .group
@@ -150,12 +155,14 @@ impl MemoryBudget {
             .unwrap_or((self.limit_bytes() / 4).clamp(32 << 20, 1 << 30))
     }
 
-    /// Returns the maximum memory for one response. The largest message of gRPC needs 4 GiB while it is built.
+    /// Returns the maximum memory for one response. The largest message of gRPC needs 4 GiB while
+    /// it is built.
     pub fn max_response_bytes(&self) -> u64 {
         (self.limit_bytes() / 3 * 2).min(4 << 30)
     }
 
-    /// Returns the size of the writes that may wait for the log, and also of those that may wait for the engine.
+    /// Returns the size of the writes that may wait for the log, and also of those that may wait
+    /// for the engine.
     pub fn write_queue_bytes(&self) -> usize {
         self.limit.write_queue_bytes()
     }

@@ -7,10 +7,12 @@ use std::process::Command;
 use rustix::mm::{MlockAllFlags, mlockall};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// The most workers of a member or a proxy. A few of them saturate raft's thread, and large reads have other threads.
+/// The most workers of a member or a proxy. A few of them saturate raft's thread, and large reads
+/// have other threads.
 pub(crate) const MAX_WORKERS: usize = 16;
 
-/// Raises the limit of open files to the allowed maximum, as Go does for every program, and returns it.
+/// Raises the limit of open files to the allowed maximum, as Go does for every program, and returns
+/// it.
 ///
 /// # Errors
 /// The kernel rejects the change.
@@ -57,8 +59,8 @@ pub fn restart() -> ! {
     signal_hook::low_level::exit(1)
 }
 
-/// Writes the last lines of the log, and exits without destructors: threads of RocksDB may still run, and must not access
-/// destroyed objects.
+/// Writes the last lines of the log, and exits without destructors: threads of RocksDB may still
+/// run, and must not access destroyed objects.
 pub fn exit(code: i32) -> ! {
     crate::logging::close();
     signal_hook::low_level::exit(code)

@@ -1,7 +1,7 @@
 //! CPU and memory profiles of the running process, for `--enable-pprof`.
 //!
-//! Guarantees no overhead while no profile is taken: the CPU is sampled only during a request, and memory only if the
-//! flag was set at the start.
+//! Guarantees no overhead while no profile is taken: the CPU is sampled only during a request, and
+//! memory only if the flag was set at the start.
 
 mod heap;
 
@@ -20,10 +20,12 @@ use pprof::protos::Message;
 use rustix::fs::{MemfdFlags, memfd_create};
 use tikv_jemalloc_ctl::{Access, AsName};
 
-/// Samples per second of each running thread. Go uses 100; this prime number is not in step with the process's timers.
+/// Samples per second of each running thread. Go uses 100; this prime number is not in step with
+/// the process's timers.
 const SAMPLES_PER_SECOND: i32 = 99;
 
-/// Libraries in which a signal handler cannot safely walk the stack, because they may be walking it themselves.
+/// Libraries in which a signal handler cannot safely walk the stack, because they may be walking it
+/// themselves.
 const EXCLUDED_LIBRARIES: &[&str] = &["libc.", "libgcc", "pthread", "vdso"];
 
 /// jemalloc reads its options from this variable when the process starts.
@@ -32,8 +34,8 @@ const ALLOCATOR_OPTIONS: &str = "MALLOC_CONF";
 /// Samples one allocation per 512 KiB, as Go does.
 const SAMPLED: &str = "prof:true,lg_prof_sample:19";
 
-/// Replaces the process with a new one whose allocations are sampled. The allocator reads this option only before its
-/// first allocation.
+/// Replaces the process with a new one whose allocations are sampled. The allocator reads this
+/// option only before its first allocation.
 ///
 /// # Errors
 /// The process cannot be replaced. It continues without memory profiles.
@@ -88,7 +90,8 @@ impl Profiler for ProcessProfiler {
     }
 }
 
-/// An in-memory file for jemalloc's dumps. It is never closed, because jemalloc requires a permanent name.
+/// An in-memory file for jemalloc's dumps. It is never closed, because jemalloc requires a
+/// permanent name.
 struct Dump {
     file: File,
     /// Ends with a zero byte, as C requires.

@@ -1,5 +1,5 @@
-//! Runs one member: data directory, node, peer port and, when the member is ready, the client ports. Stops them in
-//! reverse order.
+//! Runs one member: data directory, node, peer port and, when the member is ready, the client
+//! ports. Stops them in reverse order.
 
 mod client_ports;
 mod corruption;
@@ -52,11 +52,12 @@ const MEMBER_REMOVED_MESSAGE: &str = "the member has been permanently removed fr
 
 /// Timeout for stopping a member that has failed.
 const ERROR_STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The store of a received snapshot starts its persister and its compactor before those of the old store end.
+/// The store of a received snapshot starts its persister and its compactor before those of the old
+/// store end.
 const SPARE_THREADS: usize = 2;
 
-/// Runs the member and exits the process. The exit code is 1 if the member could not start or has failed, or
-/// 65 if its data is the cause. After a signal, the process exits by that signal.
+/// Runs the member and exits the process. The exit code is 1 if the member could not start or has
+/// failed, or 65 if its data is the cause. After a signal, the process exits by that signal.
 pub fn run(config: Config, files: FileBudget) -> ! {
     let data_dir = config.data.location.directory.clone();
     let can_repair = config.cluster.auto_repair;
@@ -295,7 +296,8 @@ async fn supervise(
     Ok(reason)
 }
 
-/// Transfers leadership first, while clients can still be notified. Then closes the client ports, ends the backups, and stops raft.
+/// Transfers leadership first, while clients can still be notified. Then closes the client ports,
+/// ends the backups, and stops raft.
 async fn stop_member(
     node: &Node,
     name: &str,

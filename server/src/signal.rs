@@ -1,7 +1,7 @@
 //! SIGTERM and SIGINT: the first stops the member gracefully, the second exits immediately.
 //!
-//! Follows `pkg/osutil/interrupt_unix.go`: at the end the process is terminated by the signal, as its sender expects.
-//! As process 1 it exits with 0, because signals have no default action there.
+//! Follows `pkg/osutil/interrupt_unix.go`: at the end the process is terminated by the signal, as
+//! its sender expects. As process 1 it exits with 0, because signals have no default action there.
 
 use std::io;
 use std::thread;
@@ -41,7 +41,8 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Handles the signals on a separate thread, so that the second one works even if all other threads are blocked.
+    /// Handles the signals on a separate thread, so that the second one works even if all other
+    /// threads are blocked.
     ///
     /// # Errors
     /// The kernel rejects the handler or the thread.

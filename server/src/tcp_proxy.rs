@@ -1,7 +1,7 @@
 //! Forwards TCP connections to one of several members (`server/proxy/tcpproxy`).
 //!
-//! Guarantees that an unreachable endpoint is not used until it is reachable again. Among the others, the endpoints
-//! with the best priority are used in turn or by weight (RFC 2782).
+//! Guarantees that an unreachable endpoint is not used until it is reachable again. Among the
+//! others, the endpoints with the best priority are used in turn or by weight (RFC 2782).
 
 use std::io;
 use std::sync::Arc;
@@ -23,7 +23,8 @@ pub struct Endpoint {
     pub port: u16,
     /// Only the reachable endpoints with the lowest value are used.
     pub priority: u16,
-    /// Share of the connections among endpoints of the same priority. If all are zero, they are used in turn.
+    /// Share of the connections among endpoints of the same priority. If all are zero, they are
+    /// used in turn.
     pub weight: u16,
 }
 
@@ -65,7 +66,8 @@ impl TcpProxy {
         })
     }
 
-    /// Forwards all incoming connections, at most as many at a time as `limit` allows. Never returns.
+    /// Forwards all incoming connections, at most as many at a time as `limit` allows. Never
+    /// returns.
     pub async fn run(self: Arc<Self>, listener: TcpListener, limit: Arc<ConnectionLimit>) {
         let addresses: Vec<_> = self.remotes.iter().map(|remote| &remote.address).collect();
         tracing::info!(endpoints = ?addresses, "ready to proxy client requests");

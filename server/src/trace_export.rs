@@ -1,7 +1,8 @@
 //! Exports spans to a collector with OTLP over gRPC (`server/embed/config_tracing.go`).
 //!
-//! Guarantees that a slow or unreachable collector loses spans, but never delays a request: at most 2048 spans wait,
-//! and at the exit they get a short time to be sent. Must be opened within a tokio runtime.
+//! Guarantees that a slow or unreachable collector loses spans, but never delays a request: at most
+//! 2048 spans wait, and at the exit they get a short time to be sent. Must be opened within a tokio
+//! runtime.
 
 use std::time::Duration;
 
@@ -66,7 +67,8 @@ fn resource(options: &config::Tracing) -> Resource {
         .build()
 }
 
-/// Returns a sampler that follows the client's decision, and samples calls without a client's span at the given rate.
+/// Returns a sampler that follows the client's decision, and samples calls without a client's span
+/// at the given rate.
 fn sampler(per_million: u32) -> Sampler {
     let roots = match per_million {
         0 => Sampler::AlwaysOff,

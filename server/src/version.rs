@@ -1,6 +1,7 @@
 //! The output of `--version`, and the versions that the member reports.
 
-/// The version of etcd with which MetaStore is compatible. It is reported in all places, because clients parse it.
+/// The version of etcd with which MetaStore is compatible. It is reported in all places, because
+/// clients parse it.
 pub const ETCD: &str = "3.7.5";
 
 /// MetaStore's own version.

@@ -1,5 +1,5 @@
-//! Replaces the default advertised addresses; follows `UpdateDefaultClusterFromName` and `InferLocalAddr` in
-//! `server/embed/config.go`.
+//! Replaces the default advertised addresses; follows `UpdateDefaultClusterFromName` and
+//! `InferLocalAddr` in `server/embed/config.go`.
 
 use std::io;
 use std::net::{IpAddr, UdpSocket};
@@ -20,8 +20,8 @@ pub(super) struct Addresses {
     pub(super) initial_cluster: String,
 }
 
-/// Resolves the defaults. A member that listens on 0.0.0.0 advertises the address of its default route instead. A
-/// member with only a name is the single member of its cluster.
+/// Resolves the defaults. A member that listens on 0.0.0.0 advertises the address of its default
+/// route instead. A member with only a name is the single member of its cluster.
 pub(super) fn resolve(values: &Values, events: &mut Vec<DeferredEvent>) -> Addresses {
     resolve_with(values, events, default_address)
 }

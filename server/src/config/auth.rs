@@ -1,4 +1,5 @@
-//! `--auth-token` and `--bcrypt-cost`; follows `decomposeOpts` and `NewTokenProvider` in `server/auth/store.go`.
+//! `--auth-token` and `--bcrypt-cost`; follows `decomposeOpts` and `NewTokenProvider` in
+//! `server/auth/store.go`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

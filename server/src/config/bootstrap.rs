@@ -18,9 +18,9 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
 const RESOLVE_RETRY: Duration = Duration::from_secs(1);
 
 impl Config {
-    /// Returns the members from `--initial-cluster` or discovery, checked against this member's name and, for a new
-    /// cluster, against its advertised URLs. Only to be called without existing data. Blocks for up to 30 s while names
-    /// do not resolve.
+    /// Returns the members from `--initial-cluster` or discovery, checked against this member's
+    /// name and, for a new cluster, against its advertised URLs. Only to be called without existing
+    /// data. Blocks for up to 30 s while names do not resolve.
     ///
     /// # Errors
     /// With etcd's message.
@@ -42,7 +42,8 @@ impl Config {
         Ok(members)
     }
 
-    /// Derives this member's identity in a new cluster, as in etcd, from the same flags on all members.
+    /// Derives this member's identity in a new cluster, as in etcd, from the same flags on all
+    /// members.
     ///
     /// # Errors
     /// As for [`Self::members_of_new_cluster`].
@@ -75,8 +76,8 @@ impl Config {
     }
 }
 
-/// Removes the names of other members. SRV records contain none, so each member knows only its own, but all must write
-/// the same first log entry. A member publishes its name when it serves clients.
+/// Removes the names of other members. SRV records contain none, so each member knows only its own,
+/// but all must write the same first log entry. A member publishes its name when it serves clients.
 fn without_names(members: &[InitialMember]) -> Vec<InitialMember> {
     let nameless = |member: &InitialMember| InitialMember {
         name: String::new(),
@@ -163,8 +164,8 @@ fn compare(
     })
 }
 
-/// Returns whether two sorted lists of URLs resolve to the same addresses. Blocks for up to 30 s while names do not
-/// resolve.
+/// Returns whether two sorted lists of URLs resolve to the same addresses. Blocks for up to 30 s
+/// while names do not resolve.
 pub fn resolve_to_same_addresses(a: &[Url], b: &[Url]) -> bool {
     url_lists_equal(a, b, &resolve).is_ok()
 }
@@ -225,8 +226,8 @@ fn urls_equal(a: &Url, b: &Url) -> bool {
         || (!a.is_unix() && a.scheme() == b.scheme() && host(a) == host(b) && a.port() == b.port())
 }
 
-/// Returns the address of a URL; `None` for a Unix socket and for localhost. Retries for a while, because the name of a
-/// pod may appear after the pod has started.
+/// Returns the address of a URL; `None` for a Unix socket and for localhost. Retries for a while,
+/// because the name of a pod may appear after the pod has started.
 fn resolve(url: &Url) -> Result<Option<SocketAddr>, String> {
     if url.is_unix() || url.host() == "localhost" {
         return Ok(None);

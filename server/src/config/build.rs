@@ -275,7 +275,8 @@ fn shared_tls(values: &Values) -> TlsOptions {
     }
 }
 
-/// `--flag=` on the command line yields one empty name, which no certificate has. It means that no names are given.
+/// `--flag=` on the command line yields one empty name, which no certificate has. It means that no
+/// names are given.
 fn allowed(names: &[String], source: Source) -> Vec<String> {
     if source == Source::CommandLine && names == [""] {
         Vec::new()

@@ -1,5 +1,5 @@
-//! etcd's validation of a configuration, in etcd's order: `Validate` in `server/embed/config.go`, then the checks of
-//! `StartEtcd` in `server/embed/etcd.go`.
+//! etcd's validation of a configuration, in etcd's order: `Validate` in `server/embed/config.go`,
+//! then the checks of `StartEtcd` in `server/embed/etcd.go`.
 
 use std::net::IpAddr;
 

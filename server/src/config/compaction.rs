@@ -1,5 +1,5 @@
-//! `--auto-compaction-mode` and `--auto-compaction-retention`; follows `parseCompactionRetention` in
-//! `server/embed/etcd.go`.
+//! `--auto-compaction-mode` and `--auto-compaction-retention`; follows `parseCompactionRetention`
+//! in `server/embed/etcd.go`.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use crate::duration::GoDuration;
 
 const HOUR: i64 = 3_600_000_000_000;
 
-/// Returns what automatic compaction retains; `None` if it is disabled. As in etcd, a duration in mode `revision` is
-/// interpreted as its number of nanoseconds.
+/// Returns what automatic compaction retains; `None` if it is disabled. As in etcd, a duration in
+/// mode `revision` is interpreted as its number of nanoseconds.
 ///
 /// # Errors
 /// The retention is neither a number nor a duration.

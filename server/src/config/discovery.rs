@@ -11,7 +11,8 @@ use crate::flag::values::Values;
 
 /// gRPC for Go never sends pings more often, and an etcd server closes connections that do.
 const MIN_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// Replaces an unlimited timeout. It is longer than any member runs, and still fits in a gRPC header.
+/// Replaces an unlimited timeout. It is longer than any member runs, and still fits in a gRPC
+/// header.
 const UNLIMITED: Duration = Duration::from_secs(u32::MAX as u64);
 /// The default timeout of gRPC for Go.
 const DEFAULT_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -53,7 +54,8 @@ pub struct Registry {
     pub access: ClusterAccess,
 }
 
-/// Returns whether `--initial-cluster` names the members. Its default is ignored if discovery is requested.
+/// Returns whether `--initial-cluster` names the members. Its default is ignored if discovery is
+/// requested.
 pub(super) fn has_initial_cluster(values: &Values, source: Source) -> bool {
     let is_set = |flag: &str| values.some_text(flag).is_some();
     let discovers = is_set("discovery-srv") || !values.texts("discovery-endpoints").is_empty();
@@ -115,8 +117,8 @@ fn access(values: &Values) -> ClusterAccess {
     }
 }
 
-/// Returns the URL of an endpoint. Of a URL only scheme, host and port are used; for an address, `secure` selects the
-/// scheme.
+/// Returns the URL of an endpoint. Of a URL only scheme, host and port are used; for an address,
+/// `secure` selects the scheme.
 fn url_of(endpoint: &str, secure: bool) -> String {
     let endpoint = endpoint.trim();
     if endpoint.starts_with("unix:") || endpoint.starts_with("unixs:") {
@@ -128,8 +130,8 @@ fn url_of(endpoint: &str, secure: bool) -> String {
     format!("{scheme}://{address}")
 }
 
-/// Returns the user. As in etcd, there is none without a name and a password. Both may be given in one string, as
-/// etcd's help describes.
+/// Returns the user. As in etcd, there is none without a name and a password. Both may be given in
+/// one string, as etcd's help describes.
 fn user(name: &str, password: &str) -> Option<(String, String)> {
     let (name, password) = match password {
         "" => name.split_once(':')?,

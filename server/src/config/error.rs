@@ -1,5 +1,5 @@
-//! Errors of the configuration with etcd's messages (`server/embed/config.go`, `server/embed/etcd.go`,
-//! `server/config/config.go`).
+//! Errors of the configuration with etcd's messages (`server/embed/config.go`,
+//! `server/embed/etcd.go`, `server/config/config.go`).
 
 use metastore_transport::url::{self, Url};
 

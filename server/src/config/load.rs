@@ -1,4 +1,5 @@
-//! Loads a [`Config`] from arguments, environment and file, in etcd's order (`server/etcdmain/config.go`).
+//! Loads a [`Config`] from arguments, environment and file, in etcd's order
+//! (`server/etcdmain/config.go`).
 
 use std::path::Path;
 
@@ -23,7 +24,8 @@ pub(super) enum Source {
     File,
 }
 
-/// Loads and validates everything. Warnings are appended to `events`, because the log is not open yet.
+/// Loads and validates everything. Warnings are appended to `events`, because the log is not open
+/// yet.
 ///
 /// # Errors
 /// The first reason to reject the configuration, in etcd's order of checks.
@@ -57,8 +59,8 @@ pub fn load(
     Ok((config, log))
 }
 
-/// Collects the values of all flags: from the configuration file if there is one, otherwise from arguments and
-/// environment.
+/// Collects the values of all flags: from the configuration file if there is one, otherwise from
+/// arguments and environment.
 fn collect_values(
     mut values: Values,
     environment: &[(String, String)],
@@ -119,7 +121,8 @@ mod tests {
 
     const ADVERTISE: &str = "--advertise-client-urls=http://127.0.0.1:2379";
 
-    /// Messages of etcd 3.7.5 for the same arguments. The last ones occur when it opens its listeners.
+    /// Messages of etcd 3.7.5 for the same arguments. The last ones occur when it opens its
+    /// listeners.
     #[rustfmt::skip]
     const REJECTIONS: &[(&[&str], &str)] = &[
         (&["--listen-client-urls=http://foo.bar:2379", ADVERTISE], "expected IP in URL for binding (http://foo.bar:2379)"),

@@ -76,7 +76,8 @@ fn parse_bytes(text: &str) -> Result<u64, &'static str> {
         .ok_or("the limit must be a positive number, or a size such as 512Mi, 1.5Gi or 100MB")
 }
 
-/// Combines all occurrences of a flag. As with other flags, a later one can override a limit, and an empty one all limits.
+/// Combines all occurrences of a flag. As with other flags, a later one can override a limit, and
+/// an empty one all limits.
 fn limits<'v>(
     values: &'v Values,
     flag: &'static str,
@@ -140,7 +141,8 @@ fn parse_items<'v>(
     Ok(limits)
 }
 
-/// Returns whether a character is more likely a separator, a quote, a wildcard or invisible than a part of a key.
+/// Returns whether a character is more likely a separator, a quote, a wildcard or invisible than a
+/// part of a key.
 fn is_suspicious(character: char) -> bool {
     !character.is_alphanumeric() && !"/-_.:@".contains(character)
 }

@@ -27,8 +27,8 @@ pub(super) fn warn_replaced_lists(values: &Values, events: &mut Vec<DeferredEven
     events.extend(values.replaced_lists().map(warning));
 }
 
-/// Adds a warning for each of MetaStore's own flags that is set beside a configuration file, which another tool may have
-/// written for etcd.
+/// Adds a warning for each of MetaStore's own flags that is set beside a configuration file, which
+/// another tool may have written for etcd.
 pub(super) fn warn_flags_beside_file(
     values: &Values,
     environment: &[(String, String)],
@@ -50,7 +50,8 @@ pub(super) fn warn_flags_beside_file(
     );
 }
 
-/// Adds a warning if the name cannot be written in `--initial-cluster`. The error that follows is about a URL.
+/// Adds a warning if the name cannot be written in `--initial-cluster`. The error that follows is
+/// about a URL.
 pub(super) fn warn_name_with_separator(values: &Values, events: &mut Vec<DeferredEvent>) {
     let name = values.text("name");
     for (separator, called) in [(',', "a comma"), ('=', "an equals sign")] {

@@ -6,7 +6,8 @@ use metastore_proto::mvccpb::KeyValue;
 
 use super::registered_members::{RegisteredMembers, RegistryKeys};
 
-/// Reads the registered members. The first part of the input is the size of the cluster; keys and values follow in turn.
+/// Reads the registered members. The first part of the input is the size of the cluster; keys and
+/// values follow in turn.
 pub const REGISTRY: Decoder = Decoder {
     name: "discovery-registry",
     generate: || vec![join_parts(&REGISTERED)],

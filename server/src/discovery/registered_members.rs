@@ -65,8 +65,8 @@ pub(super) struct RegisteredMember {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct RegisteredMembers {
     pub(super) size: usize,
-    /// In the order of their registration. There may be more than the cluster's size if several registered at the same
-    /// time.
+    /// In the order of their registration. There may be more than the cluster's size if several
+    /// registered at the same time.
     pub(super) members: Vec<RegisteredMember>,
     /// The revision of the registry.
     pub(super) revision: i64,

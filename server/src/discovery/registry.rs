@@ -1,8 +1,8 @@
 //! Discovers members in a registry: each registers, then waits until all have registered. Follows
 //! `server/etcdserver/api/v3discovery/discovery.go`.
 //!
-//! Uses etcd's keys and values, so that members of etcd and of MetaStore can share a registry. Retries forever if the
-//! registry does not respond.
+//! Uses etcd's keys and values, so that members of etcd and of MetaStore can share a registry.
+//! Retries forever if the registry does not respond.
 
 use std::time::Duration;
 
@@ -27,11 +27,12 @@ struct RegistryClient {
     failures: u32,
 }
 
-/// Registers `local`, which is `name=url` for each URL of this member, and waits for the others. Returns all members in
-/// the format of `--initial-cluster`.
+/// Registers `local`, which is `name=url` for each URL of this member, and waits for the others.
+/// Returns all members in the format of `--initial-cluster`.
 ///
 /// # Errors
-/// The token is unknown or was already used, or the user is rejected. Never because the registry does not respond.
+/// The token is unknown or was already used, or the user is rejected. Never because the registry
+/// does not respond.
 pub(super) async fn register_and_wait(
     registry: &Registry,
     id: u64,
@@ -186,7 +187,8 @@ impl RegistryClient {
 
 const DEADLINE_MESSAGE: &str = "context deadline exceeded";
 
-/// Checks the credentials once, because a wrong password stays wrong. The connect timeout limits the whole check.
+/// Checks the credentials once, because a wrong password stays wrong. The connect timeout limits
+/// the whole check.
 async fn check_credentials(mut access: ClusterAccess) -> Result<(), DiscoveryError> {
     let limit = access.timeouts.connect;
     access.timeouts.connect = limit * 2;

@@ -23,7 +23,8 @@ struct ResolvedRecord {
     address: Result<SocketAddr, String>,
 }
 
-/// Returns the members in the format of `--initial-cluster`. Only this member has its name; the others get numbers.
+/// Returns the members in the format of `--initial-cluster`. Only this member has its name; the
+/// others get numbers.
 pub(super) async fn initial_cluster_from_dns(config: &Config, dns: &Dns) -> Result<String, String> {
     let resolver = Resolver::from_system_config();
     let mut members = Vec::new();
@@ -109,8 +110,8 @@ async fn locate(host: &str, port: &str) -> Result<SocketAddr, String> {
         .ok_or_else(|| fail("no such host"))
 }
 
-/// Returns the members of one service. The record that resolves to one of `local`, the advertised URLs of this member,
-/// gets its name.
+/// Returns the members of one service. The record that resolves to one of `local`, the advertised
+/// URLs of this member, gets its name.
 fn members_of_service(
     scheme: Scheme,
     service: &str,

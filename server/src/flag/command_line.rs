@@ -1,7 +1,8 @@
 //! The command line, in the syntax of Go's `flag` package.
 //!
-//! `-f v`, `--f v`, `-f=v`, `--f=v`, `--f` and `--f=false` for booleans. The flags end at `--` or at the first argument
-//! that is not a flag. The last value of a flag wins, except that feature gates and limits add up.
+//! `-f v`, `--f v`, `-f=v`, `--f=v`, `--f` and `--f=false` for booleans. The flags end at `--` or
+//! at the first argument that is not a flag. The last value of a flag wins, except that feature
+//! gates and limits add up.
 
 use metastore_transport::url::redact_passwords;
 

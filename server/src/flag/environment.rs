@@ -1,11 +1,12 @@
 //! Flags from the environment: `ETCD_` and the name in capitals.
 //!
-//! Follows `pkg/flags/flag.go`: an unknown variable logs a warning, an empty one counts as unset. A variable whose flag
-//! is also on the command line prevents the start, because one of the two is a mistake.
+//! Follows `pkg/flags/flag.go`: an unknown variable logs a warning, an empty one counts as unset. A
+//! variable whose flag is also on the command line prevents the start, because one of the two is a
+//! mistake.
 //!
-//! systemd removes the quotes around values in an `EnvironmentFile`, such as Debian's `/etc/default/etcd`. Docker does not,
-//! and then they are part of the value, as in etcd. Unlike in etcd, white space around a number or another typed value is
-//! ignored.
+//! systemd removes the quotes around values in an `EnvironmentFile`, such as Debian's
+//! `/etc/default/etcd`. Docker does not, and then they are part of the value, as in etcd. Unlike in
+//! etcd, white space around a number or another typed value is ignored.
 
 mod mistakes;
 
@@ -95,10 +96,12 @@ fn unrecognized_warning(variable: &str) -> DeferredEvent {
         .hint(hint::did_you_mean(others))
 }
 
-/// Sets the flags from `environment` that the command line has not set. Warnings are appended to `events`.
+/// Sets the flags from `environment` that the command line has not set. Warnings are appended to
+/// `events`.
 ///
 /// # Errors
-/// The last invalid value, after all variables have been read, as in etcd. A conflict is returned immediately.
+/// The last invalid value, after all variables have been read, as in etcd. A conflict is returned
+/// immediately.
 pub fn apply(
     values: &mut Values,
     environment: &[(String, String)],
@@ -235,8 +238,8 @@ mod tests {
         );
     }
 
-    /// The variables that systemd sets for a member with Debian's unit and its `/etc/default/etcd`, in which some lines
-    /// are from earlier releases.
+    /// The variables that systemd sets for a member with Debian's unit and its `/etc/default/etcd`,
+    /// in which some lines are from earlier releases.
     #[test]
     fn the_variables_of_debians_unit_set_the_flags() {
         let (values, events, result) = apply(

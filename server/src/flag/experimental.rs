@@ -1,6 +1,7 @@
 //! The three `--experimental-` flags of etcd 3.6 that Talos, kubeadm and kubespray set.
 //!
-//! etcd 3.7 rejects them, but users of Talos cannot remove them. Each stands for the setting that has replaced it.
+//! etcd 3.7 rejects them, but users of Talos cannot remove them. Each stands for the setting that
+//! has replaced it.
 
 use super::table;
 use super::value::Value;
@@ -15,7 +16,8 @@ const GATES: [(&str, &str); 2] = [
     ),
 ];
 
-/// Copies the values of the flags to the settings that have replaced them, unless those are set as well.
+/// Copies the values of the flags to the settings that have replaced them, unless those are set as
+/// well.
 pub fn apply(values: &mut Values) {
     let position = |name| table::position(name).expect("the name is in the table");
     for (flag, gate) in GATES {

@@ -123,7 +123,8 @@ pub enum Error {
 }
 
 impl FeatureGates {
-    /// Sets the gates in `text`, such as `A=true,B=false`. Gates that it does not name keep their values.
+    /// Sets the gates in `text`, such as `A=true,B=false`. Gates that it does not name keep their
+    /// values.
     ///
     /// # Errors
     /// With etcd's message; then nothing has changed.

@@ -1,8 +1,9 @@
 //! `--config-file`: YAML with etcd's keys.
 //!
-//! Follows `configFromFile` in `server/embed/config.go`: durations are integer nanoseconds, TLS has its own sections,
-//! unknown keys are ignored (with a warning in MetaStore), keys are case-insensitive, and a value of the wrong type
-//! causes the message of Go's JSON decoder. With a file, flags and environment are ignored.
+//! Follows `configFromFile` in `server/embed/config.go`: durations are integer nanoseconds, TLS has
+//! its own sections, unknown keys are ignored (with a warning in MetaStore), keys are
+//! case-insensitive, and a value of the wrong type causes the message of Go's JSON decoder. With a
+//! file, flags and environment are ignored.
 
 mod encoding;
 mod field;
@@ -90,7 +91,8 @@ fn operation_of(error: &io::Error) -> &'static str {
     }
 }
 
-/// Returns the values from the file at `path`; all other flags have their defaults. Warnings are appended to `events`.
+/// Returns the values from the file at `path`; all other flags have their defaults. Warnings are
+/// appended to `events`.
 ///
 /// # Errors
 /// With etcd's message.

@@ -1,6 +1,7 @@
 //! The syntax of MetaStore's own limits: sizes with units, and lists of `prefix=limit`.
 
-/// Parses a size such as `512Mi`, `1.5GiB` or `100MB`, with the units of Kubernetes. Rounds up to whole bytes.
+/// Parses a size such as `512Mi`, `1.5GiB` or `100MB`, with the units of Kubernetes. Rounds up to
+/// whole bytes.
 pub fn parse_size(text: &str) -> Option<u64> {
     let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.')?);
     let factor: u128 = match unit.strip_suffix('B').unwrap_or(unit) {
@@ -37,8 +38,9 @@ pub(super) fn split_element(text: &str) -> Vec<String> {
         .collect()
 }
 
-/// Splits a text only if a separator follows a limit; otherwise the separators belong to the prefix. Then it splits at all
-/// of them, so that the `GiB` of `/a/=1 GiB /b/=2` is an invalid item, and not the start of a prefix.
+/// Splits a text only if a separator follows a limit; otherwise the separators belong to the
+/// prefix. Then it splits at all of them, so that the `GiB` of `/a/=1 GiB /b/=2` is an invalid
+/// item, and not the start of a prefix.
 fn split_if_list(text: &str, is_separator: fn(char) -> bool) -> Vec<&str> {
     let ends_with_limit = |part: &str| {
         part.trim_end().rsplit_once('=').is_some_and(|(_, limit)| {

@@ -72,7 +72,8 @@ pub fn parse_unsigned(text: &str, maximum: u64) -> Result<u64, Failure> {
     }
 }
 
-/// Returns whether underscores occur only between digits and after the base's prefix, as Go requires.
+/// Returns whether underscores occur only between digits and after the base's prefix, as Go
+/// requires.
 fn underscores_fit(digits: &str, prefixed: bool) -> bool {
     !digits.ends_with('_') && !digits.contains("__") && (prefixed || !digits.starts_with('_'))
 }

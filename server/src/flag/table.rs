@@ -1,7 +1,7 @@
 //! The table of all flags: etcd 3.7's in the order of its help, and MetaStore's own.
 //!
-//! This is the only place to add a flag or to change its effect. Follows `AddFlags` in `server/embed/config.go` and
-//! `newConfig` in `server/etcdmain/config.go`.
+//! This is the only place to add a flag or to change its effect. Follows `AddFlags` in
+//! `server/embed/config.go` and `newConfig` in `server/etcdmain/config.go`.
 
 use super::value::Kind;
 use super::{Effect, FileKey, Flag, Section};

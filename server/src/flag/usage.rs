@@ -174,7 +174,8 @@ mod tests {
         }
     }
 
-    /// Compares the text between two markers of a document. With `METASTORE_UPDATE_DOCS=1`, updates it instead.
+    /// Compares the text between two markers of a document. With `METASTORE_UPDATE_DOCS=1`, updates
+    /// it instead.
     fn compare(name: &str, document: &str, markers: (&str, &str), expected: &str) {
         let (start, end) = (format!("{}\n\n", markers.0), format!("\n{}", markers.1));
         let (before, rest) = document.split_once(&start).expect("the start marker");

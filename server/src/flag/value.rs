@@ -122,8 +122,9 @@ impl Kind {
         matches!(self, Self::Bool | Self::Switch | Self::Ignored)
     }
 
-    /// Parses `text` and combines it with `current`, the current value: lists are replaced, gates and limits are added, and a
-    /// string that stands for no URL keeps the URLs (`pkg/flags/unique_urls.go`).
+    /// Parses `text` and combines it with `current`, the current value: lists are replaced, gates
+    /// and limits are added, and a string that stands for no URL keeps the URLs
+    /// (`pkg/flags/unique_urls.go`).
     ///
     /// # Errors
     /// With Go's or etcd's message.

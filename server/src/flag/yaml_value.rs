@@ -1,7 +1,7 @@
 //! A YAML document, interpreted as by etcd's YAML library when it converts to JSON.
 //!
-//! The last of several equal keys wins, except for limits. The words that only YAML 1.1 accepts as booleans count as
-//! booleans if a boolean is expected.
+//! The last of several equal keys wins, except for limits. The words that only YAML 1.1 accepts as
+//! booleans count as booleans if a boolean is expected.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -25,8 +25,9 @@ pub(super) enum YamlValue {
 }
 
 impl YamlValue {
-    /// Reads a document. Aliases are replaced by what they stand for. The number of values and the length of all texts
-    /// together are limited to `max_size`, so that a short document with many aliases does not exhaust the memory.
+    /// Reads a document. Aliases are replaced by what they stand for. The number of values and the
+    /// length of all texts together are limited to `max_size`, so that a short document with many
+    /// aliases does not exhaust the memory.
     pub(super) fn read<'de, D: Deserializer<'de>>(
         document: D,
         max_size: usize,
@@ -34,7 +35,8 @@ impl YamlValue {
         ValueReader(&Cell::new(max_size)).deserialize(document)
     }
 
-    /// Returns the description in Go's JSON decoder when the value does not fit into a field of type `go_type`.
+    /// Returns the description in Go's JSON decoder when the value does not fit into a field of
+    /// type `go_type`.
     pub(super) fn describe(&self, go_type: &str) -> String {
         let numeric =
             go_type.starts_with("int") || go_type.starts_with("uint") || go_type == "time.Duration";
@@ -50,7 +52,8 @@ impl YamlValue {
         }
     }
 
-    /// Returns a whole number, also if it is written as `1e3` or `1.0`, or with the underscores of YAML 1.1.
+    /// Returns a whole number, also if it is written as `1e3` or `1.0`, or with the underscores of
+    /// YAML 1.1.
     pub(super) fn integer(&self) -> Option<i128> {
         match self {
             Self::Text(text) if text.contains('_') => {

@@ -145,7 +145,8 @@ pub(super) enum Private {
 }
 
 impl Key {
-    /// Reads the keys of a method. The public key is derived from the private one. If both are given, they must match.
+    /// Reads the keys of a method. The public key is derived from the private one. If both are
+    /// given, they must match.
     pub(super) fn read(
         method: Method,
         public: Option<&Path>,
@@ -257,7 +258,8 @@ impl Private {
     }
 }
 
-/// Returns the bits of a public key. As in `golang-jwt`, the file may also contain a certificate, or a key of PKCS #1.
+/// Returns the bits of a public key. As in `golang-jwt`, the file may also contain a certificate,
+/// or a key of PKCS #1.
 fn public_key(path: &Path) -> Result<Vec<u8>, Error> {
     let bytes = read(path)?;
     let skipped = Skipped::find(&bytes, Content::PublicKey);

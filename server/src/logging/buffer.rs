@@ -1,7 +1,8 @@
 //! The lines that wait for an output, and the thread that writes them.
 //!
-//! Guarantees that adding a line never waits for the output. If the buffer is full, its oldest lines are dropped, because
-//! the newest ones explain an exit. The output gets a line with their number in their place.
+//! Guarantees that adding a line never waits for the output. If the buffer is full, its oldest
+//! lines are dropped, because the newest ones explain an exit. The output gets a line with their
+//! number in their place.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -148,7 +149,8 @@ mod tests {
         buffer.push(Arc::new(EncodedLine::plain(Level::Info, text)));
     }
 
-    /// Returns a buffer that got [`LINES`] numbered lines, and its output, which blocks until it is read.
+    /// Returns a buffer that got [`LINES`] numbered lines, and its output, which blocks until it is
+    /// read.
     fn overfilled() -> (Arc<Buffer>, Receiver<String>) {
         let (sender, output) = mpsc::sync_channel(0);
         let write =
@@ -161,7 +163,8 @@ mod tests {
         (buffer, output)
     }
 
-    /// Checks that each line either arrives or is counted in its place. Returns how many have arrived.
+    /// Checks that each line either arrives or is counted in its place. Returns how many have
+    /// arrived.
     fn read_to_last_line(output: &Receiver<String>) -> usize {
         let (mut next, mut arrived) = (0, 0);
         while next < LINES as u64 {

@@ -1,8 +1,9 @@
 //! A log file that is renamed when it is full, as lumberjack does for etcd.
 //!
-//! `etcd.log` becomes `etcd-2026-11-23T20-40-52.419.log`. Old files are deleted if there are too many or they are too
-//! old. The others are compressed to `.log.gz` in the background if that is enabled. Guarantees that later files have
-//! the permissions of the first, and that no line is lost when an operation on old files fails.
+//! `etcd.log` becomes `etcd-2026-11-23T20-40-52.419.log`. Old files are deleted if there are too
+//! many or they are too old. The others are compressed to `.log.gz` in the background if that is
+//! enabled. Guarantees that later files have the permissions of the first, and that no line is lost
+//! when an operation on old files fails.
 
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, ErrorKind, Write};

@@ -1,4 +1,5 @@
-//! The `tracing` subscriber, which turns events into lines. Spans are ignored, because no output uses them.
+//! The `tracing` subscriber, which turns events into lines. Spans are ignored, because no output
+//! uses them.
 
 use std::fmt::{self, Debug, Write};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -88,8 +89,8 @@ fn external_target(target: &str) -> Option<&str> {
     (!name.starts_with("metastore")).then_some(name)
 }
 
-/// Modules of openraft that log a warning for every failed call to a member. The member itself logs once when another
-/// one becomes inactive, and when it is active again.
+/// Modules of openraft that log a warning for every failed call to a member. The member itself logs
+/// once when another one becomes inactive, and when it is active again.
 const FAILED_CALLS: [&str; 4] = [
     "openraft::core::heartbeat::failure_log",
     "openraft::core::heartbeat::heartbeat_send",

@@ -1,4 +1,5 @@
-//! Timestamps of the log, in UTC: `2026-11-23T20:40:52.419025Z` for a line, and milliseconds for the name of a file.
+//! Timestamps of the log, in UTC: `2026-11-23T20:40:52.419025Z` for a line, and milliseconds for
+//! the name of a file.
 
 use std::fmt::Write;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -1,7 +1,7 @@
 //! Converts a heap dump of jemalloc to a profile in pprof's format.
 //!
-//! The crates for this purpose remove prost's limit for nested messages, for all decoders of the binary. Then one short
-//! message of another member would overflow the stack.
+//! The crates for this purpose remove prost's limit for nested messages, for all decoders of the
+//! binary. Then one short message of another member would overflow the stack.
 
 use std::collections::HashMap;
 use std::ffi::c_void;
@@ -36,8 +36,9 @@ pub(super) fn to_pprof(dump: &str) -> anyhow::Result<Vec<u8>> {
     Ok(compressed.finish()?)
 }
 
-/// Parses a dump: the average number of bytes between two samples, then a line `@` with the addresses of each stack, and its
-/// usage in the next line. Lines `t*` are sums over all threads, with the number of the sampled objects and their bytes.
+/// Parses a dump: the average number of bytes between two samples, then a line `@` with the
+/// addresses of each stack, and its usage in the next line. Lines `t*` are sums over all threads,
+/// with the number of the sampled objects and their bytes.
 fn parse(dump: &str) -> anyhow::Result<Vec<StackUsage>> {
     let mut lines = dump.lines();
     let first = lines.next().and_then(|line| line.strip_prefix("heap_v2/"));
@@ -74,7 +75,8 @@ fn parse_address(word: &str) -> Result<u64, ParseIntError> {
     u64::from_str_radix(word.trim_start_matches("0x"), 16)
 }
 
-/// Estimates the size of all objects from the sampled ones. An object is sampled with a probability that depends on its size.
+/// Estimates the size of all objects from the sampled ones. An object is sampled with a probability
+/// that depends on its size.
 fn estimate_bytes(objects: f64, bytes: f64, interval: f64) -> i64 {
     if objects == 0.0 {
         return 0;
@@ -150,7 +152,8 @@ impl ProfileBuilder {
         id
     }
 
-    /// Returns the location of a return address. It has several functions if some were inlined there.
+    /// Returns the location of a return address. It has several functions if some were inlined
+    /// there.
     fn location(&mut self, address: u64) -> u64 {
         if let Some(id) = self.locations.get(&address) {
             return *id;

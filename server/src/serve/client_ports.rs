@@ -26,10 +26,12 @@ use crate::jwt::{self, Jwt};
 use crate::profiles::ProcessProfiler;
 use crate::trace_export::TraceExporter;
 
-/// Time in which a client must read one MiB of a large response or a snapshot, if others wait for it.
+/// Time in which a client must read one MiB of a large response or a snapshot, if others wait for
+/// it.
 const RESPONSE_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The opened ports. Clients can connect before the member is ready, as with etcd, and wait for it to serve them.
+/// The opened ports. Clients can connect before the member is ready, as with etcd, and wait for it
+/// to serve them.
 pub(super) struct BoundPorts {
     pub(super) metrics: Vec<BoundListener>,
     pub(super) client: Vec<BoundListener>,
@@ -37,7 +39,8 @@ pub(super) struct BoundPorts {
 }
 
 impl BoundPorts {
-    /// Opens all ports, so that one that is in use prevents the start before the member joins a cluster.
+    /// Opens all ports, so that one that is in use prevents the start before the member joins a
+    /// cluster.
     pub(super) fn open(config: &Config) -> Result<Self, listen::Error> {
         let open = |urls: &[Url]| listen::bind_all(urls, config.listen.reuse_port);
         Ok(Self {
@@ -48,8 +51,8 @@ impl BoundPorts {
     }
 }
 
-/// Serves metrics and health until `stop`, and clients as soon as the member is ready. So a member can be monitored
-/// while it waits for the others.
+/// Serves metrics and health until `stop`, and clients as soon as the member is ready. So a member
+/// can be monitored while it waits for the others.
 pub(super) async fn serve_clients(
     config: &Config,
     bound_ports: BoundPorts,
@@ -254,7 +257,8 @@ fn client_api_options(
     }
 }
 
-/// Returns the feature gates of the etcd version that the member reports, and whether they are enabled.
+/// Returns the feature gates of the etcd version that the member reports, and whether they are
+/// enabled.
 fn features(config: &Config) -> Vec<Feature> {
     let feature = |gate: &Gate| Feature {
         name: gate.name.to_owned(),

@@ -1,8 +1,9 @@
 //! Selects the exit code and the advice for a member that stops because of its data.
 //!
-//! Corruption means only files that MetaStore has written and that have changed since. Then a restart does not help, and an
-//! operator may replace the data directory if the others have a quorum. Not corruption: a full, read-only or failing disk,
-//! missing permissions, inconsistent flags, a directory in use, and data of a later version or of another program.
+//! Corruption means only files that MetaStore has written and that have changed since. Then a
+//! restart does not help, and an operator may replace the data directory if the others have a
+//! quorum. Not corruption: a full, read-only or failing disk, missing permissions, inconsistent
+//! flags, a directory in use, and data of a later version or of another program.
 
 use std::path::Path;
 
@@ -18,7 +19,8 @@ pub(super) const REPAIR_HINT: &str =
 
 /// Logs what to do about the error that stopped a member, and returns the exit code.
 ///
-/// Corrupt files cannot tell whether the member is alone, so the advice covers both cases, and never is to delete them.
+/// Corrupt files cannot tell whether the member is alone, so the advice covers both cases, and
+/// never is to delete them.
 pub(super) fn log_advice(error: &Error, data_dir: &Path) -> u8 {
     let Some(data) = error.data_state() else {
         return ERROR_CODE;

@@ -16,9 +16,9 @@ use crate::signal::{Signal, Signals};
 /// Interval between log messages about the progress.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// If the data directory is one of etcd, imports it unless that has been done, and changes the configuration to the
-/// location of the imported data. Returns the directory, which must stay open while the member runs, or the signal that
-/// has cancelled the import.
+/// If the data directory is one of etcd, imports it unless that has been done, and changes the
+/// configuration to the location of the imported data. Returns the directory, which must stay open
+/// while the member runs, or the signal that has cancelled the import.
 pub(super) async fn use_etcd_data(
     config: &mut Config,
     signals: &Signals,
@@ -64,8 +64,8 @@ pub(super) async fn use_etcd_data(
     Ok(ControlFlow::Continue(Some(directory)))
 }
 
-/// Makes the import the current store. This is the last step before raft starts, so that a member that fails earlier can return
-/// to etcd.
+/// Makes the import the current store. This is the last step before raft starts, so that a member
+/// that fails earlier can return to etcd.
 pub(super) fn start(directory: &mut EtcdDirectory) -> anyhow::Result<()> {
     directory.start()?;
     if let Some(database) = directory.database() {

@@ -1,5 +1,5 @@
-//! Determines the identity of a member: derived once from the flags of a new cluster, as in etcd, or assigned by the
-//! cluster that the member joins, and then stored with its data.
+//! Determines the identity of a member: derived once from the flags of a new cluster, as in etcd,
+//! or assigned by the cluster that the member joins, and then stored with its data.
 
 use metastore_data_dir::{Identity, IdentityError};
 use metastore_node::Connect;

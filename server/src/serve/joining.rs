@@ -1,5 +1,6 @@
-//! Determines the identity of a member that joins an existing cluster. Follows `bootstrapExistingClusterNoWAL` of
-//! `server/etcdserver/bootstrap.go` and `ValidateClusterAndAssignIDs` of `server/etcdserver/api/membership/cluster.go`.
+//! Determines the identity of a member that joins an existing cluster. Follows
+//! `bootstrapExistingClusterNoWAL` of `server/etcdserver/bootstrap.go` and
+//! `ValidateClusterAndAssignIDs` of `server/etcdserver/api/membership/cluster.go`.
 
 use std::time::{Duration, Instant};
 
@@ -82,9 +83,9 @@ pub(super) async fn join_existing_cluster(
     Ok(identity)
 }
 
-/// Returns whether a server supports everything that the log of a cluster of this version may contain
-/// (`isCompatibleWithCluster` in `server/etcdserver/cluster_util.go`). A cluster without a version will adopt the
-/// lowest version of its members.
+/// Returns whether a server supports everything that the log of a cluster of this version may
+/// contain (`isCompatibleWithCluster` in `server/etcdserver/cluster_util.go`). A cluster without a
+/// version will adopt the lowest version of its members.
 fn is_compatible_with_cluster(server: &str, cluster: &str) -> bool {
     Version::read(server) >= Version::read(cluster)
 }
@@ -124,7 +125,8 @@ fn match_members(
     })
 }
 
-/// Returns the given name of the member at these URLs. Host names are resolved only if the strings differ.
+/// Returns the given name of the member at these URLs. Host names are resolved only if the strings
+/// differ.
 fn find_member_name<'a>(configured_members: &'a Members, peer_urls: &[String]) -> Option<&'a str> {
     let mut urls: Vec<Url> = peer_urls
         .iter()

@@ -110,7 +110,8 @@ fn store_options(config: &Config) -> metastore_mvcc::Options {
 
 /// Creates the dialer for other members, with TLS if their URLs require it.
 pub(super) fn dialer(config: &Config) -> anyhow::Result<Dialer> {
-    // After a restart the configuration does not contain the discovered members, and others may have switched to TLS.
+    // After a restart the configuration does not contain the discovered members, and others may
+    // have switched to TLS.
     let mut urls = config.listen.peer.iter().chain(&config.advertise.peer);
     let secure = urls.any(Url::is_secure)
         || config.cluster.initial.contains("https://")
@@ -190,7 +191,8 @@ mod tests {
     #[test]
     fn the_store_has_the_bounds_of_the_flags() {
         let options = |arguments: &[&str]| store_options(&config(arguments));
-        // The effect in the store is tested by `values_beyond_the_cache_are_read_from_the_engine` in metastore-mvcc.
+        // The effect in the store is tested by `values_beyond_the_cache_are_read_from_the_engine`
+        // in metastore-mvcc.
         assert_eq!(options(&["--value-cache-bytes=7"]).value_cache_bytes, 7);
         assert_eq!(
             options(&["--group-depth=3"]).grouping,

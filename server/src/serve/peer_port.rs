@@ -1,4 +1,5 @@
-//! The port for other members: their connections and gRPC calls, and etcd's `/version` and `/members`.
+//! The port for other members: their connections and gRPC calls, and etcd's `/version` and
+//! `/members`.
 
 mod usage;
 

@@ -1,7 +1,7 @@
 //! The remedies for everyday causes of a failed start, which need no advice about the data.
 //!
-//! They are recognised by the text of the error, because RocksDB reports nothing else. So they select
-//! only the advice, never an exit code or a repair.
+//! They are recognised by the text of the error, because RocksDB reports nothing else. So they
+//! select only the advice, never an exit code or a repair.
 
 use metastore_node::DataState;
 

@@ -83,7 +83,8 @@ fn flags(config: &Config) -> Flags {
     }
 }
 
-/// Reads the certificates for each connection, so that only a member without an identity needs them here.
+/// Reads the certificates for each connection, so that only a member without an identity needs them
+/// here.
 fn connect_on_demand(config: Config) -> Connect {
     Arc::new(move |url| match node_options::dialer(&config) {
         Ok(dialer) => node_options::connector(dialer)(url),

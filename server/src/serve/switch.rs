@@ -1,5 +1,5 @@
-//! Lets a member that has imported the data of etcd wait until a majority runs MetaStore, and stops one that
-//! should have imported it.
+//! Lets a member that has imported the data of etcd wait until a majority runs MetaStore, and stops
+//! one that should have imported it.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -58,7 +58,8 @@ impl WaitObserver for Observer<'_> {
     }
 }
 
-/// Returns when the member may take part in raft, or has been removed. The connections of the wait are then closed.
+/// Returns when the member may take part in raft, or has been removed. The connections of the wait
+/// are then closed.
 pub(super) async fn wait_for_majority(
     config: &Config,
     directory: &mut EtcdDirectory,
@@ -96,7 +97,8 @@ pub(super) async fn wait_for_majority(
     }
 }
 
-/// Returns an error if the name and a peer URL in the flags are those of another member of the record.
+/// Returns an error if the name and a peer URL in the flags are those of another member of the
+/// record.
 pub(crate) fn check_owner(config: &Config, record: &WaitRecord) -> anyhow::Result<()> {
     let is_advertised = |url: &str| config.advertise.peer.iter().any(|own| own.as_str() == url);
     anyhow::ensure!(
@@ -146,8 +148,8 @@ pub(super) async fn check_founder(
     Ok(())
 }
 
-/// Returns the error of a failed start. If the member has tried to join etcd, the error says so, and the directory is left to
-/// etcd.
+/// Returns the error of a failed start. If the member has tried to join etcd, the error says so,
+/// and the directory is left to etcd.
 pub(super) async fn reject_join_of_etcd(
     config: &Config,
     dialer: &Dialer,

@@ -10,7 +10,8 @@ use crate::config::Config;
 /// Files in the directory `member` of MetaStore, and of etcd.
 const MEMBER_FILES: [&str; 2] = ["METASTORE", "snap/db"];
 
-/// Returns an error if the data directory is itself a directory `member`. An empty member would be created in it.
+/// Returns an error if the data directory is itself a directory `member`. An empty member would be
+/// created in it.
 pub(super) fn check_level(data_dir: &Path) -> anyhow::Result<()> {
     // After `import finish`, only the import is left.
     let has_import = data_dir.ends_with("member") && data_dir.join("metastore/member").is_dir();
@@ -25,8 +26,8 @@ pub(super) fn check_level(data_dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns an error if the flags are those of another member than the data. A copy would vote under the ID of its original,
-/// and take over its connections.
+/// Returns an error if the flags are those of another member than the data. A copy would vote under
+/// the ID of its original, and take over its connections.
 pub(super) fn check_owner(config: &Config, node: &Node, member_id: u64) -> anyhow::Result<()> {
     let members = node.view().members();
     let urls = url::to_strings(&config.advertise.peer);

@@ -1,7 +1,8 @@
-//! Detects common mistakes in files of environment variables, which systemd and Docker pass on as part of a value.
+//! Detects common mistakes in files of environment variables, which systemd and Docker pass on as
+//! part of a value.
 //!
-//! Guarantees: names, paths and other free text are never changed, because a member may already use them as they are.
-//! A warning never contains the value, which can be a password.
+//! Guarantees: names, paths and other free text are never changed, because a member may already use
+//! them as they are. A warning never contains the value, which can be a password.
 
 use crate::flag::Flag;
 use crate::flag::value::Kind;

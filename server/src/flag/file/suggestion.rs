@@ -1,5 +1,5 @@
-//! Suggests corrections for a configuration file. The errors themselves are those of Go's JSON decoder, which do not say
-//! what to write instead.
+//! Suggests corrections for a configuration file. The errors themselves are those of Go's JSON
+//! decoder, which do not say what to write instead.
 
 use super::super::Flag;
 use super::super::number;
@@ -8,7 +8,8 @@ use super::super::yaml_value::YamlValue;
 use super::yaml_path;
 use crate::duration::GoDuration;
 
-/// Returns whether a file has lines such as `ETCD_NAME="a"`, like Debian's `/etc/default/etcd`, instead of YAML.
+/// Returns whether a file has lines such as `ETCD_NAME="a"`, like Debian's `/etc/default/etcd`,
+/// instead of YAML.
 pub(super) fn is_environment_file(text: &[u8]) -> bool {
     let lines = text
         .split(|byte| *byte == b'\n')
@@ -18,8 +19,8 @@ pub(super) fn is_environment_file(text: &[u8]) -> bool {
     first.starts_with(b"ETCD_") && first.contains(&b'=')
 }
 
-/// Returns the number of the first line with a no-break space before any comment. Text from web pages has them, and YAML
-/// does not count them as white space.
+/// Returns the number of the first line with a no-break space before any comment. Text from web
+/// pages has them, and YAML does not count them as white space.
 pub(super) fn line_with_no_break_space(text: &[u8]) -> Option<usize> {
     let has_one = |line: &str| {
         line.chars()
@@ -30,7 +31,8 @@ pub(super) fn line_with_no_break_space(text: &[u8]) -> Option<usize> {
     Some(index + 1)
 }
 
-/// Returns the line of the file with a value of the correct type, if the given value is unambiguous.
+/// Returns the line of the file with a value of the correct type, if the given value is
+/// unambiguous.
 pub(super) fn line(flag: &Flag, path: &str, node: &YamlValue) -> Option<String> {
     let key = path.rsplit('.').next().unwrap_or(path);
     let value = match (flag.kind, node) {

@@ -14,7 +14,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 pub(super) const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same timeout while the port has reached its connection limit.
 const FIRST_REQUEST_TIMEOUT_AT_LIMIT: Duration = Duration::from_secs(1);
-/// How long a connection without a member's request stays open while the port has reached its connection limit.
+/// How long a connection without a member's request stays open while the port has reached its
+/// connection limit.
 const OTHER_CLIENTS_TIMEOUT_AT_LIMIT: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
