@@ -1,5 +1,7 @@
-//! Observes a cluster: reads its objects and requests the state of its members. An unreachable
-//! member is a value, not an error.
+//! Observes a cluster at the start of a reconcile pass: reads its objects, requests the state of
+//! its members, and combines both into an [`Observation`], from which the plan is made. Nothing
+//! here writes to the API server. An unreachable member is a value in the observation, not an
+//! error.
 
 mod addresses;
 mod applied;
@@ -96,6 +98,7 @@ use pods::pod_states;
 use token_key::{TokenKeyState, token_key_state};
 use workload::Workload;
 
+/// The version of this operator.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The observed state of a cluster, with details that the plan does not need but its execution and
@@ -121,8 +124,9 @@ pub(crate) struct Observation {
     pub(crate) protection: Option<ConditionUpdate>,
 }
 
-/// Observes everything that belongs to a cluster, which is [`cluster()`] of the object. `tls` has
-/// its certificates, and `runbooks` is the URL that its alerts link to.
+/// Observes everything that belongs to a cluster. `cluster` is the result of [`cluster()`] for the
+/// `object`, and `tls` has its certificates. `known` says what the operator has already applied,
+/// and `runbooks` is the URL that the cluster's alerts link to.
 pub(crate) async fn observe(
     reader: &Reader,
     object: &MetaStoreCluster,
@@ -143,21 +147,25 @@ pub(crate) async fn observe(
     let pods = workload.pods;
     let terminating = workload.terminating;
     let in_place_restore = restore::in_place_restore(reader, &cluster, &record, &tasks).await?;
+
+    // The pods determine how the members are reached, so this comes before the first request to
+    // them.
     cluster.tls_rollout = tls_rollout::tls_state_from_pods(object, set.as_ref(), &pods);
     cluster.has_assigned_ids = has_assigned_ids(cluster.has_assigned_ids, set.as_ref(), &pods);
     let ordinals = member_ordinals(&pods, &terminating, &record);
-    let responses = query_members(reader, &mut cluster, ordinals.clone(), (&record, tls)).await;
+    let responses = query_members(reader, &mut cluster, ordinals.clone(), &record, tls).await;
     let has_quorum = responses.list.is_some();
     let quorum = has_quorum.then_some(&responses.members);
-    observe_template(&mut cluster, (set.as_ref(), &pods), &record, quorum).await;
-    let responding = (&responses.members, &responses.statuses);
-    let maintenance =
-        maintenance::observe_maintenance(object, &cluster, responding, has_quorum).await;
+    observe_template(&mut cluster, set.as_ref(), &pods, &record, quorum).await;
+    let maintenance = maintenance::observe_maintenance(object, &cluster, &responses).await;
+
     let restore_jobs = restore::restore_jobs(reader, &cluster, &record, &tasks).await?;
     let task = tasks::active_task(&tasks).map(tasks::task_state);
     let survivor = |task: &_| recover_quorum::requested_survivor(&cluster, task);
+
     let silent = (!has_quorum && record.is_bootstrapped()).then_some(ordinals);
     let (last_log_ids, min_available) = remaining_logs(reader, object, &cluster, silent).await?;
+
     let states = pod_states(&cluster, &pods, &terminating, &responses.statuses);
     let observed = ObservedCluster {
         selected_backup: restore::selected_backup(&cluster, &restore_jobs, &tasks),
@@ -182,6 +190,7 @@ pub(crate) async fn observe(
         actual_domain: None,
         cluster,
     };
+
     let mut observed = with_rollout_record(observed, object, set.as_ref(), &pods);
     nodes::observe_nodes(reader, &mut observed, set.as_ref(), &pods, &workload.claims).await?;
     observe_causes(reader, &mut observed, &pods, &workload.claims).await;
@@ -189,6 +198,7 @@ pub(crate) async fn observe(
     objects.claim_metadata = volumes::claim_metadata(&observed.cluster, workload.claims);
     objects.current = known.applied.current(reader, &observed, runbooks).await?;
     objects.is_template_verified = known.sets.is_verified(set.as_ref());
+
     Ok(Observation {
         observed,
         set,
@@ -233,11 +243,12 @@ async fn observe_causes(
     }
 }
 
-/// Adds to `cluster` what its pod template depends on besides the spec. `quorum` is `None` if none
-/// responds.
+/// Adds to `cluster` what its pod template depends on besides the spec. `quorum` is the client for
+/// the members; `None` if no quorum responds.
 async fn observe_template(
     cluster: &mut ClusterObject,
-    (set, pods): (Option<&StatefulSet>, &BTreeMap<Ordinal, Pod>),
+    set: Option<&StatefulSet>,
+    pods: &BTreeMap<Ordinal, Pod>,
     record: &RecordedState,
     quorum: Option<&MemberClient>,
 ) {
@@ -256,6 +267,7 @@ async fn observe_objects(
 ) -> kube::Result<ObservedObjects> {
     let request = rotation_request(object);
     let (cas, conflicts) = ca_rotation::observe_cas(observed, &tls.cas, request).await;
+
     let mut lacks_token_key = false;
     if !observed.cluster.spec.paused && blocking_reason(&*observed).is_none() {
         match token_key_state(reader, &observed.cluster).await? {
@@ -267,28 +279,35 @@ async fn observe_objects(
     observed.conflicts.extend(conflicts);
     let refused = refused_pods::refused_pods(reader, observed).await?;
     observed.conflicts.extend(refused);
+
     let mut objects = ObservedObjects {
         cas,
         current_certificates: tls.current(&observed.cluster),
         lacks_token_key,
-        // An earlier deletion may have failed.
+        // Obsolete objects may exist after a change of the spec, and after a conflict, which may
+        // have been a failed deletion.
         may_have_obsolete: !is_same_spec(object) || had_conflicts(object),
         ..ObservedObjects::default()
     };
-    // A cluster that was restored from a backup of its objects is new, and its Secrets have no
-    // owner.
+
+    // The metadata of Secrets is also checked before the bootstrap: a cluster that was restored
+    // from a backup of its Kubernetes objects is new, and its Secrets have no owner.
     let may_be_outdated = objects.may_have_obsolete || !observed.record.is_bootstrapped();
     if may_be_outdated || !observed.cluster.spec.extra_metadata.secrets.is_empty() {
         objects.secret_metadata =
             extra_metadata::secret_metadata(reader, &observed.cluster).await?;
     }
+
     issuer_change::observe_issuer_change(reader, observed, &mut objects, tls).await;
     Ok(objects)
 }
 
 /// Returns what is needed only without a quorum: the members' last log entries, and `minAvailable`
-/// of the disruption budget. A member without a quorum rejects client requests after a restart, but
-/// it serves its metrics.
+/// of the disruption budget. `without_quorum` has the members to ask; it is `None` if a quorum
+/// responds, or before the bootstrap.
+///
+/// The log entries come from the members' metrics, because a member without a quorum rejects client
+/// requests after a restart.
 async fn remaining_logs(
     reader: &Reader,
     object: &MetaStoreCluster,
@@ -305,6 +324,7 @@ async fn remaining_logs(
     ))
 }
 
+/// Returns the version of MetaStore in each pod, according to its label.
 fn versions(pods: &BTreeMap<Ordinal, Pod>) -> BTreeMap<Ordinal, String> {
     let version = |pod: &Pod| pod.labels().get(VERSION_LABEL).cloned();
     let versions = pods
@@ -325,6 +345,7 @@ fn stateful_set_state(set: &StatefulSet) -> StatefulSetState {
         .ordinals
         .and_then(|ordinals| ordinals.start)
         .unwrap_or(0);
+
     StatefulSetState {
         first,
         storage,

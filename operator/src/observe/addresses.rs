@@ -1,5 +1,9 @@
-//! Detects copied volumes by the peer URLs of running members. This is the last resort for members
-//! of older images on claims without annotations, which have started although they are a copy.
+//! Detects that a cluster is a copy, with volumes that were cloned from another cluster, by the
+//! peer URLs that its running members report. The observation of a cluster applies this to each
+//! list of members.
+//!
+//! A copy is normally detected before its members start. This is the last resort for members of
+//! older images on claims without annotations, which have started although they are a copy.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +16,9 @@ use super::cluster::ordinal;
 /// The hosts in the peer URLs of another cluster's members, by member ID.
 pub(super) type ForeignHosts = BTreeMap<u64, String>;
 
-/// Returns the hosts of the members if all of them are pods of another cluster, and otherwise none.
-/// A single member has no peer that it could disturb, and may have been moved here by hand.
+/// Returns the hosts of the members if all of them are pods of another cluster, and otherwise an
+/// empty map. A single member never counts: it has no peer that it could disturb, and may have been
+/// moved here by hand.
 pub(super) fn foreign_hosts(cluster: &ClusterObject, members: &[pb::Member]) -> ForeignHosts {
     let foreign = |member: &pb::Member| {
         let (_, address) = member.peer_urls.first()?.split_once("://")?;
@@ -26,8 +31,8 @@ pub(super) fn foreign_hosts(cluster: &ClusterObject, members: &[pb::Member]) -> 
     hosts.filter(|hosts| hosts.len() > 1).unwrap_or_default()
 }
 
-/// Marks the volumes with the data of these members as copied. The IDs must match, because another
-/// cluster may respond at an address that was a member's a moment ago.
+/// Marks the volumes that have the data of the `foreign` members as copied. The member IDs must
+/// match, because another cluster may respond at an address that was a member's a moment ago.
 pub(super) fn mark_copied(
     mut pods: BTreeMap<Ordinal, Pod>,
     foreign: &ForeignHosts,

@@ -1,5 +1,6 @@
-//! Records the objects that the operator has applied, so that an unchanged object is not written
-//! again.
+//! Remembers in memory which objects the operator has applied, so that an unchanged object is not
+//! written again in every reconcile pass. The writes of a pass record what they have applied, and
+//! the next observation asks which objects are still in that state.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -22,7 +23,8 @@ pub(crate) struct KnownObjects {
     pub(crate) applied: AppliedObjects,
 }
 
-/// Generations of StatefulSets that were verified, by UID. The same generation needs no other
+/// For each StatefulSet, by UID, the generation that the operator has verified: it has applied its
+/// template again, to revert the changes of other clients. The same generation needs no further
 /// check.
 #[derive(Default)]
 pub(crate) struct VerifiedStatefulSets(Mutex<HashMap<String, i64>>);
@@ -59,8 +61,8 @@ struct AppliedObject {
 pub(crate) struct AppliedObjects(Mutex<HashMap<(String, String, String), AppliedObject>>);
 
 impl AppliedObjects {
-    /// Records an object that was applied, with the metadata that the API server returned; `None`
-    /// if it does not know the kind.
+    /// Records an object that was applied. `stored` is the metadata that the API server returned;
+    /// it is `None` if the API server does not know the kind.
     pub(crate) fn record(&self, object: &Value, stored: Option<&ObjectMeta>) {
         let Some(stored) = stored else {
             return;
@@ -73,6 +75,8 @@ impl AppliedObjects {
         self.0.lock().insert(key(object), applied);
     }
 
+    /// Forgets the objects of a deleted cluster. They are recognized by their names, which start
+    /// with that of the cluster.
     pub(crate) fn remove_cluster(&self, namespace: &str, cluster: &str) {
         let is_part = |name: &str| {
             let suffix = name.strip_prefix(cluster);
@@ -105,12 +109,15 @@ impl AppliedObjects {
         Ok(current)
     }
 
+    /// Returns whether the operator has last applied exactly this content.
     fn has_content(&self, object: &Value) -> bool {
         let applied = self.0.lock();
         let last = applied.get(&key(object));
         last.is_some_and(|last| last.content == hash_of(object))
     }
 
+    /// Returns whether the existing object, with this `metadata`, is still the version that the
+    /// operator's last apply has produced.
     fn is_version(&self, object: &Value, metadata: &ObjectMeta) -> bool {
         let applied = self.0.lock();
         let last = applied.get(&key(object));

@@ -1,5 +1,6 @@
-//! Whether Kubernetes assigns the IDs of user and group to the pods of a cluster, as OpenShift
-//! does.
+//! Finds out whether Kubernetes assigns the IDs of user and group to the pods of a cluster, as
+//! OpenShift does, or whether the operator sets them. The templates of the members and of all Jobs
+//! depend on it.
 //!
 //! The members' files belong to these IDs, so a cluster keeps those with which it was created.
 
@@ -28,7 +29,7 @@ pub(super) fn has_assigned_ids(
         .or_else(remaining)
         .and_then(|spec| spec.security_context.as_ref());
     match context.map(|context| context.run_as_user) {
-        // OpenShift adds the ID to the containers.
+        // The pod names no user, so the ID is assigned: OpenShift adds it to the containers.
         Some(None) => true,
         Some(Some(USER_ID)) => false,
         // There are no pods, or a policy has set another ID.
@@ -36,8 +37,9 @@ pub(super) fn has_assigned_ids(
     }
 }
 
-/// Returns a cluster for Jobs that connect to no member. They have the same IDs as the members and
-/// as all other Jobs, which may use the same volumes.
+/// Returns a cluster in the form that is needed to build Jobs that connect to no member. Such Jobs
+/// run with the same user and group IDs as the members and as all other Jobs, which may use the
+/// same volumes.
 pub(crate) async fn cluster_for_jobs(
     reader: &Reader,
     object: &MetaStoreCluster,

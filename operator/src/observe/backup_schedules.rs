@@ -11,7 +11,7 @@ use super::reader::Reader;
 
 /// Summary of a cluster's backup schedules. Times are Unix times.
 pub(crate) struct ScheduleSummary {
-    /// The condition; `None` without a schedule.
+    /// The cluster's condition `BackupHealthy`; `None` without a schedule.
     pub(crate) condition: Option<ConditionUpdate>,
     /// Completion time of the newest successful backup.
     pub(crate) newest: Option<i64>,
@@ -28,6 +28,7 @@ pub(crate) async fn backups_of(
     let active = schedules
         .iter()
         .filter(|schedule| schedule.spec.cluster_name == cluster.name && !schedule.spec.suspended);
+
     let mut states = Vec::new();
     let mut deadlines = Vec::new();
     let mut newest: Option<i64> = None;
@@ -42,11 +43,16 @@ pub(crate) async fn backups_of(
             last.unwrap_or_else(|| created(schedule)),
         ));
     }
-    let is_running = !cluster.spec.hibernated;
+
+    let deadline = if cluster.spec.hibernated {
+        None
+    } else {
+        deadlines.into_iter().min()
+    };
     Ok(ScheduleSummary {
         condition: cluster_backup_condition(&states),
         newest,
-        deadline: deadlines.into_iter().min().filter(|_| is_running),
+        deadline,
     })
 }
 

@@ -1,4 +1,7 @@
-//! The rotation of a cluster's CAs: its phase, and which members have confirmed it.
+//! Observes the rotation of a cluster's CAs in each reconcile pass: the phase of each CA, and which
+//! members have not confirmed that phase yet. The operator finds that out by TLS handshakes with
+//! test certificates of the old and the new CA. The plan starts the next phase only when all
+//! members have confirmed the current one.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -17,8 +20,8 @@ use crate::tls::{Ca, PemKeyPair, Subject, TlsProber, host_and_port, issue_leaf};
 
 const PROBE_CERTIFICATE_LIFETIME: Duration = Duration::from_secs(3600);
 
-/// Returns the state of each CA, and a conflict for each with an unusable key, whose rotation does
-/// not continue. `request` is the current rotation request.
+/// Returns the state of each CA. It also returns a conflict for each CA with an unusable key, whose
+/// rotation cannot continue. `request` is the user's current request for a rotation.
 pub(super) async fn observe_cas(
     observed: &ObservedCluster,
     existing: &[Ca],
@@ -45,6 +48,7 @@ pub(super) async fn observe_cas(
                 unconfirmed_members(observed, phase, &results)
             }
         };
+
         cas.push(ObservedCa {
             kind: ca.kind,
             until: unix_seconds(now + state.remaining_client_lifetime),
@@ -60,7 +64,8 @@ fn unix_seconds(time: SystemTime) -> i64 {
     time.as_second()
 }
 
-/// Checks how each member with a pod responds to certificates of both CAs.
+/// Checks how each member with a pod responds to certificates of both CAs: the one that issues
+/// certificates now, and the other one of the rotation. Fails if a CA cannot issue a certificate.
 async fn probe_members(
     observed: &ObservedCluster,
     ca: &Ca,
@@ -69,6 +74,7 @@ async fn probe_members(
     let Some(other) = &ca.other else {
         return Ok(BTreeMap::new());
     };
+
     let new_prober = |issuer: &PemKeyPair| -> Result<TlsProber, String> {
         let subject = Subject {
             common_name: OPERATOR_USER,
@@ -79,10 +85,9 @@ async fn probe_members(
         let prober = TlsProber::new(&ca.signer.certificate, &pair);
         prober.map_err(|error| error.to_string())
     };
-    let signer = new_prober(&ca.signer)?;
-    let other = new_prober(other)?;
-    let signer = &signer;
-    let other = &other;
+    let signer = &new_prober(&ca.signer)?;
+    let other = &new_prober(other)?;
+
     let url = match ca.kind {
         CaKind::Client => client_url,
         CaKind::Peer => peer_url,

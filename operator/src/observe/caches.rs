@@ -34,14 +34,15 @@ use super::triggers::{Change, ClusterEvents, Urgency};
 use crate::members::ConnectionPool;
 use crate::runtime::may_watch;
 
-/// Changes that wait for a controller. The caches wait while it has more.
+/// Maximum number of changes that wait for a controller. While a controller has that many, the
+/// reflectors wait.
 const MAX_WAITING_CHANGES: usize = 64;
 
 /// The cache of a kind; `None` if the operator is not allowed to watch it.
 pub(super) type Cache<C> = Option<C>;
 
-/// The caches for one namespace, or for all. Some have only the metadata, which show whether
-/// another client has changed an object.
+/// The caches for one namespace, or for all. Some keep only the metadata of their objects, which is
+/// enough to see whether another client has changed one.
 #[derive(Default)]
 pub(crate) struct Caches {
     /// The namespace whose objects are cached; all if empty.
@@ -58,12 +59,15 @@ pub(crate) struct Caches {
     accounts: Cache<CompactCache<PartialObjectMeta<ServiceAccount>>>,
     budgets: Cache<CompactCache<PartialObjectMeta<PodDisruptionBudget>>>,
     policies: Cache<CompactCache<PartialObjectMeta<NetworkPolicy>>>,
+    /// The cache of nodes, which all namespaces share; `None` without `--watch-nodes`.
     pub(super) nodes: Cache<NodeWatch>,
+    /// The open connections to members.
     pub(super) connections: ConnectionPool,
+    /// Since when the missing pods of each cluster have been missing.
     pub(super) missing_pods: MissingPods,
 }
 
-/// The changes that concern each controller for clusters.
+/// The changes for each of the two controllers that reconcile MetaStoreClusters.
 pub(crate) struct ControllerEvents {
     /// Changes of clusters and of the objects that belong to them.
     pub(crate) clusters: ClusterEvents,
@@ -75,31 +79,35 @@ pub(crate) struct ControllerEvents {
 type Listeners = Vec<(mpsc::Sender<Change>, Urgency)>;
 
 impl Caches {
-    /// Returns the caches for a namespace, or for all if `namespace` is empty, the changes that
-    /// they notice, and the task that keeps them current.
+    /// Starts the caches for a namespace, or for all if `namespace` is empty. Returns the caches,
+    /// the changes that they notice, and the future that keeps them current, which the caller must
+    /// run.
     pub(crate) async fn start(
         client: &Client,
         namespace: &str,
         nodes: Option<Arc<NodeCache>>,
     ) -> (Self, ControllerEvents, BoxFuture<'static, ()>) {
-        let clusters = mpsc::channel(MAX_WAITING_CHANGES);
-        let access = mpsc::channel(MAX_WAITING_CHANGES);
+        let (to_clusters, cluster_changes) = mpsc::channel(MAX_WAITING_CHANGES);
+        let (to_access, access_changes) = mpsc::channel(MAX_WAITING_CHANGES);
         let mut reflectors = Reflectors {
             client,
             namespace,
             running: Vec::new(),
         };
-        let now = &vec![(clusters.0.clone(), Urgency::Now)];
+
+        // Each kind triggers one of these sets of controllers.
+        let now = &vec![(to_clusters.clone(), Urgency::Now)];
         let both = &vec![
-            (clusters.0.clone(), Urgency::IfRelevant),
-            (access.0.clone(), Urgency::IfRelevant),
+            (to_clusters.clone(), Urgency::IfRelevant),
+            (to_access.clone(), Urgency::IfRelevant),
         ];
-        let controller = clusters.0.clone();
-        let later = &vec![(clusters.0, Urgency::NextPass)];
-        let users = &vec![(access.0, Urgency::Now)];
+        let controller = to_clusters.clone();
+        let later = &vec![(to_clusters, Urgency::NextPass)];
+        let users = &vec![(to_access, Urgency::Now)];
+
         let labelled = || watcher::Config::default().labels(CLUSTER_LABEL);
         let all = watcher::Config::default;
-        // Helm stores each of its releases in a Secret.
+        // Helm stores each of its releases in a Secret, which the operator never needs.
         let secrets = all().fields("type!=helm.sh/release.v1");
         let caches = Self {
             namespace: namespace.to_owned(),
@@ -110,8 +118,8 @@ impl Caches {
             schedules: Some(reflectors.start(all(), later)),
             users: Some(reflectors.start(all(), users)),
             roles: Some(reflectors.start(all(), users)),
-            // The Role of an earlier version does not allow to watch these, and the default one no
-            // Secrets.
+            // These caches are optional. The Role of an earlier version does not allow watching
+            // these kinds, and the default Role does not allow watching Secrets.
             claims: reflectors.start_if_allowed(labelled(), later).await,
             secrets: SecretCache::new(reflectors.start_if_allowed(secrets, later).await),
             services: reflectors.start_if_allowed(labelled(), later).await,
@@ -122,15 +130,17 @@ impl Caches {
             connections: ConnectionPool::default(),
             missing_pods: MissingPods::default(),
         };
+
         let known = reflectors.start(all(), both);
         let events = |changes| ClusterEvents {
             clusters: known.clone(),
             changes,
         };
         let events = ControllerEvents {
-            clusters: events(clusters.1),
-            access: events(access.1),
+            clusters: events(cluster_changes),
+            access: events(access_changes),
         };
+
         // The task never ends.
         let running = join_all(reflectors.running).then(|_| pending());
         (caches, events, running.boxed())
@@ -157,8 +167,8 @@ impl Caches {
         self.namespace.is_empty() || self.namespace == namespace
     }
 
-    /// Returns the metadata of an object, or `None` if there is no such object; an outer `None` if
-    /// the kind is not cached.
+    /// Returns the metadata of an object. The result is `Some(None)` if there is no such object,
+    /// and `None` if the caches cannot tell, because the kind is not cached or not loaded yet.
     pub(super) fn metadata(
         &self,
         kind: &str,
@@ -167,25 +177,26 @@ impl Caches {
     ) -> Option<Option<ObjectMeta>> {
         fn of<K: Watched>(
             cache: &Cache<CompactCache<K>>,
-            (namespace, name): (&str, &str),
+            namespace: &str,
+            name: &str,
         ) -> Option<Option<ObjectMeta>> {
             cache.as_ref()?.metadata(namespace, name)
         }
-        let key = (namespace, name);
+
         match kind {
-            "StatefulSet" => of(&self.sets, key),
-            "Secret" => of(&self.secrets.versions, key),
-            "Service" => of(&self.services, key),
-            "ServiceAccount" => of(&self.accounts, key),
-            "PodDisruptionBudget" => of(&self.budgets, key),
-            "NetworkPolicy" => of(&self.policies, key),
+            "StatefulSet" => of(&self.sets, namespace, name),
+            "Secret" => of(&self.secrets.versions, namespace, name),
+            "Service" => of(&self.services, namespace, name),
+            "ServiceAccount" => of(&self.accounts, namespace, name),
+            "PodDisruptionBudget" => of(&self.budgets, namespace, name),
+            "NetworkPolicy" => of(&self.policies, namespace, name),
             _ => None,
         }
     }
 }
 
-/// Returns an object from a cache, or `None` if there is no such object; an outer `None` if the
-/// cache has not received all existing objects yet.
+/// Returns an object from a cache. The result is `Some(None)` if there is no such object, and
+/// `None` if the cache has not received all existing objects yet.
 pub(super) fn find<K: Watched>(
     cache: &Store<K>,
     namespace: &str,
@@ -218,6 +229,7 @@ fn is_ready<K: Watched>(cache: &Store<K>) -> bool {
     ready.is_some_and(|ready| ready.is_ok())
 }
 
+/// Collects the reflectors of one namespace while its caches are set up.
 struct Reflectors<'a> {
     client: &'a Client,
     /// The namespace to watch; all if empty.
@@ -226,14 +238,16 @@ struct Reflectors<'a> {
 }
 
 impl Reflectors<'_> {
-    /// Starts the reflector for a kind. `listeners` receive the clusters whose objects change.
+    /// Starts the reflector for a kind, and returns its cache. `listeners` receive the clusters
+    /// whose objects change.
     fn start<K: Watched>(&mut self, config: watcher::Config, listeners: &Listeners) -> Store<K> {
         let (cache, writer) = store();
         self.fill((cache.clone(), writer), config, listeners);
         cache
     }
 
-    /// Does the same for a kind of which clusters have many objects.
+    /// Starts a reflector like [`Self::start`], but with a compact cache, for a kind of which
+    /// clusters have many objects.
     fn start_compact<K: Watched + Serialize>(
         &mut self,
         config: watcher::Config,
@@ -244,6 +258,8 @@ impl Reflectors<'_> {
         cache
     }
 
+    /// Starts a reflector with a compact cache; `None` if the operator is not allowed to watch the
+    /// kind.
     async fn start_if_allowed<K: Watched + Serialize>(
         &mut self,
         config: watcher::Config,
@@ -269,7 +285,8 @@ impl Reflectors<'_> {
     }
 }
 
-/// Applies events to a cache, and sends the clusters whose objects have changed.
+/// Applies the events of a watch to a cache, and tells the `listeners` which clusters have an
+/// object that has changed.
 async fn run<K: Watched>(
     mut events: impl Stream<Item = watcher::Result<watcher::Event<K>>> + Unpin,
     mut cache: impl ObjectWriter<K>,
@@ -285,6 +302,7 @@ async fn run<K: Watched>(
                 continue;
             }
         };
+
         let object = changed_object(&cache, &event);
         changed.extend(object.and_then(K::cluster_reference));
         urgent.extend(
@@ -292,12 +310,14 @@ async fn run<K: Watched>(
                 .filter(|object| object.is_urgent())
                 .and_then(K::cluster_reference),
         );
-        // The cache has the objects of a new list only when the list is complete.
+        // The cache has the objects of a new list only when the list is complete, so the changes
+        // are held back until then.
         let is_listing = matches!(event, watcher::Event::Init | watcher::Event::InitApply(_));
         changed.extend(cache.apply(event));
         if is_listing {
             continue;
         }
+
         for cluster in changed.drain() {
             let is_urgent = urgent.remove(&cluster);
             for (listener, usual) in &listeners {
@@ -309,9 +329,11 @@ async fn run<K: Watched>(
     }
 }
 
-/// Returns the object of an event if it has changed. At the start of the operator every cluster is
-/// reconciled anyway. After an interruption the API server returns all objects, most of which are
-/// unchanged.
+/// Returns the object of an event if it has changed.
+///
+/// The objects of the first list do not count, because every cluster is reconciled at the start of
+/// the operator anyway. After an interruption the API server lists all objects again, and only
+/// those with another version count.
 fn changed_object<'a, K>(
     cache: &impl ObjectWriter<K>,
     event: &'a watcher::Event<K>,

@@ -28,8 +28,8 @@ use crate::members::ClientIdentity;
 use crate::secret::text_value;
 use crate::tls::{Ca, is_still_valid, not_after, share_certificate, validities};
 
-/// Key of the CAs that clients trust, including the operator, in the Secret with the CAs of both
-/// issuers.
+/// The key under which the Secret with the CAs of both issuers has the CAs that clients trust,
+/// including the operator.
 pub(crate) const CLIENT_TRUST: &str = "client.crt";
 /// Annotations with which cert-manager records the name, kind and group of a certificate's issuer.
 pub(crate) const ISSUER_ANNOTATIONS: [&str; 3] = [
@@ -58,6 +58,8 @@ pub(crate) struct Certificates {
 }
 
 impl Certificates {
+    /// Reads the Secrets of a cluster's CAs and certificates. While the issuer is being changed, it
+    /// reads those of both issuers.
     pub(crate) async fn read(reader: &Reader, cluster: &ClusterObject) -> kube::Result<Self> {
         let mut certificates = Self::read_issuer(reader, cluster).await?;
         if let Some(other) = cluster.with_other_issuer() {
@@ -68,17 +70,19 @@ impl Certificates {
         Ok(certificates)
     }
 
-    /// Reads the Secrets of the issuer whose certificates members present.
+    /// Reads the Secrets of one issuer: the one that `cluster` names.
     async fn read_issuer(reader: &Reader, cluster: &ClusterObject) -> kube::Result<Self> {
         let mut result = Self::default();
         if !cluster.spec.tls.enabled {
             return Ok(result);
         }
+
         let namespace = cluster.namespace.as_str();
         let read = async |name: String| {
             let secret = reader.get::<Secret>(namespace, &name).await?;
             Ok::<_, kube::Error>((name, secret))
         };
+
         let names = secrets(cluster);
         let mut names_to_read = BTreeSet::from([names.server, names.peer, names.operator]);
         if issues_certificates(&cluster.spec) {
@@ -95,10 +99,12 @@ impl Certificates {
                 result.cas.extend(ca);
             }
         }
+
         names_to_read.extend(trust_secret(cluster));
         if let Some(source) = client_secret_source(cluster) {
             names_to_read.extend([source, client_secret(cluster)]);
         }
+
         for (name, secret) in try_join_all(names_to_read.into_iter().map(read)).await? {
             let version = version(secret.as_ref());
             result.versions.insert(name.clone(), version);
@@ -112,7 +118,8 @@ impl Certificates {
     }
 
     /// Returns whether a certificate is correct and need not be renewed yet. While the cluster is
-    /// paused, only an expiring one is renewed.
+    /// paused, a certificate other than the operator's own is renewed only if it is about to
+    /// expire.
     pub(crate) fn is_current(&self, cluster: &ClusterObject, desired: &Certificate) -> bool {
         let secret = self.secrets.get(&desired.secret);
         let Some((secret, issuer)) = secret.zip(self.ca(desired.ca_kind)) else {
@@ -169,13 +176,15 @@ impl Certificates {
         is_expired(&names.operator).then_some(ExpiredCertificates::Operator)
     }
 
-    /// Returns what an issuer of a cluster still has to issue. The Secret for clients may have a
-    /// certificate of another issuer, to which a change was cancelled.
+    /// Returns what the issuer that `cluster` names still has to issue, as messages. An existing
+    /// certificate is not enough: the Secret for clients may have one of another issuer, to which a
+    /// change was cancelled.
     pub(super) fn unissued(&self, cluster: &ClusterObject) -> Vec<String> {
         let errors = self.errors(cluster);
         if !errors.is_empty() {
             return errors;
         }
+
         let is_issued = |certificate: &Certificate| match certificate_issuer(cluster, certificate) {
             Some(issuer) => {
                 let secret = self.secrets.get(&certificate.secret);
@@ -183,6 +192,7 @@ impl Certificates {
             }
             None => self.is_current(cluster, certificate),
         };
+
         let mut missing = certificates(cluster);
         missing.retain(|certificate| !is_issued(certificate));
         let message = |Certificate { secret, .. }| {
@@ -202,6 +212,7 @@ impl Certificates {
         if issues_certificates(&cluster.spec) && !self.conflicts.is_empty() {
             return Some(issue_failed_condition(&self.conflicts));
         }
+
         let next = self.other.as_ref().zip(cluster.with_other_issuer());
         let missing = next.map(|(other, cluster)| {
             if other.lacks_cert_manager {
@@ -216,12 +227,14 @@ impl Certificates {
             return Some(expired);
         }
         let changing = issuer_change_condition(cluster, &missing);
-        if let Some(changing) = changing.filter(|_| errors.is_empty()) {
-            return Some(changing);
+        if changing.is_some() && errors.is_empty() {
+            return changing;
         }
+
         let now = Timestamp::now().as_second();
         let condition = observed_condition(&errors, &self.validities(), now);
-        // With cert-manager, members also check the common name.
+        // A CA that is shared by clients and peers is reported only for certificates that the user
+        // provides. With cert-manager, members also check the common name of a peer.
         let is_user_provided =
             cluster.spec.tls.secrets.is_some() && condition.reason == Reason::AsWanted;
         Some(if is_user_provided && self.is_ca_shared(cluster) {
@@ -275,7 +288,8 @@ fn version(secret: Option<&Secret>) -> Option<String> {
     secret.and_then(|secret| secret.resource_version())
 }
 
-/// `trust` has the CAs of both issuers, if the issuer is being changed.
+/// Returns the client identity in the Secret of a certificate. While the issuer is being changed,
+/// `trust` is the Secret with the CAs of both issuers.
 pub(super) fn identity(secret: &Secret, trust: Option<&Secret>) -> ClientIdentity {
     let part = |name| text_value(secret, name).unwrap_or_default();
     let both = trust.and_then(|trust| text_value(trust, CLIENT_TRUST));
@@ -286,12 +300,13 @@ pub(super) fn identity(secret: &Secret, trust: Option<&Secret>) -> ClientIdentit
     }
 }
 
-/// Returns the user's current request to replace the CAs.
+/// Returns the value of the annotation with which the user requests a rotation of the CAs.
 pub(crate) fn rotation_request(object: &MetaStoreCluster) -> Option<&String> {
     ROTATE_CA.value(object.annotations())
 }
 
-/// Returns the time until the next reconcile pass, which is shorter during a CA rotation.
+/// Returns the time until the next reconcile pass. It is shorter than `default` while the
+/// `condition` of the certificates reports a CA rotation or a change of the issuer.
 pub(crate) fn requeue_after(condition: Option<&ConditionUpdate>, default: Duration) -> Duration {
     match condition {
         Some(condition)

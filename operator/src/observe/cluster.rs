@@ -1,4 +1,6 @@
-//! Converts a MetaStoreCluster, and names of its objects, into the form that the plan needs.
+//! Converts a MetaStoreCluster into the form that the plan needs: its spec into a `ClusterObject`,
+//! and its status into a `RecordedState`. Every reconcile pass starts with this. The module also
+//! reads single facts from the names and annotations of a cluster's objects.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +13,18 @@ use metastore_plan::{
     VolumeIdentity,
 };
 
-/// Returns the cluster's object in the form that the plan needs.
+/// Returns the cluster's object in the form that the plan needs. The fields that depend on other
+/// objects, such as the progress of enabling TLS, have their defaults until the observation sets
+/// them.
 pub(crate) fn cluster(object: &MetaStoreCluster, default_image: &str) -> ClusterObject {
     let mut spec = object.spec.clone();
-    // Before the bootstrap no member has certificates that others trust.
+    // The recorded issuer does not count before the bootstrap, because no member has certificates
+    // yet that others trust.
     let status = object.status.as_ref();
     let status = status.filter(|status| status.cluster_id.is_some() || !status.volumes.is_empty());
     let issuer = status.and_then(|status| status.certificate_issuer.as_ref());
     let issuer_change = IssuerChange::read(&mut spec.tls, issuer);
+
     let mut cluster = ClusterObject {
         name: object.name_any(),
         namespace: object.namespace().unwrap_or_default(),
@@ -35,16 +41,18 @@ pub(crate) fn cluster(object: &MetaStoreCluster, default_image: &str) -> Cluster
         tls_rollout: TlsRollout::default(),
         issuer_change,
     };
+
     let approval = cluster.issuer_approval();
     cluster.issuer_change.is_approved = object.annotations().get(APPROVE_ISSUER) == Some(&approval);
     cluster
 }
 
-/// Returns the operator's record in the object's status.
+/// Returns what the operator has recorded in the cluster's status in earlier passes.
 pub(crate) fn recorded_state(object: &MetaStoreCluster) -> RecordedState {
     let Some(status) = &object.status else {
         return RecordedState::default();
     };
+
     let identity = |volume: &metastore_crd::VolumeStatus| {
         let identity = VolumeIdentity {
             volume: volume.id.clone(),
@@ -52,6 +60,7 @@ pub(crate) fn recorded_state(object: &MetaStoreCluster) -> RecordedState {
         };
         (volume.ordinal, identity)
     };
+
     RecordedState {
         cluster_id: status
             .cluster_id
@@ -118,17 +127,20 @@ pub(super) fn incarnation(annotations: &BTreeMap<String, String>) -> i64 {
     number.and_then(|number| number.parse().ok()).unwrap_or(0)
 }
 
-/// Returns whether the annotation of a cluster or pod declares that the source's clients are
-/// stopped.
+/// Returns whether the annotation of a cluster or pod requests the end of a migration, by declaring
+/// that the clients of the source are stopped.
 pub(crate) fn is_switch_over_requested(object: &impl kube::Resource) -> bool {
     let value = FINISH_MIGRATION.value(object.annotations());
     value.is_some_and(|value| value == "true")
 }
 
-/// Returns the names of members that have data; none if the cluster is hibernated.
+/// Returns the names of the members that the status lists; none if the cluster is hibernated.
 pub(crate) fn reachable_members(cluster: &MetaStoreCluster) -> Vec<String> {
-    let status = cluster.status.iter().filter(|_| !cluster.spec.hibernated);
-    let members = status.flat_map(|status| &status.members);
+    if cluster.spec.hibernated {
+        return Vec::new();
+    }
+
+    let members = cluster.status.iter().flat_map(|status| &status.members);
     members.map(|member| member.name.clone()).collect()
 }
 

@@ -1,6 +1,9 @@
-//! A cache of the objects of one kind, for kinds that idle clusters have many objects of. It
-//! differs from kube's cache in two ways: it stores objects as JSON, which needs much less memory,
-//! and it finds the objects of a namespace without a search through all others.
+//! A cache of the Kubernetes objects of one kind, for kinds of which every cluster has many
+//! objects, such as pods. A reflector fills it from a watch, and the check of an idle cluster reads
+//! it.
+//!
+//! It differs from kube's cache in two ways: it stores objects as JSON, which needs much less
+//! memory, and it finds the objects of a namespace without a search through all others.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -29,8 +32,8 @@ pub(super) struct CompactObject {
 
 impl CompactObject {
     pub(super) fn new<K: ResourceExt + Serialize>(object: &K, cluster: Option<&str>) -> Self {
-        // An object that cannot be written cannot be read either, so it is requested from the API
-        // server.
+        // If an object cannot be serialized, the empty text is stored. That cannot be parsed, so
+        // the object is then requested from the API server.
         let json = serde_json::to_string(object).unwrap_or_default();
         Self {
             version: object.resource_version().map(String::into_boxed_str),
@@ -63,12 +66,13 @@ struct Contents {
 }
 
 impl Contents {
-    /// Replaces the objects by those of the new list. Returns the clusters of those that it no
-    /// longer contains.
+    /// Replaces the objects by those of the new list. Returns the clusters of the objects that the
+    /// new list no longer contains.
     fn finish_list(&mut self) -> Vec<ObjectRef<MetaStoreCluster>> {
         let listed = std::mem::take(&mut self.listed);
         let former = std::mem::replace(&mut self.objects, listed);
         self.is_complete = true;
+
         let mut clusters = Vec::new();
         for (key, object) in former {
             if let Some(cluster) = object.cluster
@@ -105,20 +109,21 @@ impl<K> Default for CompactCache<K> {
     }
 }
 
-/// The results are `None` if the cache has not received all existing objects yet.
+/// Each result is `None` if the cache cannot tell, for example because it has not received all
+/// existing objects yet.
 impl<K: Watched> CompactCache<K> {
-    /// Returns an object, or `None` if there is no such object.
+    /// Returns an object; `Some(None)` if there is no such object.
     pub(super) fn find(&self, namespace: &str, name: &str) -> Option<Option<K>> {
         self.map(namespace, name, CompactObject::read)
     }
 
-    /// Returns the metadata of an object, or `None` if there is no such object.
+    /// Returns the metadata of an object; `Some(None)` if there is no such object.
     pub(super) fn metadata(&self, namespace: &str, name: &str) -> Option<Option<ObjectMeta>> {
         let object = self.map(namespace, name, CompactObject::read::<PartialObjectMeta>)?;
         Some(object.map(|object| object.metadata))
     }
 
-    /// Returns the version of an object, or `None` if there is no such object.
+    /// Returns the resource version of an object; `Some(None)` if there is no such object.
     pub(super) fn version(&self, namespace: &str, name: &str) -> Option<Option<Box<str>>> {
         self.map(namespace, name, |object| object.version.clone())
     }
@@ -145,6 +150,7 @@ impl<K: Watched> CompactCache<K> {
         if !contents.is_complete {
             return None;
         }
+
         let objects = contents.objects.range(key(namespace, "")..);
         let objects =
             objects.take_while(|((object_namespace, _), _)| **object_namespace == *namespace);
@@ -155,7 +161,7 @@ impl<K: Watched> CompactCache<K> {
     }
 }
 
-/// What a reflector writes the objects of a kind to.
+/// A cache into which a reflector writes the objects of one kind.
 pub(super) trait ObjectWriter<K> {
     /// Returns whether the cache has this version of an object; `None` before it has received all
     /// existing objects.
@@ -180,6 +186,7 @@ impl<K: Watched + Serialize> ObjectWriter<K> for CompactCache<K> {
             key(&namespace, &object.name_any())
         };
         let entry = |object: K| (key(&object), CompactObject::new(&object, object.cluster()));
+
         match event {
             Event::Apply(object) => {
                 let (key, object) = entry(object);

@@ -15,8 +15,9 @@ use super::cluster::{ordinal, recorded_state};
 use super::jobs::pods_of;
 use super::reader::Reader;
 
-/// Returns existing objects with names that the cluster needs: all names while it is new, later
-/// only those of its StatefulSet and of claims for future members.
+/// Returns a conflict for each object of another owner that has a name which the cluster needs.
+/// Before the bootstrap it checks all names. Later it checks only those of the StatefulSet and of
+/// the claims for future members.
 pub(crate) async fn find_conflicts(
     reader: &Reader,
     object: &MetaStoreCluster,
@@ -27,11 +28,13 @@ pub(crate) async fn find_conflicts(
     needed.retain(|expected| {
         !record.is_bootstrapped() || is_still_needed(&cluster.name, &record, expected)
     });
+
     let mut requests = Vec::new();
     for expected in &needed {
         requests.push(reader.metadata(expected));
     }
     let responses = join_all(requests).await;
+
     let mut conflicts = Vec::new();
     for (expected, response) in needed.iter().zip(responses) {
         let existing = ignore_inaccessible(response)?;
@@ -40,6 +43,7 @@ pub(crate) async fn find_conflicts(
             conflicts.push(ObjectConflict { kind, name, cause });
         }
     }
+
     if !record.is_bootstrapped() {
         conflicts.extend(terminating_restore_pods(reader, cluster).await?);
     }
@@ -55,8 +59,9 @@ pub(crate) fn ignore_inaccessible<T>(result: kube::Result<Option<T>>) -> kube::R
     }
 }
 
-/// Returns pods that still write to the first member's volume although their Job was deleted, with
-/// a deleted cluster of the same name or by a user. A restore at the same time would mix the data.
+/// Returns a conflict for each pod that still writes to the first member's volume although its Job
+/// was deleted, either by a user or together with a former cluster of the same name. A restore at
+/// the same time would mix the data.
 async fn terminating_restore_pods(
     reader: &Reader,
     cluster: &ClusterObject,
@@ -71,6 +76,7 @@ async fn terminating_restore_pods(
     }) {
         return Ok(Vec::new());
     }
+
     let pods = pods_of(reader, &cluster.namespace, &name).await?;
     Ok(pods.iter().filter_map(terminating_pod).collect())
 }

@@ -1,5 +1,9 @@
-//! Tests whether the API server enforces `deletionProtection`
-//! (docs/decisions/0083-deletion-protection.md).
+//! Tests whether the API server really enforces `deletionProtection` for a cluster, as part of its
+//! observation (docs/decisions/0083-deletion-protection.md).
+//!
+//! The protection comes from admission policies that the operator's chart installs: one for the
+//! cluster, and one for its namespace. The operator tests each with a dry run of a status update
+//! under a special field manager, which the policy denies if it is in force.
 
 use metastore_crd::{ConditionType, MetaStoreCluster};
 use metastore_plan::{ConditionUpdate, Reason};
@@ -17,6 +21,7 @@ pub(super) async fn protection_condition(
     if !object.spec.deletion_protection {
         return None;
     }
+
     let condition = ConditionType::DeletionProtected;
     for target in ["cluster", "namespace"] {
         let manager = format!("probe-{target}-deletion");
@@ -38,6 +43,7 @@ pub(super) async fn protection_condition(
             message,
         ));
     }
+
     let message = "Kubernetes refuses to delete the cluster and its namespace";
     Some(ConditionUpdate::new(
         condition,

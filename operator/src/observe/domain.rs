@@ -1,4 +1,6 @@
-//! Checks `clusterDomain` against the DNS domain of the Kubernetes in which the operator runs.
+//! Checks a cluster's `clusterDomain` against the DNS domain of the Kubernetes in which the
+//! operator runs. The observation does this while no quorum responds, because a wrong domain is a
+//! possible cause.
 
 use std::time::Duration;
 
@@ -8,12 +10,14 @@ use tokio::time::timeout;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns the domain of this Kubernetes if the spec has another one, in which no service can be
-/// resolved. A DNS server can serve several domains. Sends no request if both are the same.
+/// Returns the domain of this Kubernetes if the spec names another one in which no service can be
+/// resolved. A different domain alone is no error, because a DNS server can serve several domains.
+/// Sends no request if both domains are the same.
 pub(super) async fn actual_domain(cluster: &ClusterObject) -> Option<String> {
     let configuration = tokio::fs::read_to_string("/etc/resolv.conf").await.ok()?;
     let domain = &cluster.spec.cluster_domain;
     let actual = search_domain(&configuration).filter(|actual| actual != domain)?;
+
     let own_service = format!("{}.{}", cluster.name, cluster.namespace);
     for service in ["kubernetes.default", &own_service] {
         let name = format!("{service}.svc.{domain}.:0");
@@ -29,7 +33,8 @@ pub(super) async fn actual_domain(cluster: &ClusterObject) -> Option<String> {
 fn search_domain(configuration: &str) -> Option<&str> {
     let mut lines = configuration.lines();
     let list = lines.find_map(|line| line.strip_prefix("search"))?;
-    // The first entry starts with the namespace, which may be called `svc` as well.
+    // The second entry is `svc.<domain>`. It is found by its position, because the first entry
+    // starts with the namespace, which may be called `svc` as well.
     let services = list.split_whitespace().nth(1)?;
     Some(services.strip_prefix("svc.")?.trim_end_matches('.'))
 }

@@ -1,5 +1,7 @@
-//! The metadata of the Secrets that get the labels and annotations of `extraMetadata`, and their
-//! owner after a restore.
+//! Reads the metadata of the Secrets that the operator has created for a cluster, as part of its
+//! observation. The plan compares it in order to add the labels and annotations of `extraMetadata`,
+//! and to give the Secrets their owner again after they were restored from a backup of Kubernetes
+//! objects.
 
 use std::collections::BTreeSet;
 
@@ -25,6 +27,7 @@ pub(super) async fn secret_metadata(
     users.retain(|user| {
         user.spec.cluster_name == cluster.name && user.application_namespace().is_none()
     });
+
     let other = cluster.with_other_issuer();
     let objects = [cluster].into_iter().chain(&other);
     let objects = objects.flat_map(expected_objects);
@@ -36,10 +39,12 @@ pub(super) async fn secret_metadata(
     names.extend(client_secret_source(cluster).map(|_| client_secret(cluster)));
     let requested = users.iter().map(|user| &user.spec.certificate_secret_name);
     names.extend(requested.flatten().cloned());
+
     let read = async |name: String| {
         ignore_inaccessible(reader.get::<Secret>(&cluster.namespace, &name).await)
     };
     let secrets = try_join_all(names.into_iter().map(read)).await?;
+
     let is_owned = |secret: &Secret| {
         let mut owners = secret.owner_references().iter();
         let is_user = |uid: &String| users.iter().any(|user| user.uid().as_ref() == Some(uid));

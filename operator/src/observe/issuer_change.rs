@@ -24,11 +24,11 @@ const SERVER_TRUST: &str = "server.crt";
 /// The CAs that members trust for each other.
 const PEER_TRUST: &str = "peer.crt";
 
-/// The files of a Secret.
+/// The three values of a Secret, each with its key.
 pub(crate) type Files = [(&'static str, String); 3];
 
-/// Adds to `objects` what the change needs, and records in `observed` whether its next phase is
-/// prepared.
+/// Adds to `objects` which Secrets a change of the issuer still needs, and records in `observed`
+/// whether the next phase of the change is prepared.
 pub(super) async fn observe_issuer_change(
     reader: &Reader,
     observed: &mut ObservedCluster,
@@ -40,16 +40,19 @@ pub(super) async fn observe_issuer_change(
     let Some((other, other_tls)) = cluster.with_other_issuer().zip(tls.other.as_deref()) else {
         return;
     };
+
     objects.other_cas = other_tls.cas.iter().map(|ca| ca.kind).collect();
     objects
         .current_certificates
         .extend(other_tls.current(&other));
+
     let is_stored = |files: &Files| {
         let stored = trust_secret(cluster).and_then(|name| tls.secrets.get(&name));
         stored.is_some_and(|stored| has_values(stored, files))
     };
     let trust = combined_trust(cluster, tls);
     objects.lacks_trust = trust.as_ref().is_some_and(|trust| !is_stored(trust));
+
     let expired = if other.issuer_change.is_former {
         other_tls.expired(&other)
     } else {
@@ -59,47 +62,52 @@ pub(super) async fn observe_issuer_change(
         && tls.is_complete(cluster)
         && other_tls.is_complete(&other);
     let is_prepared = match cluster.issuer_change.phase {
-        // Members that reject each other can move only to certificates that exist. Their current
-        // ones no longer matter.
+        // Members whose certificates have expired reject each other, and can only move on to
+        // certificates that exist. Their current ones no longer matter.
         _ if expired.is_some() => other_tls.unissued(&other).is_empty(),
-        // The certificates of the other issuer no longer matter.
+        // The change was cancelled, so the certificates of the other issuer no longer matter.
         Some(IssuerPhase::RestoreClientCertificates) => {
             !objects.lacks_client_certificate && tls.unissued(cluster).is_empty()
         }
         _ if !is_complete => false,
         None => other_tls.unissued(&other).is_empty(),
-        Some(IssuerPhase::TrustBoth) => {
-            accept_other_issuer(observed, &other, (tls, other_tls)).await
-        }
+        Some(IssuerPhase::TrustBoth) => accept_other_issuer(observed, &other, tls, other_tls).await,
         Some(IssuerPhase::ReplaceClientCertificates) => {
             !objects.lacks_client_certificate
-                && accept_next_operator(reader, observed, &other, (tls, other_tls)).await
+                && accept_next_operator(reader, observed, &other, tls, other_tls).await
         }
-        // Members can return to the former issuer.
+        // The certificates of both issuers exist, so members could still return to the former
+        // issuer.
         Some(IssuerPhase::ReplaceMemberCertificates) => true,
         Some(IssuerPhase::TrustNewOnly) => false,
     };
+
     let change = &mut observed.cluster.issuer_change;
-    (change.expired, change.is_prepared) = (expired, is_prepared);
+    change.expired = expired;
+    change.is_prepared = is_prepared;
 }
 
-/// Returns the CAs of both issuers; `None` until the certificates of both exist. A CA is removed
-/// only when the change ends.
+/// Returns the content of the Secret with the CAs of both issuers; `None` until the certificates of
+/// both exist. CAs that the Secret already has are kept: a CA is removed only when the change ends.
 pub(crate) fn combined_trust(cluster: &ClusterObject, tls: &Certificates) -> Option<Files> {
     let (other, other_tls) = cluster.with_other_issuer().zip(tls.other.as_deref())?;
     let stored = tls.secrets.get(&trust_secret(cluster)?);
-    // Before the change starts, the Secret may be that of another change, which was cancelled.
+    // The stored Secret counts only during the change. Before that, it may be left over from
+    // another change, which was cancelled.
     let stored = stored.filter(|_| cluster.issuer_change.phase.is_some());
+
     let names = secrets(cluster);
     let other_names = secrets(&other);
     let combine = |file: &'static str, name: &str, other_name: &str| {
         let trusted = |tls: &Certificates, name: &str| text_value(tls.secrets.get(name)?, "ca.crt");
         let stored = stored.and_then(|stored| text_value(stored, file));
-        // The user may delete Secrets of the former issuer.
+        // The stored CAs stand in for those of the other issuer, because the user may delete the
+        // Secrets of the former issuer.
         let other_trust = trusted(other_tls, other_name).or_else(|| stored.clone())?;
         let all = [stored.unwrap_or_default(), trusted(tls, name)?, other_trust];
         Some((file, merge_certificates(all.iter().map(String::as_str))))
     };
+
     Some([
         combine(SERVER_TRUST, &names.server, &other_names.server)?,
         combine(PEER_TRUST, &names.peer, &other_names.peer)?,
@@ -107,8 +115,9 @@ pub(crate) fn combined_trust(cluster: &ClusterObject, tls: &Certificates) -> Opt
     ])
 }
 
-/// Returns the client certificate for applications, if the operator copies it: that of the issuer
-/// which clients use, with the CAs that they have to trust.
+/// Returns the client certificate for applications, if the operator copies it into their Secret. It
+/// is the certificate of the issuer that clients currently use, together with the CAs that they
+/// have to trust. Returns `None` if that certificate is missing or has expired.
 pub(crate) fn copied_client_certificate(
     cluster: &ClusterObject,
     tls: &Certificates,
@@ -128,6 +137,8 @@ pub(crate) fn copied_client_certificate(
     ])
 }
 
+/// Returns whether the Secret for applications differs from the certificate that the operator would
+/// copy into it.
 fn lacks_client_certificate(cluster: &ClusterObject, tls: &Certificates) -> bool {
     let current = tls.secrets.get(&client_secret(cluster));
     match copied_client_certificate(cluster, tls) {
@@ -141,7 +152,8 @@ fn lacks_client_certificate(cluster: &ClusterObject, tls: &Certificates) -> bool
 async fn accept_other_issuer(
     observed: &ObservedCluster,
     other: &ClusterObject,
-    (tls, other_tls): (&Certificates, &Certificates),
+    tls: &Certificates,
+    other_tls: &Certificates,
 ) -> bool {
     let cluster = &observed.cluster;
     let mut pods = observed.pods.values();
@@ -149,6 +161,7 @@ async fn accept_other_issuer(
         return false;
     }
     let names = secrets(other);
+
     let prober = |name: &str, trust: &str| {
         let secret = other_tls.secrets.get(name)?;
         let trusted = trust_secret(cluster)?;
@@ -162,12 +175,14 @@ async fn accept_other_issuer(
     let Some((peer, operator)) = &probers else {
         return false;
     };
+
     let probes = observed.pods.keys().map(|ordinal| async move {
         let name = observed.name_of(*ordinal);
-        let urls = (peer_url(cluster, &name), client_url(cluster, &name));
+        let peer_port = peer_url(cluster, &name);
+        let client_port = client_url(cluster, &name);
         tokio::join!(
-            peer.probe(host_and_port(&urls.0)),
-            operator.probe(host_and_port(&urls.1))
+            peer.probe(host_and_port(&peer_port)),
+            operator.probe(host_and_port(&client_port))
         )
     });
     let accepted = (TlsProbeResult::Accepted, TlsProbeResult::Accepted);
@@ -176,13 +191,15 @@ async fn accept_other_issuer(
 }
 
 /// Returns whether the operator still has its permissions with its next certificate. Members
-/// authenticate it by the common name, which differs in certificates that the user provides. The
-/// controller for users creates the new user.
+/// authenticate the operator by the common name, which can differ in certificates that the user
+/// provides. In that case the controller for users and roles creates the new user, and this checks
+/// that it has.
 async fn accept_next_operator(
     reader: &Reader,
     observed: &ObservedCluster,
     other: &ClusterObject,
-    (tls, other_tls): (&Certificates, &Certificates),
+    tls: &Certificates,
+    other_tls: &Certificates,
 ) -> bool {
     let cluster = &observed.cluster;
     let user = |cluster: &ClusterObject, tls: &Certificates| {
@@ -193,13 +210,16 @@ async fn accept_next_operator(
     if is_same || !cluster.spec.auth.enabled || !cluster.issuer_change.is_approved {
         return true;
     }
+
     let trust = trust_secret(cluster).and_then(|name| tls.secrets.get(&name));
-    let next = other_tls.secrets.get(&secrets(other).operator);
-    let (Some(next), Some(ordinal)) = (next, observed.pods.keys().next()) else {
+    let Some(next) = other_tls.secrets.get(&secrets(other).operator) else {
+        return false;
+    };
+    let Some(ordinal) = observed.pods.keys().next() else {
         return false;
     };
     let url = client_url(cluster, &observed.name_of(*ordinal));
     let members = reader.member_client(vec![url.clone()], Some(identity(next, trust)));
-    // Only root may request a hash.
+    // Only a user with the role root may request a hash, so this request tests the permissions.
     members.hash(&url, 0).await.is_ok()
 }

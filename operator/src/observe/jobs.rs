@@ -1,4 +1,5 @@
-//! Jobs that work with backups: reads their state, and why they do not start.
+//! Reads the state of a Job that works with backups, and finds out why a waiting one does not
+//! start. All controllers that create such Jobs use this.
 
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
@@ -14,7 +15,7 @@ use super::{kubelet, warnings};
 /// Seconds for which a new Job or pod may wait without a cause being reported: a new claim needs a
 /// moment to be bound.
 const START_GRACE_SECONDS: i64 = 5;
-/// Seconds after which a pod that has not started is reported although its status has no cause.
+/// Seconds after which a pod that has not started is reported, even if no cause is known.
 const UNEXPLAINED_WAIT_SECONDS: i64 = 120;
 
 /// Returns the state of a Job; `None` if it does not exist.
@@ -26,6 +27,7 @@ pub(crate) async fn job_state(
     let Some(job) = reader.get::<Job>(namespace, name).await? else {
         return Ok(None);
     };
+
     let mut pods = pods_of(reader, namespace, name).await?;
     // The pods of a former Job with this name may still exist.
     pods.retain(|pod| {
@@ -33,6 +35,7 @@ pub(crate) async fn job_state(
         owners.any(|owner| Some(&owner.uid) == job.metadata.uid.as_ref())
     });
     pods.sort_by_key(|pod| pod.creation_timestamp());
+
     let mut state = BackupJob::new(&job, &pods);
     let is_waiting = state.result.is_none() && !state.is_working && !state.is_terminating;
     if is_waiting && let Some(cause) = pending_cause(reader, &job, &pods).await? {
@@ -41,6 +44,7 @@ pub(crate) async fn job_state(
     Ok(Some(state))
 }
 
+/// Returns the pods of the Jobs with this name.
 pub(crate) async fn pods_of(
     reader: &Reader,
     namespace: &str,
@@ -55,7 +59,8 @@ pub(crate) async fn pods_of(
 pub(crate) fn next_pod(job: &ObjectMeta, template: PodTemplateSpec) -> Pod {
     Pod {
         metadata: ObjectMeta {
-            // The responses of the API server contain the name, and must not change by themselves.
+            // The name is fixed, not random. The API server's rejection contains it, and that
+            // message must not change from pass to pass.
             name: job.name.as_ref().map(|name| format!("{name}-pod")),
             namespace: job.namespace.clone(),
             ..template.metadata.unwrap_or_default()
@@ -65,26 +70,29 @@ pub(crate) fn next_pod(job: &ObjectMeta, template: PodTemplateSpec) -> Pod {
     }
 }
 
-/// Returns the first cause for which no container of a Job runs.
+/// Returns the first cause for which no container of a Job runs; `None` if no cause is known, or if
+/// the wait is still normal.
 async fn pending_cause(reader: &Reader, job: &Job, pods: &[Pod]) -> kube::Result<Option<String>> {
     let now = Timestamp::now().as_second();
     let Some(pod) = BackupJob::active_pod(pods) else {
-        // Only the Job controller receives the response of the API server.
-        let spec = job.spec.as_ref();
-        return match spec.filter(|_| now - created(job) >= START_GRACE_SECONDS) {
-            Some(spec) => {
+        // The Job has no pod. If the API server rejects the pod, only Kubernetes' Job controller
+        // receives the response, so the operator asks for it with a dry run.
+        return match &job.spec {
+            Some(spec) if now - created(job) >= START_GRACE_SECONDS => {
                 let pod = next_pod(&job.metadata, spec.template.clone());
                 reader.rejection(&pod).await
             }
-            None => Ok(None),
+            _ => Ok(None),
         };
     };
+
     let age = now - created(pod);
     let status = pod.status.as_ref();
     let is_pending = status.is_some_and(|status| status.phase.as_deref() == Some("Pending"));
     if !is_pending || age < START_GRACE_SECONDS {
         return Ok(None);
     }
+
     if let Some(cause) = kubelet::pending_reason(pod) {
         return Ok(Some(cause));
     }

@@ -48,8 +48,8 @@ pub(super) trait Watched:
         false
     }
 
-    /// Removes what the operator does not read of the objects of idle clusters. The managed fields
-    /// are a large part.
+    /// Removes the parts of an object that the check of an idle cluster does not read, to save
+    /// memory. The managed fields are a large part.
     fn prune(&mut self) {
         self.meta_mut().managed_fields = None;
     }
@@ -59,8 +59,8 @@ pub(super) trait Watched:
 pub(crate) trait Readable:
     Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned
 {
-    /// Returns an object from the caches, or `None` if there is no such object; an outer `None` if
-    /// the caches lack this kind.
+    /// Returns an object from the caches. The result is `Some(None)` if there is no such object,
+    /// and `None` if the caches cannot tell.
     fn find(_: &Caches, _namespace: &str, _name: &str) -> Option<Option<Self>> {
         None
     }
@@ -120,7 +120,7 @@ cached_compactly! {
     PersistentVolumeClaim => claims,
 }
 
-// An idle cluster needs none of these.
+// These kinds have no cache of whole objects, because an idle cluster needs none of them.
 impl Readable for ControllerRevision {}
 impl Readable for Job {}
 impl Readable for PodDisruptionBudget {}
@@ -142,14 +142,15 @@ impl Watched for MetaStoreCluster {
     }
 
     fn prune(&mut self) {
-        // The managed fields record when the status was last written.
+        // The entries of the managed fields stay, because they record when the status was last
+        // written.
         let managed = self.metadata.managed_fields.iter_mut().flatten();
         managed.for_each(|entry| entry.fields_v1 = None);
     }
 }
 
 impl Watched for PersistentVolumeClaim {
-    /// The data on a terminating claim is lost when its pod ends.
+    /// A deletion is urgent, because the data on a terminating claim is lost when its pod ends.
     fn is_urgent(&self) -> bool {
         self.metadata.deletion_timestamp.is_some()
     }
@@ -162,19 +163,22 @@ impl Watched for StatefulSet {
         let Some(spec) = template.and_then(|template| template.spec.as_mut()) else {
             return;
         };
-        // The arguments determine whether members are reached with TLS.
+
+        // The arguments stay, because they determine whether members are reached with TLS.
         let containers = std::mem::take(&mut spec.containers).into_iter();
         let containers = containers.map(|container| Container {
             name: container.name,
             args: container.args,
             ..Container::default()
         });
-        // The user ID shows whether Kubernetes has assigned it.
+
+        // The user ID stays, because it shows whether Kubernetes has assigned it.
         let context = spec.security_context.take();
         let context = context.map(|context| PodSecurityContext {
             run_as_user: context.run_as_user,
             ..PodSecurityContext::default()
         });
+
         *spec = PodSpec {
             containers: containers.collect(),
             security_context: context,
@@ -206,7 +210,7 @@ where
     fn prune(&mut self) {
         self.metadata.managed_fields = None;
         self.metadata.annotations = None;
-        // This label names the cluster that the object belongs to.
+        // Only the label that names the object's cluster stays.
         let labels = self.metadata.labels.iter_mut();
         labels.for_each(|labels| labels.retain(|label, _| label == CLUSTER_LABEL));
     }

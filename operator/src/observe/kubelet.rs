@@ -1,5 +1,8 @@
-//! Evaluates what the kubelet reports about a pod, and detects unreachable nodes. Times compare
-//! those of the objects with the local clock.
+//! Interprets the status that the kubelet reports for a pod: whether the pod is ready, why it does
+//! not run, whether its data is corrupt, and whether its node is unreachable. The observation of a
+//! cluster applies this to the pods of members and of Jobs.
+//!
+//! An age is the difference between a time in the pod and the operator's own clock.
 
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, PodCondition};
 use k8s_openapi::jiff::Timestamp;
@@ -19,9 +22,10 @@ const PENDING_GRACE_SECONDS: i64 = 10;
 const CRASH_MEMORY_SECONDS: i64 = 600;
 /// Seconds after the end of the grace period after which a pod's node counts as unreachable.
 const NODE_UNREACHABLE_SECONDS: i64 = 60;
-/// Maximum startup time of a member, as a multiple of earlier startup times.
+/// A member may take this many times as long to start as members have taken before.
 const STARTUP_GROWTH_FACTOR: i64 = 4;
-/// Upper limit of that time in seconds. The kubelet's startup probe fails after the same time.
+/// Upper limit in seconds of the time that a member may take to start. The kubelet's startup probe
+/// fails after the same time.
 const MAX_STARTUP_SECONDS: i64 = 1800;
 /// Maximum length of a message: events have a limit of 1,024 bytes.
 const MAX_MESSAGE_CHARS: usize = 300;
@@ -29,15 +33,15 @@ const MAX_MESSAGE_CHARS: usize = 300;
 const CRASH_LOOP_BACK_OFF: &str = "CrashLoopBackOff";
 /// Containers that read a member's volume. A user may have added other containers.
 const VOLUME_CONTAINERS: [&str; 3] = ["volume", "identity", "metastore"];
-/// Parts of the errors of a member with another history.
+/// Parts of the errors with which a member exits if it has another history than its cluster.
 const DIVERGED_ERRORS: [&str; 2] = [exit::DIFFERS_FROM_QUORUM, exit::WRONGLY_ALONE];
 
-/// The time for deadlines.
+/// The current time, and the time from which deadlines may count.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock {
     pub(super) now: Timestamp,
-    /// Unix time before which the kubelet may have been unable to receive a pod, or to report on
-    /// it.
+    /// The Unix time since which the operator has been in contact with the API server. Before it,
+    /// the kubelet may have been unable to receive a pod, or to report on it.
     pub(super) observed_since: i64,
 }
 
@@ -57,22 +61,21 @@ pub(crate) fn has_ready_containers(pod: &Pod) -> bool {
     containers.is_some_and(|condition| condition.status == "True") && !is_node_down(pod)
 }
 
-/// Returns whether it has been ready for so long that it is unlikely to crash soon.
+/// Returns whether a pod has been ready for so long that it is unlikely to crash soon.
 pub(crate) fn is_available(pod: &Pod, now: Timestamp) -> bool {
     is_ready(pod) && readiness_age(pod, now) >= MIN_READY_SECONDS
 }
 
-/// Returns the node of a pod that should have terminated long ago, or cannot because the node is
-/// down.
+/// Returns the node of a terminating pod if that node is unreachable: either the pod should have
+/// terminated long ago, or the node is known to be down.
 pub(super) fn unreachable_node(pod: &Pod, clock: Clock) -> Option<String> {
     let end = pod.metadata.deletion_timestamp.as_ref()?;
     let late = clock.now.as_second() - end.0.as_second();
     let is_overdue = late.min(clock.observed_seconds()) >= NODE_UNREACHABLE_SECONDS;
-    pod.spec
-        .as_ref()?
-        .node_name
-        .clone()
-        .filter(|_| is_overdue || is_node_down(pod))
+    if !is_overdue && !is_node_down(pod) {
+        return None;
+    }
+    pod.spec.as_ref()?.node_name.clone()
 }
 
 /// Returns the seconds within which a pod must become ready: `least`, or more if members took long
@@ -116,7 +119,7 @@ pub(super) fn problem(pod: &Pod, now: Timestamp) -> Option<PodProblem> {
     }
     let unschedulable = scheduling_error(pod)
         .filter(|_| is_stuck_pending(pod, now))
-        // The scheduler appends why preemption does not help.
+        // The scheduler appends why preemption does not help, which is cut off.
         .map(|text| shorten(text.split(" preemption:").next().unwrap_or(text)));
     let of_container = || containers(pod).find_map(|container| container_problem(container, now));
     unschedulable
@@ -129,6 +132,7 @@ fn scheduling_error(pod: &Pod) -> Option<&str> {
     scheduled?.message.as_deref()
 }
 
+/// Returns what keeps one container from running, if its status shows it.
 fn container_problem(container: &ContainerStatus, now: Timestamp) -> Option<PodProblem> {
     let mut states = container.state.iter().chain(&container.last_state);
     let last = states.find_map(|state| state.terminated.as_ref());
@@ -136,6 +140,7 @@ fn container_problem(container: &ContainerStatus, now: Timestamp) -> Option<PodP
     {
         return Some(PodProblem::OutOfMemory(container.name.clone()));
     }
+
     let error = last
         .filter(|last| is_recent(last, now))
         .map(exit_error)
@@ -145,13 +150,16 @@ fn container_problem(container: &ContainerStatus, now: Timestamp) -> Option<PodP
         let fact = error[start..].split(". ").next().unwrap_or_default();
         return Some(PodProblem::Diverged(shorten(fact)));
     }
+
     let reason = waits_for(container);
     let missing =
         || missing_dependency(container, DEPENDENCY_GRACE_SECONDS).map(|text| shorten(&text));
     if reason.contains("Image") {
         return missing().map(PodProblem::ImageUnavailable);
     }
-    // An init container that has succeeded meanwhile still has its last failure.
+
+    // The last exit counts as a crash only if it has failed. An init container that has succeeded
+    // meanwhile still has its earlier failure in its status.
     let crash =
         crash_message(container, now).filter(|_| last.is_some_and(|last| last.exit_code != 0));
     let crash = crash.map(|text| PodProblem::Crashing(shorten(&text)));
@@ -227,10 +235,12 @@ pub(crate) fn has_corrupt_data(pod: &Pod) -> bool {
     })
 }
 
+/// Returns whether a container has exited because its data is corrupt or lost.
 fn reports_lost_data(terminated: &ContainerStateTerminated) -> bool {
     match u8::try_from(terminated.exit_code) {
         Ok(exit::DATA_CORRUPT_CODE) => true,
-        // A member that has lost all its data has the exit code of etcd.
+        // A member that has lost all its data exits with the same code as etcd, which other errors
+        // have too. So its message decides.
         Ok(exit::ERROR_CODE) => exit_error(terminated).contains(exit::ALREADY_BOOTSTRAPPED),
         _ => false,
     }
@@ -244,10 +254,11 @@ fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     })
 }
 
-/// Returns the last message of a container that has crashed more than once.
+/// Returns a message with the last error of a container that has crashed more than once, and has
+/// done so recently.
 fn crash_message(container: &ContainerStatus, now: Timestamp) -> Option<String> {
     let last = container.last_state.as_ref()?.terminated.as_ref()?;
-    // After the first crash the kubelet restarts a container immediately.
+    // A single crash does not count, because the kubelet restarts the container immediately.
     let is_crashing = waits_for(container) == CRASH_LOOP_BACK_OFF || container.restart_count > 1;
     let message = exit_error(last);
     (is_recent(last, now) && is_crashing).then(|| {
@@ -277,7 +288,8 @@ fn last_error(output: &str) -> String {
     }
 }
 
-/// Returns the dependency that a container has been waiting for.
+/// Returns the kubelet's message about what a container waits for, such as an image or a Secret.
+/// Returns `None` unless the pod has waited long enough; `age` is that time in seconds.
 fn missing_dependency(container: &ContainerStatus, age: i64) -> Option<String> {
     let waiting = container.state.as_ref()?.waiting.as_ref()?;
     let reason = waits_for(container);
@@ -286,6 +298,7 @@ fn missing_dependency(container: &ContainerStatus, age: i64) -> Option<String> {
     (!is_starting && age >= DEPENDENCY_GRACE_SECONDS).then(|| format!("{reason}: {message}"))
 }
 
+/// Returns the kubelet's reason for which a container waits; empty if it does not wait.
 fn waits_for(container: &ContainerStatus) -> &str {
     let state = container.state.as_ref();
     let waiting = state.and_then(|state| state.waiting.as_ref());

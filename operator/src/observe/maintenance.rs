@@ -17,18 +17,25 @@ use metastore_proto::printable_key;
 
 use super::cluster::ordinal;
 use super::member_metrics::disk_usage;
+use super::members::MemberResponses;
 use crate::members::MemberClient;
 
-/// Clients choose the prefixes of groups, and the size of a condition is limited.
+/// Maximum length of a group's prefix in a message. Clients choose the prefixes, and the size of a
+/// condition is limited.
 const MAX_GROUP_NAME_BYTES: usize = 256;
 
-/// Returns the state that maintenance needs. Only a quorum knows whether an alarm is still active.
-pub(crate) async fn observe_maintenance(
+/// Returns the state from which the plan decides about maintenance: alarms, sizes, and the times of
+/// the last defragmentation and compaction.
+pub(super) async fn observe_maintenance(
     object: &MetaStoreCluster,
     cluster: &ClusterObject,
-    (members, statuses): (&MemberClient, &BTreeMap<Ordinal, StatusResponse>),
-    has_quorum: bool,
+    responses: &MemberResponses,
 ) -> MaintenanceState {
+    let members = &responses.members;
+    let statuses = &responses.statuses;
+    let has_quorum = responses.list.is_some();
+
+    // Only a quorum knows whether an alarm is still active.
     let alarms = if has_quorum {
         alarms(statuses)
     } else {
@@ -40,6 +47,7 @@ pub(crate) async fn observe_maintenance(
     } else {
         BTreeMap::new()
     };
+
     let is_full = alarms.iter().any(|alarm| alarm.kind == AlarmKind::NoSpace)
         || has_quorum
             && statuses
@@ -50,6 +58,7 @@ pub(crate) async fn observe_maintenance(
     } else {
         Vec::new()
     };
+
     let disk_usage = disk_usage(cluster, statuses.keys().copied().collect()).await;
     let recorded = object.status.clone().unwrap_or_default();
     let last_defragmented = recorded.members.iter().filter_map(|member| {
@@ -59,6 +68,7 @@ pub(crate) async fn observe_maintenance(
             time.0.as_second(),
         ))
     });
+
     MaintenanceState {
         now: Timestamp::now().as_second(),
         observed_since: crate::contact::since(),
@@ -146,8 +156,9 @@ fn alarm(error: &str) -> Option<Alarm> {
     Some(Alarm { kind, member })
 }
 
-/// Returns hashes of the voters' data up to a common revision. The cluster rejects writes while
-/// this alarm is active, so slow members catch up.
+/// Returns the hashes of the voters' data up to a common revision, by member ID. They are needed
+/// during the alarm `CORRUPT`. The cluster rejects writes while that alarm is active, so slow
+/// members catch up.
 async fn hashes(
     cluster: &ClusterObject,
     members: &MemberClient,
@@ -160,6 +171,7 @@ async fn hashes(
     let Some(revision) = voters.iter().map(|(_, revision)| *revision).min() else {
         return BTreeMap::new();
     };
+
     let mut requests = Vec::new();
     for (ordinal, _) in voters {
         let url = client_url(cluster, &cluster.name_of(ordinal));

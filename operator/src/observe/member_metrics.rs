@@ -1,4 +1,6 @@
-//! Reads from the members' metrics what etcd's API does not report.
+//! Reads from the `/metrics` of members what etcd's API does not report: the last log entry, and
+//! the disk space that a defragmentation would free. The observation of a cluster calls this. A
+//! member that does not respond is left out of the result.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,11 +17,11 @@ use crate::members::address;
 use crate::tls::host_and_port;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum size of the response. That of a member is a tenth of it.
+/// Maximum size of a response. A member's response has about a tenth of this size.
 const MAX_RESPONSE_BYTES: u64 = 4 << 20;
 
-/// Returns the last log entries of these members, as far as they report them. A member without a
-/// quorum may have acknowledged entries after its committed index.
+/// Returns the ID of the last log entry of each of these members, as far as they report it. The
+/// committed index would not do: a member without a quorum may have acknowledged later entries.
 pub(super) async fn last_log_ids(
     cluster: &ClusterObject,
     members: Vec<Ordinal>,
@@ -70,6 +72,7 @@ async fn get_metrics(address: &str) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
+/// Returns the value of a metric without labels in the text of `/metrics`.
 fn number(text: &str, name: &str) -> Option<u64> {
     let mut lines = text.lines();
     let number = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;

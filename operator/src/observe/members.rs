@@ -18,33 +18,41 @@ use crate::members::MemberClient;
 /// Maximum number of log entries that an up-to-date member may lag behind.
 const MAX_FOLLOWER_LAG: u64 = 1_000;
 
+/// What the members of a cluster have answered.
 pub(super) struct MemberResponses {
+    /// The client that has asked them.
     pub(super) members: MemberClient,
     /// The list of members; `None` without a quorum.
     pub(super) list: Option<pb::MemberListResponse>,
     /// The same list in the form that the plan needs.
     pub(super) named: Option<Vec<Member>>,
+    /// The status of each member that has responded.
     pub(super) statuses: BTreeMap<Ordinal, StatusResponse>,
-    /// The members that responded instead, if they are those of another cluster.
+    /// The hosts of the members that have responded, if they belong to another cluster; otherwise
+    /// empty.
     pub(super) foreign: ForeignHosts,
 }
 
-/// Queries the members with these ordinals. Their responses also determine the progress of enabling
-/// TLS.
+/// Queries the members with these ordinals. It also updates in `cluster` the progress of enabling
+/// TLS, which depends on their responses.
 pub(super) async fn query_members(
     reader: &Reader,
     cluster: &mut ClusterObject,
     ordinals: Vec<Ordinal>,
-    (record, tls): (&RecordedState, &Certificates),
+    record: &RecordedState,
+    tls: &Certificates,
 ) -> MemberResponses {
     let urls = ordinals
         .iter()
         .map(|ordinal| client_url(cluster, &cluster.name_of(*ordinal)));
     let members = reader.member_client(urls.collect(), tls.operator_identity(cluster));
     let (list, statuses) = tokio::join!(members.list(), members.statuses());
+
     let statuses = ordinals.into_iter().zip(statuses);
     let statuses = statuses.filter_map(|(ordinal, status)| Some((ordinal, status?)));
     let statuses = statuses.collect();
+
+    // A list of members counts only if it comes from this cluster.
     let list = list.inspect_err(
         |status| tracing::debug!(cluster = cluster.name, %status, "no quorum of members is reachable"),
     );
@@ -55,6 +63,7 @@ pub(super) async fn query_members(
     let list = list
         .ok()
         .filter(|list| foreign.is_empty() && is_expected_cluster(record, list));
+
     let states = |list: &pb::MemberListResponse| member_states(cluster, &list.members, &statuses);
     let mut named = list.as_ref().map(states);
     let observed = named.as_deref_mut();
@@ -68,10 +77,12 @@ pub(super) async fn query_members(
     }
 }
 
-/// Returns whether the response came from this cluster. Without TLS another cluster may respond at
-/// an address that was a member's a moment ago, and the operator would delete the volumes of
-/// members that it does not know. After an in-place restore, which creates a new cluster ID, no
-/// members are recorded.
+/// Returns whether a list of members came from this cluster. Without TLS, another cluster may
+/// respond at an address that was a member's a moment ago. The operator would then delete the
+/// volumes of its own members, because that list lacks them.
+///
+/// Any cluster ID is accepted while no members are recorded. That is the case after an in-place
+/// restore, which creates a new cluster ID.
 fn is_expected_cluster(record: &RecordedState, list: &pb::MemberListResponse) -> bool {
     let cluster_id = list.header.as_ref().map(|header| header.cluster_id);
     record.members.is_empty() || record.cluster_id.is_none() || record.cluster_id == cluster_id
@@ -81,11 +92,13 @@ pub(super) fn cluster_id(list: pb::MemberListResponse) -> Option<u64> {
     Some(list.header?.cluster_id)
 }
 
-/// Returns the pods to query. This excludes pods on data that an in-place restore has replaced.
-/// Before the bootstrap it also excludes terminating pods: they may belong to a deleted cluster of
-/// the same name, which would be mistaken for this one. The same applies to pods that have not
-/// started: in a copy with the domain of the original, their names may be those of the original's
-/// members.
+/// Returns the ordinals of the pods to query. Pods on data that an in-place restore has replaced
+/// are never queried. Before the bootstrap, two more kinds of pods are left out:
+///
+/// - Terminating pods may belong to a deleted cluster of the same name, which would be mistaken for
+///   this one.
+/// - Pods that have not started may be those of a copy with the domain of the original. Their names
+///   may then be those of the original's members.
 pub(super) fn member_ordinals(
     pods: &BTreeMap<Ordinal, Pod>,
     terminating: &BTreeSet<Ordinal>,
@@ -104,6 +117,8 @@ pub(super) fn member_ordinals(
     queried.map(|(ordinal, _)| *ordinal).collect()
 }
 
+/// Combines the list of members with the status that each has reported. A member whose peer URL is
+/// not that of one of the cluster's pods is left out.
 fn member_states(
     cluster: &ClusterObject,
     members: &[pb::Member],
@@ -120,6 +135,8 @@ fn member_state(
 ) -> Option<Member> {
     let (scheme, host) = member.peer_urls.first()?.split_once("://")?;
     let ordinal = ordinal(host.split('.').next()?, &cluster.name)?;
+
+    // A status counts only if it comes from this very member, and the member still has its files.
     let reported = statuses.get(&ordinal).filter(|status| {
         !status.has_lost_files()
             && status
@@ -133,6 +150,7 @@ fn member_state(
         Some(status) if lag(status, statuses) > MAX_FOLLOWER_LAG => Health::Lagging,
         Some(_) => Health::Healthy,
     };
+
     Some(Member {
         id: member.id,
         ordinal,
@@ -147,8 +165,13 @@ fn member_state(
 }
 
 pub(super) fn damage(status: &StatusResponse) -> Option<Damage> {
-    let gone = status.has_lost_files().then_some(Damage::Gone);
-    gone.or(status.has_damaged_files().then_some(Damage::Unreadable))
+    if status.has_lost_files() {
+        Some(Damage::Gone)
+    } else if status.has_damaged_files() {
+        Some(Damage::Unreadable)
+    } else {
+        None
+    }
 }
 
 /// Returns the number of log entries that some member knows to be committed, and that this one has

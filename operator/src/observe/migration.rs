@@ -1,4 +1,6 @@
-//! The pod that migrates another cluster's data into a new one.
+//! Reads how far the migration into a new cluster has come, for the observation of that cluster.
+//! The pod of the migration's Job runs `metastore migrate`, and the last line of its log is its
+//! report.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
@@ -20,9 +22,11 @@ pub(crate) async fn migration_pod(
     let Some(pod) = pods.iter().find(|pod| is_running(pod)) else {
         return Ok(MigrationPod::default());
     };
+
     let name = pod.name_any();
     let line = reader.last_log_line(namespace, &name, RESTORE_CONTAINER);
-    // An unreadable log must not prevent the switch-over.
+    // An unreadable log must not prevent the switch-over, the end of the migration that the user
+    // requests.
     let line = line.await.unwrap_or_default();
     Ok(MigrationPod {
         has_switch_over_annotation: is_switch_over_requested(pod),

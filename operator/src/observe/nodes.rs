@@ -24,7 +24,8 @@ const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
 type NodesByName = BTreeMap<String, Arc<NodeFacts>>;
 
-/// Adds the nodes to an observation, if the operator can read them.
+/// Adds to an observation the nodes, and the node to which each member's volume is bound. It does
+/// nothing if the operator does not watch nodes, or cannot read them now.
 pub(super) async fn observe_nodes(
     reader: &Reader,
     observed: &mut ObservedCluster,
@@ -35,12 +36,14 @@ pub(super) async fn observe_nodes(
     let Some(watch) = reader.node_watch() else {
         return Ok(());
     };
-    // Subscribes before it reads, so that no change is missed.
+
+    // The cluster subscribes to its nodes before they are read, so that no change is missed.
     let used = observed.pods.values().filter_map(|pod| pod.node.as_deref());
     watch.subscribe(&observed.cluster, used);
     let Some(mut nodes) = watch.cache.nodes() else {
         return Ok(());
     };
+
     let prefix = format!("data-{}", observed.cluster.name);
     let local = claims.iter().filter_map(|claim| {
         let volume = watch
@@ -49,6 +52,7 @@ pub(super) async fn observe_nodes(
         Some((ordinal(&claim.name_any(), &prefix)?, (claim, volume)))
     });
     let local: BTreeMap<_, _> = local.collect();
+
     let pod = next_pod::next_pod(reader, observed, set, pods).await?;
     if !reader.uses_caches() {
         let of_pods = observed
@@ -65,6 +69,7 @@ pub(super) async fn observe_nodes(
             return Ok(());
         }
     }
+
     for (ordinal, state) in &mut observed.claims {
         if let Some((claim, volume)) = local.get(ordinal) {
             state.node = Some(node_of_volume(&nodes, claim, &volume.label));
@@ -72,10 +77,12 @@ pub(super) async fn observe_nodes(
         }
     }
     for state in observed.pods.values_mut() {
-        // The pod itself shows this only if it was ready before.
+        // The node is the better source. The pod itself shows that its node is down only if it was
+        // ready before.
         let node = state.node.as_ref().and_then(|name| nodes.get(name));
         state.is_node_down = node.map_or(state.is_node_down, |node| node.not_ready_since.is_some());
     }
+
     observed.nodes = Some(Nodes {
         of_backup: node_of_backup(reader, observed, &nodes).await,
         free_volumes: free_volumes(&watch.cache, observed, &nodes),
@@ -89,7 +96,8 @@ pub(super) async fn observe_nodes(
     Ok(())
 }
 
-/// Returns the hand-made volumes without a claim by their storage class, if a member may need one.
+/// Returns the hand-made volumes that no claim uses, by their storage class. The result is empty
+/// unless a member has a hand-made volume, and so may need another one.
 fn free_volumes(
     cache: &NodeCache,
     observed: &ObservedCluster,
@@ -99,6 +107,7 @@ fn free_volumes(
     if !observed.claims.values().any(|claim| claim.is_hand_made) {
         return by_class;
     }
+
     cache.for_each_local_volume(|volume| {
         let Some(hand_made) = &volume.hand_made else {
             return;
@@ -135,8 +144,9 @@ async fn node_of_backup(
     Some(node_of_volume(nodes, &claim, &label))
 }
 
-/// Returns the name of the node that has the label of a local volume. A node that has only lost the
-/// label keeps the volume.
+/// Returns the name of the node to which a local volume is bound: the node that has the volume's
+/// label. If no node has it, the node for which the claim was provisioned counts, because a node
+/// that has only lost the label keeps the volume.
 fn node_of_volume(nodes: &NodesByName, claim: &PersistentVolumeClaim, label: &NodeLabel) -> String {
     let name = node_with_label(nodes, label);
     name.or(claim.annotations().get(SELECTED_NODE))
@@ -150,8 +160,9 @@ fn node_with_label<'a>(nodes: &'a NodesByName, label: &NodeLabel) -> Option<&'a 
     node.map(|(name, _)| name)
 }
 
-/// Reads those of the `used` nodes again that are missing or accept no pods, so that no volume is
-/// given up because of a cache.
+/// Reads nodes again from the API server if the cache says that they are missing or accept no pods,
+/// so that no volume is given up because of a cache. `used` has the nodes of the cluster by name,
+/// each with the label of its local volume, if it has one.
 async fn confirm_failures(
     reader: &Reader,
     nodes: &mut NodesByName,

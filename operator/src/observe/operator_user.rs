@@ -14,8 +14,8 @@ pub(crate) fn missing_secret(secret: &str) -> String {
 }
 
 /// Returns the user as which members authenticate the operator: the common name of its certificate,
-/// which may be provided by a user. Returns an error if it has none, because the operator would
-/// lock itself out.
+/// which a user may have provided. The inner error says why there is no such name. Authentication
+/// must then not be enabled, because the operator would lock itself out.
 pub(crate) async fn operator_user(
     reader: &Reader,
     cluster: &ClusterObject,
@@ -29,6 +29,8 @@ pub(crate) async fn operator_user(
     Ok(name_in(&names.operator, secret.as_ref()))
 }
 
+/// Returns the common name of the certificate in the Secret `name`, or a message that says why
+/// there is none.
 pub(super) fn name_in(name: &str, secret: Option<&Secret>) -> Result<String, String> {
     let secret = secret.ok_or_else(|| missing_secret(name))?;
     let user = text_value(secret, "tls.crt").and_then(|certificate| common_name(&certificate));
@@ -41,8 +43,9 @@ pub(super) fn name_in(name: &str, secret: Option<&Secret>) -> Result<String, Str
     })
 }
 
-/// Returns the same from certificates that were read already, for data that is restored. The user
-/// is not needed, and not checked, if authentication is disabled.
+/// Returns the user as which members authenticate the operator, for a Job that restores data. `tls`
+/// has the certificates that were already read. If authentication is disabled, the user is not
+/// needed, and the certificate is not checked.
 pub(crate) fn restored_operator_user(
     cluster: &ClusterObject,
     tls: &Certificates,

@@ -1,4 +1,8 @@
-//! Whether authentication protects the port for clients without a certificate.
+//! Observes the password port: an additional client port for clients that authenticate with a
+//! password instead of a certificate. Only authentication protects that port. So the pods get it
+//! only after authentication is enabled, and authentication is disabled only after it is gone. The
+//! controller for clusters checks the former here, and the controller for users and roles the
+//! latter.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +16,10 @@ use super::reader::Reader;
 use crate::members::MemberClient;
 
 /// Returns whether authentication is enabled; false for a cluster that does not request the port.
-/// Members are asked only until their pods have the port, so that it remains while they do not
-/// respond. `members` is `None` without a quorum.
+/// `members` is `None` without a quorum.
+///
+/// The members are asked only until their pods have the port. After that the answer is always true,
+/// so that the port remains while they do not respond.
 pub(super) async fn has_enabled_auth(
     cluster: &ClusterObject,
     set: Option<&StatefulSet>,

@@ -1,4 +1,6 @@
-//! The state of members' pods.
+//! Converts the pods of a cluster's members into the form that the plan needs, as part of the
+//! observation. Besides what Kubernetes reports, that includes what a pod's init container has
+//! found on its volume.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +19,8 @@ use super::cluster::{created, incarnation, ordinal};
 use super::kubelet::{self, Clock, is_ready};
 use super::members::damage;
 
-/// Returns the state of the pods; `terminating` has the ordinals of those that terminate.
+/// Returns the state of each pod. `terminating` has the ordinals of the pods that count as
+/// terminating, and `statuses` what their members have reported.
 pub(super) fn pod_states(
     cluster: &ClusterObject,
     pods: &BTreeMap<Ordinal, Pod>,
@@ -35,8 +38,8 @@ pub(super) fn pod_states(
     pods.iter().map(state).collect()
 }
 
-/// `deadline` is the time in seconds within which a member must become ready. It does not apply to
-/// halted members and to those on an empty or copied volume.
+/// Returns the state of one pod. `deadline` is the time in seconds within which a member must
+/// become ready. It does not apply to a halted member, or to one on an empty or copied volume.
 fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
     let status = pod.status.as_ref();
     let now = Timestamp::now();
@@ -44,6 +47,7 @@ fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
         now,
         observed_since: crate::contact::since(),
     };
+
     let containers = status.and_then(|status| status.init_container_statuses.as_deref());
     let volume = volume(containers.unwrap_or_default());
     let annotation = |name: &str| pod.annotations().get(name).cloned();
@@ -53,6 +57,7 @@ fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
         _ if halted => i64::MAX,
         _ => deadline,
     };
+
     metastore_plan::Pod {
         uid: pod.uid().unwrap_or_default(),
         created: created(pod),
@@ -112,6 +117,7 @@ fn volume(containers: &[ContainerStatus]) -> VolumeContent {
     content.unwrap_or(VolumeContent::Unknown)
 }
 
+/// Parses the report about a volume: `used <member ID>`, `blank <volume ID>` or `copied <host>`.
 fn parse_volume_report(message: &str) -> Option<VolumeContent> {
     match message.split_once(' ')? {
         ("used", member) => Some(VolumeContent::Member(u64::from_str_radix(member, 16).ok()?)),

@@ -1,5 +1,5 @@
-//! Reads objects of the API server. Only this type is passed to the functions that observe a
-//! cluster, and it cannot write.
+//! Reads objects from the API server, or from the caches if the caller allows that. The functions
+//! that observe a cluster get only a [`Reader`], and no client, so they cannot write.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ use crate::rejection;
 pub(crate) struct Reader {
     client: Client,
     caches: Option<Arc<Caches>>,
-    /// Whether objects in the caches are not requested.
+    /// Whether an object that is in the caches is taken from there, instead of being requested.
     uses_caches: bool,
 }
 
@@ -40,8 +40,8 @@ impl Reader {
         }
     }
 
-    /// Returns a reader that does the same, and updates the cached Secrets. All that decides about
-    /// a change of a cluster uses this one.
+    /// Returns a reader that requests each object from the API server, and also updates the cached
+    /// Secrets. Every decision about a change of a cluster is based on such a reader.
     pub(crate) fn current(client: Client, caches: Arc<Caches>) -> Self {
         Self {
             client,
@@ -93,9 +93,12 @@ impl Reader {
         }
     }
 
-    /// Returns the caches if they have the objects of a namespace.
+    /// Returns the caches if this reader may use them, and they have the objects of the namespace.
     fn usable_caches(&self, namespace: &str) -> Option<&Caches> {
-        let caches = self.caches.as_deref().filter(|_| self.uses_caches);
+        if !self.uses_caches {
+            return None;
+        }
+        let caches = self.caches.as_deref();
         caches.filter(|caches| caches.has_namespace(namespace))
     }
 
@@ -120,6 +123,7 @@ impl Reader {
         if let Some(object) = caches.and_then(|caches| K::find(caches, namespace, name)) {
             return Ok(object);
         }
+
         let objects: Api<K> = Api::namespaced(self.client.clone(), namespace);
         let object = objects.get_opt(name).await?;
         if let Some(caches) = &self.caches {
@@ -136,12 +140,14 @@ impl Reader {
         label: &str,
     ) -> kube::Result<Vec<K>> {
         let selector = label.split_once('=');
-        // The caches of pods and claims have only those of clusters.
+        // The caches of pods and claims have only those of clusters, so they cannot answer for
+        // another label.
         let is_cached = selector.is_none_or(|(key, _)| key == CLUSTER_LABEL);
         let caches = self.usable_caches(namespace).filter(|_| is_cached);
         if let Some(objects) = caches.and_then(|caches| K::list(caches, namespace, selector)) {
             return Ok(objects);
         }
+
         let objects: Api<K> = Api::namespaced(self.client.clone(), namespace);
         let parameters = match label {
             "" => ListParams::default(),
@@ -158,17 +164,20 @@ impl Reader {
         let metadata = &object["metadata"];
         let namespace = text(&metadata["namespace"]);
         let name = text(&metadata["name"]);
+
         let caches = self.usable_caches(&namespace);
         if let Some(existing) = caches.and_then(|caches| caches.metadata(&kind, &namespace, &name))
         {
             return Ok(existing);
         }
+
         let (api, name) = api_and_name(self.client.clone(), object);
         let existing = api.get_metadata_opt(name).await?;
         Ok(existing.map(|existing| existing.metadata))
     }
 
-    /// Returns whether changes of an object cause events.
+    /// Returns whether the operator watches the kind of an object, so that its changes cause
+    /// events.
     pub(super) fn is_watched(&self, object: &Value) -> bool {
         let kind = object["kind"].as_str().unwrap_or_default();
         let caches = self.caches.as_ref();
@@ -194,6 +203,8 @@ impl Reader {
         rejection::creation_rejection(&self.client, object).await
     }
 
+    /// Sends the unchanged status of a cluster through admission as this field manager, without
+    /// storing it.
     pub(super) async fn dry_run_status_update(
         &self,
         object: &MetaStoreCluster,
@@ -202,8 +213,8 @@ impl Reader {
         rejection::dry_run_status_update(&self.client, object, manager).await
     }
 
-    /// Returns the events about the object with this UID. They only explain a wait, so an error
-    /// results in none.
+    /// Returns the events about the object with this UID. Events only explain why something waits,
+    /// so a failed request results in an empty list, not in an error.
     pub(super) async fn events(&self, namespace: &str, uid: &str) -> Vec<Event> {
         let events: Api<Event> = Api::namespaced(self.client.clone(), namespace);
         let parameters = ListParams::default().fields(&format!("regarding.uid={uid}"));
@@ -228,6 +239,7 @@ impl Reader {
     }
 }
 
+/// Returns the API for the kind and namespace of an object in JSON, and the object's name.
 pub(crate) fn api_and_name(client: Client, object: &Value) -> (Api<DynamicObject>, &str) {
     let text = |pointer: &str| {
         object

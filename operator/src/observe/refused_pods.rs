@@ -1,6 +1,6 @@
-//! Missing pods and claims that the API server refuses, for example because of a quota or a policy.
-//! Only the StatefulSet controller receives that response, so the operator requests it with a dry
-//! run.
+//! Finds out why a pod of a cluster is missing, as part of the observation. The API server may
+//! refuse the pod or its claim, for example because of a quota or a policy. Only Kubernetes'
+//! StatefulSet controller receives that response, so the operator asks for it with a dry run.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -31,13 +31,15 @@ const OBSERVATION_TIMEOUT: Duration = Duration::from_secs(3_600);
 pub(super) struct MissingPods(Mutex<HashMap<String, Missing>>);
 
 struct Missing {
+    /// When the cluster was last observed.
     time: Instant,
     /// The times since which pods are missing.
     since: BTreeMap<Ordinal, Instant>,
 }
 
 impl MissingPods {
-    /// Returns which of the `missing` pods of a cluster have been missing for [`CREATION_TIMEOUT`].
+    /// Records which pods of the cluster with this UID are `missing` now. Returns those that have
+    /// been missing for [`CREATION_TIMEOUT`].
     pub(super) fn overdue(&self, cluster: &str, missing: &[Ordinal], now: Instant) -> Vec<Ordinal> {
         let mut clusters = self.0.lock();
         let last = clusters.remove(cluster);
@@ -46,9 +48,11 @@ impl MissingPods {
         for ordinal in missing {
             since.entry(*ordinal).or_insert(now);
         }
+
         let is_overdue = |since: &Instant| now.duration_since(*since) >= CREATION_TIMEOUT;
         let overdue = since.iter().filter(|(_, since)| is_overdue(since));
         let overdue = overdue.map(|(ordinal, _)| *ordinal).collect();
+
         if !since.is_empty() {
             clusters.retain(|_, other| now.duration_since(other.time) < OBSERVATION_TIMEOUT);
             clusters.insert(cluster.to_owned(), Missing { time: now, since });
@@ -57,8 +61,8 @@ impl MissingPods {
     }
 }
 
-/// Returns the pods that the StatefulSet should have created by now, and that the API server
-/// refuses. Sends no request if there is no such pod.
+/// Returns a conflict for each pod that the StatefulSet should have created by now and that the API
+/// server refuses, and for each such claim. Sends no request if no pod is overdue.
 pub(super) async fn refused_pods(
     reader: &Reader,
     observed: &ObservedCluster,
@@ -70,6 +74,7 @@ pub(super) async fn refused_pods(
     if overdue.is_empty() {
         return Ok(Vec::new());
     }
+
     let unclaimed = overdue
         .iter()
         .filter(|ordinal| !observed.claims.contains_key(ordinal));
@@ -84,7 +89,8 @@ async fn check_pods(
     ordinals: &[Ordinal],
     unclaimed: &[Ordinal],
 ) -> kube::Result<Vec<ObjectConflict>> {
-    // The caches do not have the whole template.
+    // The StatefulSet is read from the API server, because the caches do not have its whole
+    // template.
     let reader = reader.without_caches();
     let set = reader
         .get::<StatefulSet>(&cluster.namespace, &cluster.name)
@@ -92,6 +98,7 @@ async fn check_pods(
     let Some(set) = set.filter(|set| set.metadata.deletion_timestamp.is_none()) else {
         return Ok(Vec::new());
     };
+
     let mut refused = Vec::new();
     for ordinal in ordinals {
         refused.extend(check(&reader, next_pod(&set, *ordinal)).await?);
@@ -102,6 +109,7 @@ async fn check_pods(
     Ok(refused)
 }
 
+/// Returns a conflict if the API server would refuse to create the object.
 async fn check<K: Readable + Serialize>(
     reader: &Reader,
     object: Option<K>,
@@ -139,16 +147,18 @@ fn next_pod(set: &StatefulSet, ordinal: Ordinal) -> Option<Pod> {
         ("apps.kubernetes.io/pod-index".into(), ordinal.to_string()),
         ("statefulset.kubernetes.io/pod-name".into(), name.clone()),
     ]);
+
     let owner = OwnerReference {
         api_version: "apps/v1".into(),
         kind: "StatefulSet".into(),
         name: set.name_any(),
         uid: set.uid()?,
         controller: Some(true),
-        // Some API servers allow this only to clients that may change the finalizers of the
-        // StatefulSet.
+        // This stays unset, because some API servers allow it only to clients that may change the
+        // finalizers of the StatefulSet.
         block_owner_deletion: None,
     };
+
     let claims = set_spec.volume_claim_templates.iter().flatten();
     let volume = |claim: String| Volume {
         persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
@@ -161,6 +171,7 @@ fn next_pod(set: &StatefulSet, ordinal: Ordinal) -> Option<Pod> {
     let claims = claims.map(|claim| volume(claim.name_any()));
     let spec = set_spec.template.spec.clone()?;
     let volumes = spec.volumes.into_iter().flatten().chain(claims);
+
     Some(Pod {
         spec: Some(PodSpec {
             volumes: Some(volumes.collect()),

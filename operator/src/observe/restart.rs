@@ -1,4 +1,6 @@
-//! Reads the request for a restart from the StatefulSet.
+//! Recognizes that a user has requested a restart of the members, as `kubectl rollout restart`
+//! does, by an annotation in the StatefulSet's pod template. It also finds the pods that have been
+//! restarted since. This is part of the observation of a cluster.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +10,8 @@ use kube::ResourceExt as _;
 use metastore_plan::rollout::restart::{RESTART_ANNOTATION, restart_status};
 use metastore_plan::{ObservedCluster, Ordinal};
 
-/// Updates the record of requested restarts. The pass writes it with the status.
+/// Updates the record of requested restarts in `observed`. The pass later writes it into the
+/// status.
 pub(super) fn observe_restart(
     observed: &mut ObservedCluster,
     set: Option<&StatefulSet>,
@@ -17,10 +20,12 @@ pub(super) fn observe_restart(
     let template = set.and_then(|set| set.spec.as_ref()?.template.metadata.as_ref());
     let value =
         template.and_then(|template| template.annotations.as_ref()?.get(RESTART_ANNOTATION));
+
     let restarted = pods
         .values()
         .filter(|pod| pod.annotations().get(RESTART_ANNOTATION) == value);
     let restarted: Vec<_> = restarted.filter_map(|pod| pod.uid()).collect();
+
     let status = restart_status(observed, value.map(String::as_str), |pod| {
         restarted.contains(&pod.uid)
     });

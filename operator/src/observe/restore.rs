@@ -23,20 +23,20 @@ use super::reader::Reader;
 use super::{active_task, jobs, migration};
 pub(crate) use in_place::{in_place_restore, restore_task};
 
-/// Returns the progress; `None` for a cluster without initial data, or after the bootstrap.
+/// Returns the progress of the restore or migration that gives a new cluster its initial data;
+/// `None` for a cluster without initial data, or after the bootstrap.
 pub(crate) async fn restore_progress(
     reader: &Reader,
     cluster: &ClusterObject,
     record: &RecordedState,
 ) -> kube::Result<Option<RestoreProgress>> {
-    let Some(bootstrap) = cluster
-        .spec
-        .bootstrap
-        .as_ref()
-        .filter(|_| !record.is_bootstrapped())
-    else {
+    let Some(bootstrap) = &cluster.spec.bootstrap else {
         return Ok(None);
     };
+    if record.is_bootstrapped() {
+        return Ok(None);
+    }
+
     let namespace = &cluster.namespace;
     let job = restore_name(cluster);
     let progress = match &bootstrap.restore {
@@ -78,9 +78,11 @@ async fn job_progress(
     Ok(file.map_or(RestoreProgress::WaitingForBackup, RestoreProgress::Ready))
 }
 
-/// The container reports the ID of the volume that it restored into.
+/// Returns the progress of a Job that restores data. On success, the message of its container is
+/// the ID of the volume that it has restored into.
 fn progress(job: &BackupJob) -> RestoreProgress {
-    // If no backup was found, the next container has not started.
+    // If the search for a backup has failed, the container that restores has not started, and the
+    // search has the error.
     let search = job.container_results.get(FIND_CONTAINER);
     let search = search.filter(|result| !result.succeeded);
     let container_result = job.container_results.get(RESTORE_CONTAINER).or(search);
@@ -117,9 +119,9 @@ async fn source_backup_file(
     }))
 }
 
-/// Returns the existing Jobs for the initial data and for the active task. The caller reads them
-/// after their progress, so that the plan never uses the result of a Job that it does not know to
-/// linger.
+/// Returns the existing Jobs for the initial data and for the active task. The caller must read
+/// them after it has read their progress. Otherwise the plan could use the result of a Job without
+/// knowing that the Job still exists.
 pub(crate) async fn restore_jobs(
     reader: &Reader,
     cluster: &ClusterObject,
@@ -134,6 +136,7 @@ pub(crate) async fn restore_jobs(
     if let Some(uid) = task.and_then(MetaStoreTask::uid) {
         names.extend([restore_trial_job_name(&uid), restore_job_name(&uid)]);
     }
+
     let mut existing = Vec::new();
     for name in names {
         existing.extend(jobs::job_state(reader, &cluster.namespace, &name).await?);
@@ -211,7 +214,9 @@ pub(crate) fn initial_data_objects(observed: &ObservedCluster, operator: &str) -
         }
         _ => Vec::new(),
     };
-    // A user may have created it with another size or class, which cannot be changed.
+
+    // An existing claim is not applied again. A user may have created it with another size or
+    // class, which cannot be changed.
     let has_claim = observed.claims.contains_key(&0);
     objects.retain(|object| !has_claim || object["kind"] != "PersistentVolumeClaim");
     objects

@@ -1,6 +1,7 @@
-//! Secrets that the operator has read. It keeps only those that clusters use, and reads each by its
-//! name, which is all that it needs to be allowed. If it may also list Secrets, their versions show
-//! when to read one again.
+//! The cache of Secrets, for the check of idle clusters. Unlike the other caches, it is not filled
+//! by a watch: it keeps only the Secrets that a reconcile pass has read by name, so the operator
+//! needs no permission to list Secrets. If it has that permission, a watch of their versions shows
+//! when a Secret must be read again. Otherwise a Secret is read again after [`MAX_AGE`].
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -19,7 +20,9 @@ const MAX_AGE: Duration = Duration::from_secs(3600);
 struct ReadSecret {
     /// `None` if it did not exist.
     secret: Option<CompactObject>,
+    /// When the Secret was read from the API server.
     read: Instant,
+    /// When the Secret was last looked up.
     used: Instant,
 }
 
@@ -39,14 +42,17 @@ impl SecretCache {
         }
     }
 
-    /// Returns a Secret that has not changed since it was read, as far as is known; an outer `None`
-    /// if it must be read.
+    /// Returns a Secret that has not changed since it was read, as far as is known. The result is
+    /// `Some(None)` if the Secret does not exist, and `None` if it must be read from the API
+    /// server.
     pub(super) fn find(&self, namespace: &str, name: &str) -> Option<Option<Secret>> {
         let current = self.versions.as_ref();
         let current = current.and_then(|versions| versions.version(namespace, name));
+        // The watch shows that the Secret does not exist.
         if let Some(None) = current {
             return Some(None);
         }
+
         let mut read = self.read.lock();
         let known = read.get_mut(&(namespace.to_owned(), name.to_owned()))?;
         let is_current = match current.flatten() {
@@ -59,6 +65,7 @@ impl SecretCache {
             }
             None => known.read.elapsed() < MAX_AGE,
         };
+
         known.used = Instant::now();
         match &known.secret {
             _ if !is_current => None,
@@ -75,6 +82,7 @@ impl SecretCache {
             secret.metadata.managed_fields = None;
             CompactObject::new(&secret, None)
         });
+
         let key = (namespace.to_owned(), name.to_owned());
         let mut read = self.read.lock();
         if read.len() == read.capacity() && !read.contains_key(&key) {

@@ -9,8 +9,9 @@ use metastore_plan::{ClusterObject, ConditionUpdate, RecordedState, Task, TaskKi
 use super::cluster::created;
 use super::reader::Reader;
 
-/// Returns the final condition of a task that is never carried out: it is for another cluster, or
-/// has already run. `cluster` has the creation time and the history of the cluster that it names.
+/// Returns the final condition of a task that is never carried out, because it is for another
+/// cluster or has already run. `cluster` has the creation time and the task history of the cluster
+/// that the task names; it is `None` if that cluster does not exist.
 pub(crate) fn rejection(
     task: &MetaStoreTask,
     cluster: Option<(i64, &[TaskRecord])>,

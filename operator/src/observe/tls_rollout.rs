@@ -14,8 +14,9 @@ use super::cluster::cluster;
 use super::reader::Reader;
 use super::tls_support;
 
-/// Returns a cluster for controllers that connect to its members without observing it. `None` while
-/// it has no StatefulSet, because only that records whether members are reached with TLS.
+/// Returns a cluster in the form that the plan needs, for controllers that connect to its members
+/// without a full observation. Returns `None` while it has no StatefulSet, because only that
+/// records whether members are reached with TLS.
 pub(crate) async fn reachable_cluster(
     reader: &Reader,
     object: &MetaStoreCluster,
@@ -27,6 +28,8 @@ pub(crate) async fn reachable_cluster(
     Ok(from_stateful_set(object, cluster, set.as_ref()))
 }
 
+/// Adds to `cluster` what its StatefulSet shows: whether members are reached with TLS, and whether
+/// their user IDs are assigned. Returns `None` without a StatefulSet.
 fn from_stateful_set(
     object: &MetaStoreCluster,
     mut cluster: ClusterObject,
@@ -38,8 +41,8 @@ fn from_stateful_set(
     Some(cluster)
 }
 
-/// Returns the progress according to the StatefulSet's pod template, or to the existing pods if
-/// there is no StatefulSet. It determines how to connect to the members.
+/// Returns the progress of enabling TLS according to the flags in the StatefulSet's pod template,
+/// or in the existing pods if there is no StatefulSet. It determines how to connect to the members.
 pub(crate) fn tls_state_from_pods(
     object: &MetaStoreCluster,
     set: Option<&StatefulSet>,
@@ -54,6 +57,7 @@ pub(crate) fn tls_state_from_pods(
         .unwrap_or_default()
         .iter()
         .flat_map(|container| container.args.iter().flatten());
+
     // A cluster that was reached with TLS before is still reached with TLS, even if a change is
     // reverted: the members authenticate the operator by its certificate.
     let endpoints = object
@@ -65,8 +69,9 @@ pub(crate) fn tls_state_from_pods(
     TlsRollout::of(&object.spec, accepted, was_secure)
 }
 
-/// Updates the progress in `cluster`, and records for each member with a plaintext peer URL whether
-/// it accepts TLS. `members` is `None` without a quorum.
+/// Updates the progress of enabling TLS in `cluster`. While TLS is being enabled, it also records
+/// for each member with a plaintext peer URL whether it accepts TLS. `members` is `None` without a
+/// quorum.
 pub(crate) async fn advance_tls(
     cluster: &mut ClusterObject,
     members: Option<&mut [Member]>,
@@ -79,7 +84,9 @@ pub(crate) async fn advance_tls(
     cluster.tls_rollout = cluster
         .tls_rollout
         .next(is_bootstrapped, has_certificates, observed);
-    if let Some(members) = members.filter(|_| cluster.tls_rollout == TlsRollout::InProgress) {
+    if cluster.tls_rollout == TlsRollout::InProgress
+        && let Some(members) = members
+    {
         tls_support::probe_tls(cluster, members, tls).await;
     }
 }

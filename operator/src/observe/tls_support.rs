@@ -1,5 +1,8 @@
-//! Checks whether members that are still reached with plaintext accept TLS. The check uses the
-//! members' certificate on the peer port and the operator's on the client port. So invalid
+//! Moves the enabling of TLS in a running cluster forward, as part of its observation (see
+//! `metastore_plan::certificates::tls_rollout`).
+//!
+//! Before a member is reached with TLS, the operator checks that it accepts TLS: with the members'
+//! certificate on the peer port, and with the operator's on the client port. So invalid
 //! certificates cause no outage: the members continue with plaintext until the certificates are
 //! corrected.
 
@@ -21,17 +24,19 @@ pub(crate) async fn probe_tls(cluster: &ClusterObject, members: &mut [Member], t
     let Some((peer, operator)) = &prober(&names.peer).zip(prober(&names.operator)) else {
         return;
     };
+
     let mut probes = Vec::new();
     for member in members {
         if member.peer_scheme != PeerScheme::Http {
             continue;
         }
         let name = cluster.name_of(member.ordinal);
-        let urls = (peer_url(cluster, &name), client_url(cluster, &name));
+        let peer_port = peer_url(cluster, &name);
+        let client_port = client_url(cluster, &name);
         probes.push(async move {
             let results = tokio::join!(
-                peer.probe(host_and_port(&urls.0)),
-                operator.probe(host_and_port(&urls.1))
+                peer.probe(host_and_port(&peer_port)),
+                operator.probe(host_and_port(&client_port))
             );
             if results == (TlsProbeResult::Accepted, TlsProbeResult::Accepted) {
                 member.peer_scheme = PeerScheme::HttpAcceptsTls;

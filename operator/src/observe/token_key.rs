@@ -1,5 +1,6 @@
-//! The key with which members sign JWTs (`auth.jwt`). The operator creates one unless the user
-//! provides it. Members read it from the Secret, and reload it when it changes.
+//! Checks the key with which members sign JWTs (`auth.jwt`), as part of the observation of a
+//! cluster. The operator creates a key unless the user provides one. Members read it from its
+//! Secret, and reload it when it changes.
 
 use k8s_openapi::api::core::v1::Secret;
 use metastore_plan::build::{is_owned_by, token_secret};
@@ -12,9 +13,9 @@ pub(crate) const TOKEN_KEY: &str = "tls.key";
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum TokenKeyState {
-    /// It exists, or is not needed.
+    /// The key exists, or is not needed.
     Present,
-    /// The operator has to create it.
+    /// The operator has to create the key.
     Missing,
     /// The Secret contains no key.
     Invalid(ObjectConflict),
@@ -27,13 +28,15 @@ pub(super) async fn token_key_state(
     let Some(name) = token_secret(cluster) else {
         return Ok(TokenKeyState::Present);
     };
+
     let secret = reader.get::<Secret>(&cluster.namespace, &name).await?;
-    // An existing Secret of another owner remains unchanged, and is a conflict when the operator
-    // creates its own.
+    // A Secret of another owner counts as missing. It remains unchanged, and is reported as a
+    // conflict when the operator tries to create its own.
     let secret = secret.filter(|secret| is_trusted_secret(cluster, secret));
     if secret.is_none() && !is_user_provided(cluster) {
         return Ok(TokenKeyState::Missing);
     }
+
     let error = secret_error(secret.as_ref());
     Ok(error.map_or(TokenKeyState::Present, |error| {
         TokenKeyState::Invalid(ObjectConflict {
@@ -49,8 +52,8 @@ fn is_user_provided(cluster: &ClusterObject) -> bool {
     jwt.is_some_and(|jwt| jwt.secret_name.is_some())
 }
 
-/// Returns whether a Secret with this name can be trusted: its creator could forge tokens for any
-/// user.
+/// Returns whether the key in a Secret may be used. A Secret that only has the right name is not
+/// enough, because its creator could forge tokens for any user.
 fn is_trusted_secret(cluster: &ClusterObject, secret: &Secret) -> bool {
     is_user_provided(cluster) || is_owned_by(cluster, &secret.metadata)
 }

@@ -1,5 +1,6 @@
-//! What triggers the controllers for clusters. They share one cache of the clusters, which are
-//! large objects.
+//! Turns the changes that the caches notice into reconcile passes. Two controllers reconcile
+//! MetaStoreClusters: the one for clusters, and the one for users and roles. Both are built here,
+//! on one shared cache of the clusters, because those are large objects.
 
 use std::future::ready;
 
@@ -25,7 +26,7 @@ pub(crate) enum Urgency {
     NextPass,
 }
 
-/// A cluster that has changed, or one of its objects.
+/// A cluster that has changed, or one of whose objects has changed, and how soon it needs a pass.
 pub(crate) type Change = (ObjectRef<MetaStoreCluster>, Urgency);
 
 /// All clusters, and the changes that concern one controller.
@@ -50,9 +51,11 @@ impl ClusterEvents {
             Some((changes.recv().await?, changes))
         });
         let due = changes.filter_map(move |change| ready(record(change)));
+
         let clusters = self.clusters.clone();
         let loaded = async move { drop(clusters.wait_until_ready().await) };
-        // The cache has a reflector of its own, which reports changes to `due`.
+        // The controller's own stream of objects is empty. The shared cache has its own reflector,
+        // which reports changes through `due`.
         let controller = Controller::for_stream(stream::pending(), self.clusters)
             .reconcile_all_on(stream::once(loaded))
             .reconcile_on(due);

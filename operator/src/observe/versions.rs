@@ -1,4 +1,6 @@
-//! Versions of objects that cause no events, because the operator does not watch them.
+//! Notices changes of objects that the operator does not watch, and that therefore cause no events.
+//! A controller notes their resource versions at the end of a pass that had nothing to do, and
+//! compares them in its next periodic pass.
 
 use kube::api::ObjectMeta;
 use metastore_plan::ObservedCluster;
@@ -13,7 +15,7 @@ use super::reader::Reader;
 /// Objects with the versions that they had; `None` for one that did not exist.
 pub(crate) struct ObjectVersions(Vec<(ObjectId, Option<String>)>);
 
-/// Identifies an object. As JSON it would need much more memory.
+/// Identifies an object. It is a struct, because JSON would need much more memory.
 struct ObjectId {
     api_version: String,
     kind: String,
@@ -53,9 +55,9 @@ impl ObjectId {
 }
 
 impl ObjectVersions {
-    /// Returns the versions of those objects of a cluster that the operator does not watch but
-    /// restores soon after a change. A cluster has none if the operator may watch Secrets, unless
-    /// it uses `monitoring` or cert-manager.
+    /// Returns the versions of the objects of a cluster that the operator does not watch, but still
+    /// has to correct soon after a change. If the operator may watch Secrets, a cluster has such
+    /// objects only if it uses `monitoring` or cert-manager.
     pub(crate) async fn of_unwatched(
         reader: &Reader,
         observed: &ObservedCluster,
@@ -63,12 +65,13 @@ impl ObjectVersions {
         runbooks: &str,
     ) -> kube::Result<Self> {
         let cluster = &observed.cluster;
-        // These were read at the start of the pass.
+        // The Secrets with certificates were read at the start of the pass.
         let Self(mut versions) = Self::of_secrets(&cluster.namespace, tls.versions.clone());
         let token_key = token_secret(cluster);
         let token_key = token_key.map(|name| ObjectId::secret(&cluster.namespace, &name));
         let objects = maintained_objects(observed, runbooks);
         let objects: Vec<_> = objects.iter().map(ObjectId::new).chain(token_key).collect();
+
         versions.retain(|(id, _)| !reader.is_watched(&id.to_object()));
         for id in objects {
             let object = id.to_object();
@@ -80,7 +83,7 @@ impl ObjectVersions {
         Ok(Self(versions))
     }
 
-    /// `versions` are those of Secrets in this namespace, by name.
+    /// Returns a set with the `versions` of Secrets in one namespace, which are given by name.
     pub(crate) fn of_secrets(
         namespace: &str,
         versions: impl IntoIterator<Item = (String, Option<String>)>,

@@ -1,4 +1,5 @@
-//! The claims of a cluster.
+//! Converts the PersistentVolumeClaims of a cluster, and the claim template of its StatefulSet,
+//! into the form that the plan needs. This is part of the observation.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +33,8 @@ fn actual_class(claim: &PersistentVolumeClaim) -> Option<String> {
     claim.spec.as_ref()?.storage_class_name.clone()
 }
 
-/// Returns the requested storage class: an admission controller may have replaced it.
+/// Returns the storage class that was requested for a claim. An annotation records it, because an
+/// admission controller may have replaced the class in the spec.
 fn requested_class(claim: &PersistentVolumeClaim) -> Option<String> {
     let requested = claim.annotations().get(STORAGE_CLASS_ANNOTATION).cloned();
     requested.or_else(|| actual_class(claim))
@@ -61,14 +63,16 @@ pub(super) fn claim_metadata(
     claims.into_iter().filter_map(numbered).collect()
 }
 
-/// Annotation of a claim whose volume Kubernetes has chosen.
+/// Annotation of a claim whose volume Kubernetes has chosen, not the user.
 const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 
 /// Returns the state of a claim; `cluster` is the cluster's UID.
 fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
     let owners = claim.owner_references().iter();
     let mut clusters = owners.filter(|owner| owner.kind == CLUSTER_KIND);
-    let owner = clusters.next().map(|owner| owner.uid == cluster);
+    // This is `None` if no cluster owns the claim.
+    let is_own = clusters.next().map(|owner| owner.uid == cluster);
+
     let status = claim.status.as_ref();
     let annotations = claim.annotations();
     let mut conditions = status
@@ -78,19 +82,21 @@ fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
         condition.type_ == "FileSystemResizePending" && condition.status == "True"
     });
     let capacity = storage(status.and_then(|status| status.capacity.as_ref()));
+
     Some(Claim {
         uid: claim.uid()?,
         created: created(claim),
         // A claim whose owner is a deleted cluster will be deleted as well.
-        is_terminating: claim.metadata.deletion_timestamp.is_some() || owner == Some(false),
+        is_terminating: claim.metadata.deletion_timestamp.is_some() || is_own == Some(false),
         requested: requested_size(claim),
         capacity,
         recorded_size: annotations
             .get(SIZE_ANNOTATION)
             .and_then(|size| volumes::parse_quantity(size)),
         has_source: claim.spec.as_ref().is_some_and(|spec| {
-            // Kubernetes sets the name of the volume when it binds any claim. One without a known
-            // capacity, such as a lost one, must not count as unbound.
+            // The name of a volume shows a source of data only if a user has set it: Kubernetes
+            // also sets it when it binds any claim. A claim without a known capacity, such as a
+            // lost one, is treated as if a user had set it.
             let is_bound = capacity > 0 && annotations.contains_key(BOUND_BY_CONTROLLER);
             let names_volume = spec.volume_name.is_some() && !is_bound;
             let has_data = spec.data_source.is_some() || spec.data_source_ref.is_some();
@@ -101,7 +107,7 @@ fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
         actual_class: actual_class(claim),
         pending_since: pending
             .and_then(|pending| Some(pending.last_transition_time.as_ref()?.0.as_second())),
-        is_owned: owner == Some(true),
+        is_owned: is_own == Some(true),
         has_retained_annotation: annotations.contains_key(RETAINED_ANNOTATION),
         has_used_by_annotation: annotations
             .get(USED_BY_ANNOTATION)

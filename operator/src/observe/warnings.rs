@@ -25,12 +25,12 @@ const POD_REASONS: [&str; 3] = [
     "FailedCreatePodSandBox",
 ];
 
-/// Seconds for which an event about a missing path is evidence. The kubelet repeats it at least
-/// every seven minutes.
+/// Seconds for which an event about a missing path counts as evidence that the path is missing. The
+/// kubelet repeats the event at least every seven minutes.
 const MAX_EVIDENCE_AGE_SECONDS: i64 = 600;
 
-/// Adds the problems of pods that are stuck before their containers. Sends no request if there is
-/// no such pod.
+/// Adds to `observed` the problems of pods that are stuck before the start of their containers.
+/// Sends no request if there is no such pod.
 pub(super) async fn observe_warnings(
     reader: &Reader,
     observed: &mut ObservedCluster,
@@ -59,7 +59,8 @@ pub(super) async fn observe_warnings(
             if let Some(claim) = claim {
                 claim.has_missing_path = missing_path.is_some();
             }
-            // The containers ended with their node, so that is not what keeps them from running
+            // This error replaces the problem that the pod's status shows. Containers that ran
+            // before have ended with their node, so their exit is not what keeps them from running
             // now.
             let error = missing_path.or_else(|| message(&events, &POD_REASONS));
             state.problem = error.map(PodProblem::NotStarted).or(state.problem.take());
@@ -74,7 +75,8 @@ fn volume_name<'a>(claims: &'a [PersistentVolumeClaim], pod: &Pod) -> Option<&'a
     claim.spec.as_ref()?.volume_name.as_deref()
 }
 
-/// Removes the events that the start of a container has overtaken.
+/// Removes the events from before the last start of a container. The problems that they report are
+/// over.
 fn since_last_start(mut events: Vec<Event>, pod: &Pod) -> Vec<Event> {
     if let Some(start) = last_start(pod) {
         events.retain(|event| last_seen(event).is_some_and(|time| time > start));
@@ -104,6 +106,7 @@ fn missing_path_error(events: &[Event], volume: &str, now: Timestamp) -> Option<
         (event.reason.as_deref() == Some("FailedMount")).then_some((time, error))
     });
     let (time, error) = errors.max()?;
+
     let is_missing = error.starts_with("path \"") && error.ends_with("\" does not exist")
         || error.starts_with("hostPath type check failed") && error.ends_with("is not a directory");
     let is_recent = now.as_second() - time.as_second() <= MAX_EVIDENCE_AGE_SECONDS;
@@ -117,7 +120,8 @@ pub(super) async fn pod_warning(reader: &Reader, pod: &Pod) -> Option<String> {
     message(&events.await, &POD_REASONS)
 }
 
-/// Returns the message of the newest event with the first of these reasons that occurs.
+/// Returns the message of the newest event with one of these reasons. An earlier reason in the list
+/// takes precedence over a newer event.
 fn message(events: &[Event], reasons: &[&str]) -> Option<String> {
     let newest = |reason: &&str| {
         let matching = events

@@ -1,4 +1,5 @@
-//! Reads the Kubernetes workload of a cluster.
+//! Reads the Kubernetes workload of a cluster for its observation: the StatefulSet, the pods, the
+//! claims and the disruption budget.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +23,7 @@ pub(super) struct Workload {
     /// The pod in which a survivor becomes the only member.
     pub(super) isolation_pod: Option<Pod>,
     pub(super) pods: BTreeMap<Ordinal, Pod>,
+    /// The ordinals of the pods that are terminating, or will be deleted soon.
     pub(super) terminating: BTreeSet<Ordinal>,
     pub(super) claims: Vec<PersistentVolumeClaim>,
 }
@@ -43,11 +45,14 @@ impl Workload {
             reader.list::<Pod>(namespace, &labels),
             reader.list::<PersistentVolumeClaim>(namespace, &labels),
         )?;
-        // Other objects may have these names.
+
+        // An object counts only if the cluster owns it, because objects of other owners may have
+        // these names.
         let is_owned = |metadata: &ObjectMeta| is_owned_by(cluster, metadata);
         let numbered = |pod: Pod| Some((ordinal(&pod.name_any(), &cluster.name)?, pod));
         let set = set.filter(|set| is_owned(&set.metadata));
         let pods: BTreeMap<_, _> = pods.into_iter().filter_map(numbered).collect();
+
         let set_uid = set.as_ref().and_then(ResourceExt::uid);
         let is_ending = |pod: &Pod| {
             is_terminating(pod)
@@ -66,7 +71,7 @@ impl Workload {
 
 /// Returns `minAvailable` of the cluster's disruption budget; 0 if there is none or the operator
 /// may not read it. It is also 0 if the budget was created for an earlier spec, because the user
-/// may have allowed a lower one since.
+/// may have allowed a lower value since.
 pub(super) async fn min_available(
     reader: &Reader,
     object: &MetaStoreCluster,

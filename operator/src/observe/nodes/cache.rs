@@ -1,5 +1,6 @@
 //! The cache of Nodes and local PersistentVolumes, which all namespaces share. It keeps only a few
-//! fields of each.
+//! fields of each object. It exists only with `--watch-nodes`. The observation of a cluster reads
+//! it, and a change of a node triggers a pass of the clusters that have pods there.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Debug;
@@ -21,9 +22,10 @@ use super::NodesByName;
 use super::local_volume::LocalVolume;
 use crate::observe::triggers::{Change, Urgency};
 
-/// Objects in one response of a list. A Node can have 20 kB.
+/// Number of objects in one page of a list. It is small, because a Node can have 20 kB.
 const PAGE_SIZE: u32 = 100;
 
+/// The clusters that wait for a change of one node, each with the channel to its controller.
 type Subscribers = HashMap<ObjectRef<MetaStoreCluster>, mpsc::Sender<Change>>;
 
 #[derive(Default)]
@@ -40,6 +42,7 @@ impl NodeCache {
         let volumes = events(client.clone()).for_each(async |event| {
             self.volumes.lock().apply(event, LocalVolume::new);
         });
+
         let nodes = events(client).for_each(async |event| {
             let changed = self
                 .nodes
@@ -53,6 +56,7 @@ impl NodeCache {
                 }
             }
         });
+
         tokio::join!(volumes, nodes);
     }
 
@@ -61,6 +65,7 @@ impl NodeCache {
         self.volumes.lock().current.is_some() && self.nodes.lock().current.is_some()
     }
 
+    /// Returns all nodes; `None` until the cache is loaded.
     pub(super) fn nodes(&self) -> Option<NodesByName> {
         self.is_loaded()
             .then(|| self.nodes.lock().current.clone())?
@@ -91,14 +96,14 @@ where
     })
 }
 
-/// The cache, for the controller of one namespace.
+/// The shared cache, together with the channel to the controller of one namespace.
 pub(in crate::observe) struct NodeWatch {
     pub(in crate::observe) cache: Arc<NodeCache>,
     pub(in crate::observe) controller: mpsc::Sender<Change>,
 }
 
 impl NodeWatch {
-    /// Has a cluster reconciled at the next change of each of these nodes.
+    /// Requests a reconcile pass of a cluster at the next change of each of these nodes.
     pub(super) fn subscribe<'a>(
         &self,
         cluster: &ClusterObject,
@@ -159,6 +164,7 @@ impl<T: PartialEq> Table<T> {
         Vec::new()
     }
 
+    /// Sets or removes the summary of one object. Returns its name if that has changed anything.
     fn set(&mut self, name: String, summary: Option<T>) -> Vec<String> {
         let Some(current) = self
             .current

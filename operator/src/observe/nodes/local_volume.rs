@@ -1,4 +1,8 @@
-//! What the operator keeps of a PersistentVolume that only one node can mount.
+//! The summary of a local PersistentVolume, one that only a single node can mount. The cache of
+//! nodes keeps it instead of the whole object.
+//!
+//! A local volume is *hand-made* if it was not created for a claim, but by an administrator or for
+//! an existing disk. A member that gives up such a volume needs another one that is free.
 
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::ResourceExt as _;
@@ -14,8 +18,9 @@ const STATIC_PROVISIONER: &str = "local-volume-provisioner";
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct LocalVolume {
+    /// The label of the node that can mount the volume.
     pub(super) label: NodeLabel,
-    /// `None` if a provisioner has created it for its claim.
+    /// `None` if a provisioner has created the volume for its claim.
     pub(super) hand_made: Option<HandMade>,
 }
 
@@ -27,11 +32,12 @@ pub(super) struct HandMade {
     pub(super) capacity: i64,
     /// Whether it is available, and has the modes that the claim of a member requests.
     pub(super) is_free: bool,
-    /// Namespace and name of the claim that it names.
+    /// Namespace and name of the claim for which the volume is reserved, if there is one.
     pub(super) reserved_for: Option<String>,
 }
 
 impl LocalVolume {
+    /// Summarizes a volume; `None` if it is not bound to a single node.
     pub(super) fn new(volume: PersistentVolume) -> Option<Self> {
         let hand_made = HandMade::new(&volume);
         let label = NodeLabel::of_volume(volume)?;

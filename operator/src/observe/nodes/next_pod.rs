@@ -1,4 +1,6 @@
-//! Reads what is needed to predict the next pod of a member.
+//! Predicts the spec of the next pod that the StatefulSet would create for a member. The
+//! observation of nodes needs it to tell which nodes would accept that pod. The template alone is
+//! not enough, because admission controllers may add to it, for example a node selector.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +16,8 @@ use crate::observe::reader::Reader;
 /// template.
 const REVISION_LABEL: &str = "controller-revision-hash";
 
-/// Returns the next pod of a member. The newest pod shows what admission adds to the template.
+/// Returns the predicted next pod of a member. The newest existing pod shows what admission adds to
+/// the template.
 pub(super) async fn next_pod(
     reader: &Reader,
     observed: &ObservedCluster,
@@ -32,7 +35,8 @@ pub(super) async fn next_pod(
     let Some((state, pod)) = newest else {
         return Ok(NextPod::like(template));
     };
-    // The caches lack these parts of a pod, and no step is decided from them.
+    // The caches lack the parts of a pod that are needed here. That does no harm, because no step
+    // is decided from the caches.
     if reader.uses_caches() {
         return Ok(NextPod::like(template));
     }
@@ -47,6 +51,8 @@ pub(super) async fn next_pod(
     })
 }
 
+/// Returns the pod spec in the StatefulSet's template; without a StatefulSet, the one that results
+/// from the cluster's spec.
 fn template_spec(observed: &ObservedCluster, set: Option<&StatefulSet>) -> PodSpec {
     let current = set.and_then(|set| set.spec.as_ref()?.template.spec.clone());
     let requested =

@@ -1,4 +1,7 @@
-//! In-place restores that a task requests: their progress.
+//! Reads the progress of an in-place restore that a task requests, as part of the observation of a
+//! cluster. Such a restore has two Jobs: the *trial* tests the backup while the members still run,
+//! and the *restoration* writes the data. The Job that detaches a copy is reported in the same
+//! form.
 
 use kube::ResourceExt as _;
 use metastore_crd::{MetaStoreTask, RestoreInPlace};
@@ -9,8 +12,8 @@ use super::super::reader::Reader;
 use super::super::{jobs, tasks};
 use super::{job_progress, progress, selected_file};
 
-/// Returns the progress; `None` unless the active task requests an in-place restore, has started,
-/// and is not finished.
+/// Returns the progress of an in-place restore; `None` unless the active task requests one, has
+/// started, and is not finished.
 pub(crate) async fn in_place_restore(
     reader: &Reader,
     cluster: &ClusterObject,
@@ -20,15 +23,18 @@ pub(crate) async fn in_place_restore(
     if let Some(task) = tasks::active_task(tasks).filter(|task| task.spec.detach_copy.is_some()) {
         return detach_progress(reader, cluster, record, task).await;
     }
+
     let Some((task, restore)) =
         restore_task(tasks).filter(|(_, restore)| restore.confirm == cluster.uid)
     else {
         return Ok(None);
     };
+    // The incarnation is the start time of the last task whose data the cluster has taken into use.
     let started_at = tasks::task_state(task).started_at;
     if started_at.is_none_or(|started_at| started_at <= record.incarnation) {
         return Ok(None);
     }
+
     let namespace = &cluster.namespace;
     let uid = task.uid().unwrap_or_default();
     let trial_job = restore_trial_job_name(&uid);
@@ -41,7 +47,8 @@ pub(crate) async fn in_place_restore(
         && let Some(file) = selected_file(reader, namespace, &trial_job, &restore.source).await?
     {
         // The backup that was tested is restored, even if there is a newer one by now.
-        (backup.file, backup.search) = (file, None);
+        backup.file = file;
+        backup.search = None;
     }
     Ok(Some(InPlaceRestore { trial, restoration }))
 }
@@ -58,6 +65,7 @@ async fn detach_progress(
     if started_at.is_none_or(|started_at| started_at <= record.incarnation) {
         return Ok(None);
     }
+
     let name = restore_job_name(&task.uid().unwrap_or_default());
     let job = jobs::job_state(reader, &cluster.namespace, &name).await?;
     // The members of a copy are stopped anyway, so the Job is its own trial.
