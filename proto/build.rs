@@ -1,4 +1,6 @@
-//! Generates Rust code from the `.proto` files, without an installed protoc.
+//! The build script of this crate. It generates Rust code from the `.proto` files, without an
+//! installed protoc: the messages and services, the descriptions for `src/description.rs`, and the
+//! encoded descriptors for tests.
 
 #[path = "build/describe.rs"]
 mod describe;

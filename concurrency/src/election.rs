@@ -1,4 +1,6 @@
-//! An election: one session at a time is the leader, and publishes a value.
+//! A leader election among the sessions of an application: one session at a time is the leader, and
+//! publishes a value. Each candidate has a key in a queue (`queue_key.rs`), and the owner of the
+//! oldest key is the leader.
 
 use etcd_client::{Client, Compare, Error as ClientError, EventType, KeyValue, WatchOptions};
 use futures::Stream;
@@ -9,7 +11,7 @@ use crate::error::{get_keys, recover};
 use crate::queue_key::{QueueKey, oldest, wait_for};
 use crate::{Error, Session};
 
-/// Number of leaders that are buffered for an observer.
+/// Number of values that the stream of [`Election::observe`] buffers for its reader.
 const OBSERVED: usize = 16;
 
 /// An election with a name.
@@ -35,8 +37,8 @@ pub struct Election {
     prefix: Vec<u8>,
 }
 
-/// Holds the leadership. If it is dropped, the session resigns in the background;
-/// [`Leadership::resign`] waits for that.
+/// The leadership that a session has won. If this value is dropped, the session resigns in the
+/// background. Call [`Leadership::resign`] to wait until it has resigned.
 #[derive(Debug)]
 #[must_use = "the session resigns when this is dropped"]
 pub struct Leadership {
@@ -53,7 +55,7 @@ impl Election {
     }
 
     /// Becomes a candidate, and waits until all earlier candidates have resigned. Observers receive
-    /// `value`.
+    /// `value` once this session is the leader.
     ///
     /// Dropping the future withdraws the candidate.
     ///
@@ -64,6 +66,7 @@ impl Election {
         let campaign = async {
             let turn = self.session.turn(&self.prefix).await;
             let joined = QueueKey::join(&self.session, &self.prefix, value, turn).await?;
+            // The session may have had a key in the queue already, with another value.
             if joined.value.is_some_and(|current| current != value) {
                 joined.queue_key.set(value).await?;
             }
@@ -94,6 +97,7 @@ impl Election {
         let (sender, receiver) = mpsc::channel(OBSERVED);
         let client = self.session.client().clone();
         let prefix = self.prefix.clone();
+
         tokio::spawn(async move {
             let observer = Observer {
                 client,
@@ -112,7 +116,7 @@ impl Election {
 }
 
 impl Leadership {
-    /// Publishes another value.
+    /// Publishes another value to the observers, without a new election.
     ///
     /// # Errors
     /// [`Error::NotLeader`] if the leadership has ended; errors of the request.
@@ -120,10 +124,11 @@ impl Leadership {
         self.queue_key.set(value.as_ref()).await
     }
 
-    /// Resigns.
+    /// Gives up the leadership, so that the next candidate becomes the leader.
     ///
     /// # Errors
-    /// Errors of the request; it is then repeated in the background until the session ends.
+    /// Errors of the request. After an error, the request is repeated in the background until the
+    /// session ends.
     pub async fn resign(self) -> Result<(), Error> {
         self.queue_key.release().await
     }
@@ -144,13 +149,13 @@ impl Leadership {
         self.queue_key.key()
     }
 
-    /// Returns the create revision of the key.
+    /// Returns the create revision of the leader's key.
     pub fn revision(&self) -> i64 {
         self.queue_key.revision()
     }
 }
 
-/// Observes an election for a stream.
+/// The background task that feeds the stream of [`Election::observe`].
 struct Observer {
     client: Client,
     prefix: Vec<u8>,
@@ -158,7 +163,7 @@ struct Observer {
 }
 
 impl Observer {
-    /// Runs until a permanent error occurs.
+    /// Follows one leader after another, until an error occurs that a retry cannot resolve.
     async fn run(&self) -> Result<(), Error> {
         let mut last_sent = None;
         loop {
@@ -168,8 +173,9 @@ impl Observer {
         }
     }
 
-    /// Sends the values of one leader until it resigns or the watch ends. `last_sent` is the key
-    /// and the revision that were sent last.
+    /// Sends the values of the current leader until it resigns or the watch ends. Without a leader,
+    /// it returns when a candidate appears. `last_sent` has the key and the mod revision that were
+    /// sent last.
     async fn follow(&self, last_sent: &mut Option<(Vec<u8>, i64)>) -> Result<(), ClientError> {
         let mut kv = self.client.kv_client();
         let response = kv.get(self.prefix.clone(), Some(oldest())).await?;
@@ -179,7 +185,9 @@ impl Observer {
             let candidates = candidates.with_start_revision(revision + 1);
             return wait_for(&self.client, &self.prefix, candidates, EventType::Put).await;
         };
+
         self.publish(leader, last_sent).await;
+
         let options = WatchOptions::new().with_start_revision(revision + 1);
         let mut watches = self.client.watch_client();
         let mut watch = watches.watch(leader.key(), Some(options)).await?;
@@ -197,12 +205,13 @@ impl Observer {
         Ok(())
     }
 
+    /// Sends a leader's key and value to the stream, unless they were the last to be sent.
     async fn publish(&self, leader: &KeyValue, last_sent: &mut Option<(Vec<u8>, i64)>) {
         let current = Some((leader.key().to_vec(), leader.mod_revision()));
         // After an interrupted watch the same value can be read again.
         if *last_sent != current {
             *last_sent = current;
-            // The task ends when the stream is dropped.
+            // Sending fails only if the stream was dropped, which ends this task anyway.
             let _ = self.sender.send(Ok(leader.clone())).await;
         }
     }

@@ -1,4 +1,5 @@
-//! Errors, and retries after transient ones.
+//! The crate's error type, and the helpers with which sessions, locks, elections and transactions
+//! retry a request after a transient error or with a new token.
 
 use std::time::Duration;
 
@@ -24,17 +25,19 @@ pub enum Error {
 /// Interval between attempts to reach an unresponsive cluster.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Waits briefly after a transient error, for another member or an election. Replaces the client's
-/// token if users or roles have changed.
+/// Prepares the retry of a request that has failed with `error`. It replaces the client's token if
+/// users or roles have changed, and waits briefly, so that another member can take over or an
+/// election can end.
 ///
 /// # Errors
-/// The error itself, if the same request would fail again.
+/// Returns the error if it is not transient, because the same request would fail again.
 pub(crate) async fn recover(client: &Client, error: ClientError) -> Result<(), ClientError> {
     let error = if is_stale(&error) {
         client.refresh_token().await.err()
     } else {
         Some(error)
     };
+
     match error {
         Some(error) if !is_transient(&error) => return Err(error),
         _ => sleep(RETRY_INTERVAL).await,
@@ -77,8 +80,9 @@ fn is_stale(error: &ClientError) -> bool {
 }
 
 /// Returns whether the same request can succeed later, through another member or after an election.
-/// Without a leader, a write reaches a deadline: that of the cluster, or that of the client, which
-/// the client reports as a cancelled request.
+/// A deadline counts as transient, because a write runs into one while there is no leader. It is
+/// either that of the cluster, or that of the client, which the client reports as a cancelled
+/// request.
 fn is_transient(error: &ClientError) -> bool {
     match error {
         ClientError::GRpcStatus(status) => matches!(

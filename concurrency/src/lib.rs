@@ -1,13 +1,16 @@
 //! Coordination among processes that share a cluster of MetaStore or etcd: sessions, mutexes,
 //! elections, and software transactional memory.
 //!
-//! Uses the same keys as etcd's Go package `client/v3/concurrency`: a lock or an election of this
-//! crate and one of the same name in that package, or of `etcdctl lock` and `etcdctl elect`,
-//! exclude each other.
+//! The crate uses the same keys as etcd's Go package `client/v3/concurrency`. So a lock or an
+//! election of this crate excludes one of the same name in that package, or in `etcdctl lock` and
+//! `etcdctl elect`.
 //!
-//! Guarantees: a lock or leadership ends on the server when the lease of its session expires at the
-//! latest, and [`Session::lost`] resolves no later than that. A waiter watches only its
-//! predecessor. A dropped guard releases its lock.
+//! Guarantees:
+//!
+//! - A lock or leadership ends on the server at the latest when the lease of its session expires,
+//!   and [`Session::lost`] resolves no later than that.
+//! - Of the other sessions in a queue, a waiting session watches only its predecessor.
+//! - A dropped guard releases its lock.
 //!
 //! ```no_run
 //! use std::time::Duration;

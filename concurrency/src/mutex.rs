@@ -1,4 +1,6 @@
-//! A mutex, which sessions acquire in the order of their requests.
+//! A distributed mutex, which the sessions of an application acquire in the order of their
+//! requests. Each request has a key in a queue (`queue_key.rs`), and the owner of the oldest key
+//! holds the lock.
 
 use etcd_client::Compare;
 
@@ -31,8 +33,8 @@ pub struct Mutex {
     prefix: Vec<u8>,
 }
 
-/// Holds the lock. If it is dropped, the lock is released in the background; [`MutexGuard::unlock`]
-/// waits for the release.
+/// The proof that a session holds a [`Mutex`]. If the guard is dropped, the lock is released in the
+/// background. Call [`MutexGuard::unlock`] to wait for the release.
 #[derive(Debug)]
 #[must_use = "the lock is released when the guard is dropped"]
 pub struct MutexGuard {
@@ -77,6 +79,7 @@ impl Mutex {
         let Some(turn) = self.session.try_turn(&self.prefix) else {
             return Ok(None);
         };
+
         let joined = QueueKey::join(&self.session, &self.prefix, b"", turn).await?;
         if joined.is_first {
             return Ok(Some(MutexGuard {
@@ -95,7 +98,8 @@ impl MutexGuard {
     /// Releases the lock.
     ///
     /// # Errors
-    /// Errors of the request; it is then repeated in the background until the session ends.
+    /// Errors of the request. After an error, the request is repeated in the background until the
+    /// session ends.
     pub async fn unlock(self) -> Result<(), Error> {
         self.queue_key.release().await
     }

@@ -1,13 +1,16 @@
-//! A queue of keys under one prefix, in the order of their creation. The owner of the first key
-//! holds the lock or the leadership.
+//! The queue on which both the mutex and the election are built. It consists of the keys under one
+//! prefix, in the order of their creation. The session that owns the first key holds the lock or
+//! the leadership.
 //!
-//! The key is the prefix and the lease in hexadecimal, as in Go's package, so that clients of both
-//! can use the same queue. Guarantees: a dropped key is deleted, with its lease at the latest; a
-//! waiter watches only its own key and the previous one.
+//! A session's key is the prefix followed by its lease in hexadecimal, as in etcd's Go package, so
+//! that clients of both can use the same queue.
+//!
+//! Guarantees: the key of a dropped [`QueueKey`] is deleted, at the latest with its lease. A
+//! waiting session watches only its own key and the previous one.
 //!
 //! The server's Lock and Election services repeat this recipe in
-//! `server/api/src/services/lock_queue.rs`: they call the member that they run in, not a client,
-//! and this crate must not depend on the server's.
+//! `server/api/src/services/lock_queue.rs`. They cannot share the code: they call the member that
+//! they run in, not a client, and this crate must not depend on the server's crates.
 
 use etcd_client::{
     Client, Compare, CompareOp, Error as ClientError, EventType, GetOptions, GetResponse, KeyValue,
@@ -25,12 +28,13 @@ pub(crate) struct QueueKey {
     session: Session,
     prefix: Vec<u8>,
     key: Vec<u8>,
-    /// Create revision of the key.
+    /// Create revision of the key; 0 until it is known.
     revision: i64,
     is_released: bool,
-    /// Detects that the key was deleted by others.
+    /// The task that notices when the key is deleted by others, for example with its lease.
     watcher: Option<AbortHandle>,
-    /// Prevents other tasks of the session from using the queue.
+    /// The session's local lock for this queue. It keeps other tasks of the session, which would
+    /// have the same key, from using the queue.
     turn: Option<tokio::sync::OwnedMutexGuard<()>>,
 }
 
@@ -54,16 +58,18 @@ impl QueueKey {
         let session = session.clone();
         let prefix = prefix.to_vec();
         let value = value.to_vec();
-        // The request is completed even if the caller has cancelled it, because only then the key
-        // to delete is known.
+        // The request runs in its own task, so that it completes even if the caller is cancelled.
+        // Only its response tells which key has to be deleted then.
         let task = tokio::spawn(async move {
             let joined = Self::join_now(&session, &prefix, &value, turn);
             session.unless_lost(joined).await
         });
-        // The task does not panic, so the runtime was shut down, and the session has ended.
+        // The task does not panic. So it can only fail because the runtime was shut down, which has
+        // ended the session, too.
         task.await.unwrap_or(Err(Error::SessionLost))
     }
 
+    /// Creates the session's key unless it exists, and finds out whether it is the first one.
     async fn join_now(
         session: &Session,
         prefix: &[u8],
@@ -76,11 +82,13 @@ impl QueueKey {
             prefix: prefix.to_vec(),
             key: key.clone(),
             revision: 0,
-            // The following request can have been executed even without a response.
+            // From here on, a drop deletes the key. The following request may be executed even if
+            // no response arrives.
             is_released: false,
             watcher: None,
             turn: Some(turn),
         };
+
         let put = PutOptions::new().with_lease(session.lease());
         let first = TxnOp::get(prefix, Some(oldest()));
         let txn = Txn::new()
@@ -88,6 +96,7 @@ impl QueueKey {
             .and_then([TxnOp::put(key.clone(), value, Some(put)), first.clone()])
             .or_else([TxnOp::get(key, None), first]);
         let response = execute_txn(session.client(), txn).await?;
+
         let mut responses = response.op_responses().into_iter();
         let existing = responses.next();
         let first = responses.next();
@@ -99,8 +108,10 @@ impl QueueKey {
         queue_key.revision = existing
             .as_ref()
             .map_or(revision, KeyValue::create_revision);
+
         let deletion = watch_for_deletion(session.clone(), queue_key.key.clone(), revision);
         queue_key.watcher = Some(tokio::spawn(deletion).abort_handle());
+
         let first = match first {
             Some(TxnOpResponse::Get(first)) => first.kvs().first().map(KeyValue::create_revision),
             _ => None,
@@ -130,7 +141,8 @@ impl QueueKey {
                 recover(client, error).await?;
             }
         }
-        // The key was deleted together with its lease.
+
+        // The session's own key may have been deleted meanwhile, together with its lease.
         let existing = self.get(&self.key, GetOptions::new()).await?;
         match existing.kvs().first() {
             Some(existing) if existing.create_revision() == self.revision => Ok(()),
@@ -205,10 +217,12 @@ impl Drop for QueueKey {
         if self.is_released || self.session.is_lost() {
             return;
         }
-        // Without a runtime the lease is not renewed either, and expires.
+        // Without a runtime the key cannot be deleted here. But the lease is not renewed either, so
+        // it expires with the key.
         let Ok(runtime) = tokio::runtime::Handle::try_current() else {
             return;
         };
+
         let client = self.session.client().clone();
         let key = std::mem::take(&mut self.key);
         let revision = self.revision;
@@ -223,7 +237,7 @@ impl Drop for QueueKey {
                 }
                 Ok(())
             };
-            // The key is deleted with the lease.
+            // If the session is lost first, the key is deleted with its lease.
             let _ = session.unless_lost(deletion).await;
             drop(turn);
         });
@@ -233,8 +247,10 @@ impl Drop for QueueKey {
 /// Waits until a key that existed at `revision` is deleted, and then lets the session check its
 /// lease.
 async fn watch_for_deletion(session: Session, key: Vec<u8>, mut revision: i64) {
-    // Most keys are deleted before a watch is needed.
+    // The watch starts after a pause, because most keys are released before that and then need
+    // none.
     sleep(RETRY_INTERVAL).await;
+
     let client = session.client();
     loop {
         let options = WatchOptions::new().with_start_revision(revision + 1);
@@ -243,6 +259,7 @@ async fn watch_for_deletion(session: Session, key: Vec<u8>, mut revision: i64) {
             Ok(()) => client.kv_client().get(key.clone(), None).await,
             Err(error) => Err(error),
         };
+
         match result {
             Ok(result) if result.kvs().is_empty() => return session.check_lease(),
             Ok(result) => revision = result.header().map_or(0, |header| header.revision()),
@@ -256,7 +273,7 @@ async fn watch_for_deletion(session: Session, key: Vec<u8>, mut revision: i64) {
     }
 }
 
-/// Formats a lease as Go does: ids can be negative.
+/// Formats a lease ID in hexadecimal as Go does, with a minus sign if it is negative.
 fn hexadecimal(lease: i64) -> String {
     let sign = if lease < 0 { "-" } else { "" };
     format!("{sign}{:x}", lease.unsigned_abs())
@@ -275,8 +292,8 @@ async fn delete_key(client: Client, key: Vec<u8>, revision: i64) -> Result<(), C
     execute_txn(&client, txn).await.map(drop)
 }
 
-/// Waits for an event of this type, or until one could have been missed: the caller then reads the
-/// key again.
+/// Waits for an event of this type. It also returns if the watch ends, because an event could then
+/// have been missed. In both cases the caller reads the key again.
 pub(crate) async fn wait_for(
     client: &Client,
     key: &[u8],
@@ -286,7 +303,7 @@ pub(crate) async fn wait_for(
     let mut watch = client.watch_client().watch(key, Some(options)).await?;
     while let Some(response) = watch.message().await? {
         let mut events = response.events().iter();
-        // Compacted events cannot be delivered.
+        // The server cancels a watch whose events were compacted.
         if response.canceled() || events.any(|event| event.event_type() == event_type) {
             break;
         }
@@ -294,7 +311,7 @@ pub(crate) async fn wait_for(
     Ok(())
 }
 
-/// Options that select the first key of a queue.
+/// Returns the options of a read that selects the first key of a queue.
 pub(crate) fn oldest() -> GetOptions {
     sorted_by_creation(SortOrder::Ascend)
 }

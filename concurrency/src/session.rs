@@ -1,9 +1,10 @@
-//! A session: a lease that is kept alive, with the locks and leaderships that are attached to it.
+//! A session: a lease that is kept alive in the background. An application opens one before it uses
+//! a mutex or an election, whose keys are attached to that lease.
 //!
 //! Guarantees: the lease is renewed three times in its TTL, through another member if one does not
-//! respond. Its loss is detected as soon as one of its keys in this crate is deleted with it,
-//! otherwise at the next renewal, and at the latest one TTL after the last successful renewal was
-//! sent.
+//! respond. A loss of the lease is detected as soon as the key of a lock or election is deleted
+//! with it, and otherwise at the next renewal. At the latest, the session counts as lost one TTL
+//! after the last successful renewal was sent.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::Error;
 use crate::error::{RETRY_INTERVAL, recover};
 
-/// As in Go's client.
+/// Number of renewals in one TTL. It is the same as in etcd's Go client.
 const RENEWALS_PER_TTL: u32 = 3;
 /// Number of members that are tried in one TTL if none responds.
 const MEMBERS_TRIED_PER_TTL: u32 = 12;
@@ -55,12 +56,13 @@ pub struct Session {
 struct SessionInner {
     client: Client,
     lease: i64,
+    /// Becomes true, or is closed, when the lease is no longer renewed.
     lost: watch::Receiver<bool>,
     renewal_task: AbortHandle,
     /// Wakes the task that renews the lease.
     renew_now: Arc<Notify>,
-    /// Names for which tasks of this session wait. They share one key in the cluster, so they take
-    /// turns locally.
+    /// A local lock for each mutex or election that tasks of this session use. All these tasks
+    /// would have the same key in the cluster, so they take turns.
     turns: Mutex<HashMap<Vec<u8>, Arc<tokio::sync::Mutex<()>>>>,
 }
 
@@ -113,11 +115,12 @@ impl Session {
     /// Former name of [`Session::with_lease`].
     ///
     /// # Errors
-    /// As of [`Session::with_lease`].
+    /// The same as those of [`Session::with_lease`].
     pub async fn of_lease(client: Client, lease: i64) -> Result<Self, Error> {
         Self::with_lease(client, lease).await
     }
 
+    /// Returns a session that keeps a lease alive. The lease is known to be valid until `deadline`.
     fn keep(client: Client, lease: i64, deadline: Instant, ttl: Duration) -> Self {
         let (lost_sender, lost) = watch::channel(false);
         let renew_now = Arc::new(Notify::new());
@@ -126,6 +129,7 @@ impl Session {
             renewals.await;
             lost_sender.send_replace(true);
         });
+
         let inner = SessionInner {
             client,
             lease,
@@ -157,7 +161,8 @@ impl Session {
     /// Resolves when the lease is lost or no longer renewed. Locks and leaderships of the session
     /// can then be held by others.
     pub async fn lost(&self) {
-        // The sender is dropped with the task that renews the lease.
+        // The wait also ends with an error, when the sender is dropped with the task that renews
+        // the lease.
         let _ = self.inner.lost.clone().wait_for(|lost| *lost).await;
     }
 
@@ -203,7 +208,8 @@ impl Session {
         }
     }
 
-    /// Waits until no other task of this session uses `name`.
+    /// Waits until no other task of this session uses the mutex or election with this `name`. The
+    /// others wait until the result is dropped.
     pub(crate) async fn turn(&self, name: &[u8]) -> tokio::sync::OwnedMutexGuard<()> {
         let turn = self.turn_of(name);
         turn.lock_owned().await
@@ -216,7 +222,7 @@ impl Session {
 
     fn turn_of(&self, name: &[u8]) -> Arc<tokio::sync::Mutex<()>> {
         let mut turns = self.inner.turns.lock();
-        // Removes unused names.
+        // The locks that no task holds or waits for are removed.
         turns.retain(|_, turn| Arc::strong_count(turn) > 1);
         turns.entry(name.to_vec()).or_default().clone()
     }
@@ -238,7 +244,8 @@ async fn keep_alive(
     while let Ok(Some((valid_until, used_stream))) =
         timeout_at(deadline, renew(&client, lease, stream, ttl)).await
     {
-        (deadline, stream) = (valid_until, Some(used_stream));
+        deadline = valid_until;
+        stream = Some(used_stream);
         tokio::select! {
             () = renew_now.notified() => {}
             () = sleep(ttl / RENEWALS_PER_TTL) => {}
@@ -246,8 +253,9 @@ async fn keep_alive(
     }
 }
 
-/// Renews the lease once. Returns the time until which it is valid, or `None` if it does not exist.
-/// If a member does not respond, others are tried concurrently, and the first response is used.
+/// Renews the lease once. Returns the time until which it is valid and the stream that was used, or
+/// `None` if the lease does not exist. If a member does not respond, others are tried concurrently,
+/// and the first response is used.
 async fn renew(
     client: &Client,
     lease: i64,
@@ -256,11 +264,12 @@ async fn renew(
 ) -> Option<(Instant, Stream)> {
     let mut requests = FuturesUnordered::new();
     requests.push(renew_through_member(client.lease_client(), lease, stream));
+
     loop {
         tokio::select! {
             Some(result) = requests.next() => match result {
                 Ok(result) => return result,
-                // Another member can respond, or this one later.
+                // No error is final here: another member may respond, or this one later.
                 Err(error) => {
                     if recover(client, error).await.is_err() {
                         sleep(RETRY_INTERVAL).await;
@@ -288,10 +297,12 @@ async fn renew_through_member(
             result => result?,
         },
     };
+
     let sent_at = Instant::now();
     keeper.keep_alive().await?;
     let stream_ended = || ClientError::LeaseKeepAliveError("the stream has ended".to_owned());
     let response = responses.message().await?.ok_or_else(stream_ended)?;
+
     let seconds = u64::try_from(response.ttl()).unwrap_or(0);
     let valid_until = sent_at + Duration::from_secs(seconds);
     Ok((seconds > 0).then_some((valid_until, (keeper, responses))))

@@ -1,8 +1,9 @@
-//! Software transactional memory: a function reads and writes many keys atomically.
+//! Software transactional memory: an application passes [`transact`] a function that reads and
+//! writes many keys, and these accesses take effect atomically.
 //!
 //! The function's reads are recorded and its writes are buffered. Then one transaction commits the
 //! writes. If a key that was read has changed in the meantime, the transaction fails and the
-//! function runs again. Follows `client/v3/concurrency/stm.go` of etcd.
+//! function runs again. The design follows `client/v3/concurrency/stm.go` of etcd.
 
 use std::collections::BTreeMap;
 
@@ -31,16 +32,18 @@ pub enum Isolation {
     ReadCommitted,
 }
 
-/// A transaction in progress.
+/// A transaction in progress. The function that is passed to [`transact`] reads and writes keys
+/// through it.
 pub struct Stm {
     client: Client,
     isolation: Isolation,
     /// The value of each key that was read; `None` for a missing key.
     reads: BTreeMap<Vec<u8>, Option<KeyValue>>,
-    /// Values that the previous attempt has read at `revision`.
+    /// The values that the previous attempt has read again at `revision`, when its commit failed.
+    /// They spare this attempt a request for each of these keys.
     previous_reads: BTreeMap<Vec<u8>, Option<KeyValue>>,
     writes: BTreeMap<Vec<u8>, Write>,
-    /// The revision of the first read.
+    /// The revision of the first read; 0 before it.
     revision: i64,
 }
 
@@ -81,21 +84,21 @@ pub async fn transact<T>(
     isolation: Isolation,
     mut apply: impl for<'s> FnMut(&'s mut Stm) -> BoxFuture<'s, Result<T, Error>>,
 ) -> Result<(T, TxnResponse), Error> {
-    let mut previous_reads = BTreeMap::new();
-    let mut revision = 0;
+    let mut previous = ReadValues::default();
     loop {
         let mut stm = Stm {
             client: client.clone(),
             isolation,
             reads: BTreeMap::new(),
-            previous_reads,
+            previous_reads: previous.values,
             writes: BTreeMap::new(),
-            revision,
+            revision: previous.revision,
         };
+
         let value = apply(&mut stm).await?;
         match stm.commit().await? {
-            Ok(response) => return Ok((value, response)),
-            Err(current) => (previous_reads, revision) = current,
+            Commit::Succeeded(response) => return Ok((value, response)),
+            Commit::Conflict(current) => previous = current,
         }
     }
 }
@@ -110,11 +113,23 @@ impl std::fmt::Debug for Stm {
 }
 
 /// Values of keys, and the revision at which they were read.
-type ReadValues = (BTreeMap<Vec<u8>, Option<KeyValue>>, i64);
+#[derive(Default)]
+struct ReadValues {
+    values: BTreeMap<Vec<u8>, Option<KeyValue>>,
+    revision: i64,
+}
+
+/// The result of an attempt to commit.
+enum Commit {
+    Succeeded(TxnResponse),
+    /// A key has changed, so nothing was written. These are the current values of the keys that
+    /// were read.
+    Conflict(ReadValues),
+}
 
 impl Stm {
-    /// Returns the value of a key: the one that this transaction has written, or that of the
-    /// cluster. `None` if the key does not exist.
+    /// Returns the value of a key: the one that this transaction has written, or else that of the
+    /// cluster. Returns `None` if the key does not exist.
     ///
     /// # Errors
     /// Errors of the request.
@@ -161,6 +176,8 @@ impl Stm {
         self.writes.insert(key.into(), Write::Delete);
     }
 
+    /// Returns a key as the cluster has it, and records the read. If the isolation allows it, a
+    /// value that was read before is used again.
     async fn read(&mut self, key: Vec<u8>) -> Result<Option<KeyValue>, Error> {
         if self.isolation != Isolation::ReadCommitted {
             if let Some(kv) = self.reads.get(&key) {
@@ -171,6 +188,7 @@ impl Stm {
                 return Ok(kv);
             }
         }
+
         let one_revision = matches!(
             self.isolation,
             Isolation::Serializable | Isolation::SerializableSnapshot
@@ -180,6 +198,7 @@ impl Stm {
             options = options.with_revision(self.revision);
         }
         let response = get_keys(&self.client, &key, options).await?;
+
         if self.revision == 0 {
             self.revision = response.header().map_or(0, |header| header.revision());
         }
@@ -188,8 +207,9 @@ impl Stm {
         Ok(kv)
     }
 
-    /// Commits the transaction, or returns the current values of the keys that were read.
-    async fn commit(self) -> Result<Result<TxnResponse, ReadValues>, Error> {
+    /// Commits the writes in one transaction, if the keys are unchanged as far as the isolation
+    /// requires it.
+    async fn commit(self) -> Result<Commit, Error> {
         let reads: Vec<Vec<u8>> = self.reads.keys().cloned().collect();
         let rereads = reads.iter().map(|key| TxnOp::get(key.clone(), None));
         let rereads: Vec<_> = rereads.collect();
@@ -206,10 +226,12 @@ impl Stm {
             .when(conditions)
             .and_then(writes.collect::<Vec<_>>())
             .or_else(rereads);
+
         let response = execute_txn(&self.client, txn).await?;
         if response.succeeded() {
-            return Ok(Ok(response));
+            return Ok(Commit::Succeeded(response));
         }
+
         let revision = response.header().map_or(0, |header| header.revision());
         let current = response
             .op_responses()
@@ -218,7 +240,10 @@ impl Stm {
                 TxnOpResponse::Get(response) => first(&response),
                 _ => None,
             });
-        Ok(Err((reads.into_iter().zip(current).collect(), revision)))
+        Ok(Commit::Conflict(ReadValues {
+            values: reads.into_iter().zip(current).collect(),
+            revision,
+        }))
     }
 }
 

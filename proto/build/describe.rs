@@ -1,5 +1,6 @@
-//! Generates descriptions of the messages in the client's services, for conversions to other
-//! formats.
+//! The part of the build script that generates a static description of each message in the client's
+//! services. `src/description.rs` defines the types of these descriptions and includes the
+//! generated code. The server uses them to convert messages to other formats, such as JSON.
 
 use std::collections::HashSet;
 use std::fmt::Write;
@@ -12,7 +13,8 @@ use protox::prost_reflect::{
 
 /// The packages whose services are described.
 const PACKAGES: [&str; 4] = ["etcdserverpb", "v3lockpb", "v3electionpb", "metastorepb"];
-/// Described without a service, since its messages have no other form.
+/// This message is described although its service is not, because the messages of that service have
+/// no other format.
 const HEALTH_REQUEST: &str = "grpc.health.v1.HealthCheckRequest";
 
 /// Fields from this number on do not exist in etcd. They are not described, so that JSON is the
@@ -38,8 +40,10 @@ pub(crate) fn services(pool: &DescriptorPool) -> String {
         }
     }
     needed.code.push_str("];\n");
+
     let health = pool.get_message_by_name(HEALTH_REQUEST);
     needed.message(&health.expect("health.proto has it"));
+
     while let Some(next) = needed.waiting.pop() {
         match next {
             Type::Message(message) => needed.write_message(&message),
@@ -54,11 +58,13 @@ enum Type {
     Enum(EnumDescriptor),
 }
 
-/// The types that are already generated, and those that are referenced but not generated yet.
+/// The code that has been generated so far, and the types that still need a description.
 #[derive(Default)]
 struct Needed {
     code: String,
+    /// The identifiers of all types that are generated or waiting.
     named: HashSet<String>,
+    /// The types that are referenced but not generated yet.
     waiting: Vec<Type>,
 }
 
@@ -69,7 +75,7 @@ impl Needed {
             .expect("a String takes everything");
     }
 
-    /// Generates the static of a message.
+    /// Returns the name of the static for a message, and queues the message if it is new.
     fn message(&mut self, message: &MessageDescriptor) -> String {
         let name = identifier(message.full_name());
         if self.named.insert(name.clone()) {
@@ -78,6 +84,7 @@ impl Needed {
         name
     }
 
+    /// Returns the name of the static for an enumeration, and queues the enumeration if it is new.
     fn enumeration(&mut self, described: &EnumDescriptor) -> String {
         let name = identifier(described.full_name());
         if self.named.insert(name.clone()) {
@@ -117,13 +124,15 @@ impl Needed {
     fn field(&mut self, field: &FieldDescriptor) -> String {
         let number = field.number();
         let json_name = field.json_name();
-        // A separate JSON name means that it is etcd's name, and that the other one was chosen for
-        // the generated code.
+        // The description has the name that etcd gives the field. If a field declares a separate
+        // JSON name, that is etcd's name, and the field's own name was chosen for the generated
+        // code.
         let name = if json_name == camel_case(field.name()) {
             field.name()
         } else {
             json_name
         };
+
         let repeated = field.cardinality() == Cardinality::Repeated;
         let oneof = field
             .containing_oneof()
@@ -165,7 +174,7 @@ fn rust_path(message: &MessageDescriptor) -> String {
     format!("crate::{module}::{name}")
 }
 
-/// protobuf's rule for the JSON name of a field.
+/// Returns the default JSON name of a field, by protobuf's rule.
 fn camel_case(name: &str) -> String {
     let mut capital = false;
     let mut json = String::new();

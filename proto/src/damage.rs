@@ -3,17 +3,20 @@
 
 use std::fmt;
 
+/// The facts in the errors of a `Status` response by which the operator recognizes damage.
 pub(crate) const FILES_DAMAGED: &str = "data files are damaged";
 pub(crate) const FILES_GONE: &str = "data files are gone";
 
-/// What damage means for a member. The numbers are those of Hello responses and of the metric.
+/// What damage means for a member, from the mildest to the worst. The numbers are those of Hello
+/// responses and of the metric.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     #[default]
     Intact = 0,
-    /// The member is about to replace the damaged file. From here on it avoids leadership.
+    /// The member is about to replace the damaged file. From this severity on, it avoids
+    /// leadership.
     Repairing = 1,
-    /// Some reads fail. From here on the member is not ready.
+    /// Some reads fail. From this severity on, the member is not ready.
     Corrupt = 2,
     /// The member applies no entries and serves no keys. It still votes and stores the log.
     Halted = 3,
@@ -21,8 +24,8 @@ pub enum Severity {
     Gone = 4,
 }
 
-/// Damage and its cause. Its text says what to do; the operator depends on the part before the
-/// cause.
+/// Damage and its cause. Its text also says what to do. The operator recognizes damage by the part
+/// of the text before the cause, so that part must not change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
     pub severity: Severity,
@@ -37,7 +40,8 @@ impl fmt::Display for Damage {
 }
 
 impl Severity {
-    /// Returns the fact, and what follows from it.
+    /// Returns two texts for messages: what has happened, and what follows from it for the member
+    /// and its administrator.
     pub fn describe(self) -> (&'static str, &'static str) {
         match self {
             Self::Intact => (

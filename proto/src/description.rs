@@ -1,7 +1,10 @@
-//! Descriptors of the messages in the client API: names, numbers and types from `proto/*.proto`.
+//! Descriptions of the messages in the client API: the names, numbers and types of their fields,
+//! from `proto/*.proto`. The build script generates one for each message, and the list `METHODS`.
 //!
-//! Used to convert messages without code for each of them.
+//! With them, the server converts messages to and from JSON, and checks their nesting, without code
+//! for each type of message.
 
+/// A method of a gRPC service, with the descriptions of its messages.
 #[derive(Debug)]
 pub struct Method {
     /// The service's full name, such as `etcdserverpb.KV`.
@@ -17,7 +20,7 @@ pub struct Message {
     pub fields: &'static [Field],
 }
 
-/// A message type that has a descriptor.
+/// A message type that has a description.
 pub trait Described {
     const DESCRIPTION: &'static Message;
 }
@@ -25,9 +28,9 @@ pub trait Described {
 #[derive(Debug)]
 pub struct Field {
     pub number: u32,
-    /// Its name in etcd's own declaration.
+    /// The field's name in etcd's own declaration.
     pub name: &'static str,
-    /// Its name in JSON, unless the original names are requested.
+    /// The field's name in JSON, unless the original names are requested.
     pub json_name: &'static str,
     pub kind: Kind,
     pub repeated: bool,
@@ -35,7 +38,7 @@ pub struct Field {
     pub oneof: Option<&'static str>,
 }
 
-/// The type of a value; the protocol uses no others.
+/// The type of a field's value. etcd's protocol uses no other types of protobuf.
 #[derive(Debug, Clone, Copy)]
 pub enum Kind {
     Bool,

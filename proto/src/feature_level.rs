@@ -1,4 +1,6 @@
-//! The feature levels, and their encoding in Hello messages.
+//! The feature levels, and their encoding in Hello messages. Members announce their levels to each
+//! other in those messages, so that a cluster of mixed versions uses only the features that all
+//! members have.
 
 use crate::peerpb::{HelloRequest, HelloResponse};
 
@@ -16,9 +18,15 @@ impl FeatureLevel {
     /// The level of this binary.
     pub const SUPPORTED: Self = Self::ANNOUNCES_LEVEL;
 
-    /// Members of level 1 send only a flag.
+    /// Returns the level that the two fields of a Hello message announce. Members of level 1 send
+    /// no number, but only the flag.
     fn decode(number: u32, counts_revisions: bool) -> Self {
-        Self(number.max(counts_revisions.into()))
+        let level = Self(number);
+        if counts_revisions {
+            level.max(Self::COUNTS_REVISIONS)
+        } else {
+            level
+        }
     }
 }
 

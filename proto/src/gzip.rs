@@ -1,4 +1,4 @@
-//! Decompresses messages that clients have compressed with gzip.
+//! Decompresses gRPC messages that clients have compressed with gzip, before they are decoded.
 
 use std::error;
 use std::fmt;
@@ -36,8 +36,8 @@ impl fmt::Display for Error {
 
 impl error::Error for Error {}
 
-/// Appends the content of a message to `content`. Stops at the limit, so that a short message
-/// cannot exhaust the memory.
+/// Decompresses a message, and appends the result to `content`. Fails as soon as the result exceeds
+/// `limit` bytes, so that a short message cannot exhaust the memory.
 pub fn decompress(message: &[u8], limit: usize, content: &mut Vec<u8>) -> Result<(), Error> {
     if !message.starts_with(&MAGIC) {
         return Err(Error::InvalidHeader);

@@ -1,4 +1,7 @@
-//! A range of keys as etcd encodes it.
+//! The range of keys that a request refers to. etcd encodes it in the fields `key` and `range_end`:
+//! an empty `range_end` means the single key, a zero byte means all keys from `key` on, and any
+//! other value is the exclusive end. Code that handles requests decodes the two fields into a
+//! [`KeyRange`].
 
 use bytes::Bytes;
 
@@ -15,6 +18,7 @@ pub enum RangeEnd<K> {
     Single,
     /// The range ends before this key.
     Before(K),
+    /// The range has all keys from its first one on.
     Unbounded,
 }
 
@@ -30,7 +34,8 @@ impl<K: AsRef<[u8]>> RangeEnd<K> {
 }
 
 impl KeyRange<Bytes> {
-    /// Does the same as [`KeyRange::decode`], but shares the buffers of the request.
+    /// Decodes the fields of a request like [`KeyRange::decode`], but shares the request's buffers
+    /// instead of borrowing them.
     pub fn new(key: &Bytes, end: &Bytes) -> Self {
         let from = key.clone();
         let to = match KeyRange::decode(key, end).to {
@@ -73,6 +78,7 @@ impl KeyRange<Bytes> {
 }
 
 impl<'k> KeyRange<&'k [u8]> {
+    /// Decodes the fields `key` and `range_end` of a request.
     #[inline]
     pub fn decode(key: &'k [u8], end: &'k [u8]) -> Self {
         let to = match end {
@@ -97,8 +103,8 @@ impl<'k> KeyRange<&'k [u8]> {
         self.to == RangeEnd::Single
     }
 
-    /// Returns the upper bound for a walk. Returns None for a single key, because its bound would
-    /// have to be allocated.
+    /// Returns the exclusive upper bound for an iteration over the range; `None` if the range is
+    /// unbounded. It is also `None` for a single key, because its bound would have to be allocated.
     #[inline]
     pub fn bound(&self) -> Option<&'k [u8]> {
         match self.to {

@@ -1,4 +1,5 @@
-//! Keys as text that is safe in a terminal, a log line and a label.
+//! Turns a key, which may contain any bytes, into a text that is safe to show in a terminal, a log
+//! line or the label of a metric.
 
 use std::fmt::Write;
 

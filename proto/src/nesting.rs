@@ -1,17 +1,18 @@
-//! Limits the nesting depth of messages.
+//! Limits the nesting depth of a client's message, and counts the messages within it. The server
+//! does this on the encoded bytes, before it decodes a request.
 //!
-//! Decoding takes a stack frame for each level, so that a small message of many levels would
-//! overflow a thread's stack. prost has such a limit too, but any crate in a binary can disable it
-//! for all others.
+//! Decoding takes a stack frame for each level, so a small message of many levels would overflow a
+//! thread's stack. prost has such a limit too, but any crate in a binary can disable it for all
+//! others.
 
 use prost::bytes::Buf;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
 use crate::description::{Described, Kind, Message};
 
-/// Levels that a message may have below itself. prost decodes a hundred, and an entry of the log
-/// has two above a request. A request that is nested deeper could be proposed, but the members that
-/// decode its entry would stop.
+/// Number of levels that a message may have below itself. prost decodes 100 levels, and a log entry
+/// wraps a request in two more. A request that is nested deeper could be proposed, but the members
+/// would stop when they decode its entry.
 pub const DEPTH_MAX: usize = 98;
 
 /// The message is nested deeper than [`DEPTH_MAX`].
@@ -26,15 +27,15 @@ impl std::fmt::Display for TooDeep {
 
 impl std::error::Error for TooDeep {}
 
-/// Checks the depth of an encoded `T`, at least up to the first malformed field, where the decoder
-/// stops too.
+/// Checks the depth of an encoded `T`. A malformed field ends the check without an error, because
+/// the decoder stops there too.
 pub fn check<T: Described>(message: &[u8]) -> Result<(), TooDeep> {
     check_described(message, T::DESCRIPTION)
 }
 
 /// Does the same as [`check`] for a message whose type is known only by its description.
 pub fn check_described(message: &[u8], description: &Message) -> Result<(), TooDeep> {
-    // Each level takes at least one byte.
+    // Each level takes at least one byte, so a short message cannot be too deep.
     if message.len() <= DEPTH_MAX {
         return Ok(());
     }
@@ -49,27 +50,29 @@ pub fn count_messages<T: Described>(message: &[u8]) -> usize {
 /// Does the same as [`count_messages`] for a message whose type is known only by its description.
 pub fn count_described(message: &[u8], description: &Message) -> usize {
     let mut count = 0;
-    // A message that is nested too deep is rejected when it is decoded.
+    // The result is ignored, because a message that is nested too deep is rejected when it is
+    // decoded.
     let _ = walk(message, description, DEPTH_MAX, Some(&mut count));
     count
 }
 
-/// Walks the fields of a message that may have `left` levels below it, and adds the messages in
-/// them to `count`. Without `count`, it skips the fields that are too short for that many levels.
-/// Returns `None` if it is malformed.
+/// Walks the fields of a message that may have `left` levels below it, and adds the number of
+/// messages in them to `count`. Without `count`, it skips the fields that are too short to have
+/// that many levels. Returns `Ok(None)` if the message is malformed.
 fn walk(
     mut bytes: &[u8],
     message: &Message,
     left: usize,
     mut count: Option<&mut usize>,
 ) -> Result<Option<()>, TooDeep> {
-    // Groups are an old form of messages within messages. None of ours has any, and the decoder
-    // skips unknown ones.
+    // `groups` counts the open groups, protobuf's old form of messages within messages. None of our
+    // messages has a group, and the decoder skips unknown ones.
     let mut groups = 0;
     while bytes.has_remaining() {
         let Ok((number, wire_type)) = decode_key(&mut bytes) else {
             return Ok(None);
         };
+
         let length = match wire_type {
             WireType::Varint => match decode_varint(&mut bytes) {
                 Ok(_) => 0,
@@ -95,6 +98,7 @@ fn walk(
         let Some((value, rest)) = bytes.split_at_checked(length) else {
             return Ok(None);
         };
+
         if (count.is_some() || length >= left)
             && let Some(inner) = within(message, number, wire_type, groups)
         {
@@ -111,7 +115,8 @@ fn walk(
     Ok(Some(()))
 }
 
-/// Returns the type of a field if it is a message.
+/// Returns the description of a field's type if the field is a message. A field within a group
+/// never is, because the decoder skips it.
 fn within(
     message: &Message,
     number: u32,

@@ -1,4 +1,5 @@
-//! Constructors of common requests. Other fields are set with struct update syntax:
+//! Short constructors for common requests of etcd's API, for tests and for code that sends requests
+//! itself. Other fields are set with struct update syntax:
 //! `PutRequest { lease, ..put("key", "value") }`.
 
 use bytes::Bytes;
@@ -37,6 +38,7 @@ pub fn prefix(prefix: &str) -> RangeRequest {
     range(prefix.to_owned(), prefix_end(prefix))
 }
 
+/// Returns a read of all keys.
 pub fn all() -> RangeRequest {
     range("\0", "\0")
 }
@@ -78,7 +80,8 @@ pub fn prefix_end(prefix: impl AsRef<[u8]>) -> Bytes {
             return end.into();
         }
     }
-    // No key follows all those with this prefix.
+    // The prefix is empty or has only bytes 0xff, so no key follows all those that have it. The
+    // range is unbounded.
     Bytes::from_static(b"\0")
 }
 
@@ -94,7 +97,8 @@ pub fn txn(
     }
 }
 
-/// Returns a comparison of one key. The value determines the target.
+/// Returns a comparison of one key. The variant of `union` determines which property of the key is
+/// compared.
 pub fn compare(key: impl Into<Bytes>, result: CompareResult, union: TargetUnion) -> Compare {
     let target = match union {
         TargetUnion::Version(_) => CompareTarget::Version,
@@ -140,7 +144,7 @@ into_op!(
     TxnRequest => RequestTxn
 );
 
-/// Returns a command of the raft log that has no caller.
+/// Returns a command for the raft log that names no caller: the user who has sent the request.
 pub fn command(request: command::Request) -> Command {
     Command {
         caller: None,

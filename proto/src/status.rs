@@ -1,5 +1,6 @@
-//! Reads MetaStore's own fields of a `Status` response. The results of members with and without
-//! these fields are comparable.
+//! Reads the fields that MetaStore adds to etcd's `Status` response, for the operator and other
+//! clients. Members of earlier versions lack these fields. The methods then fall back to etcd's
+//! fields, so that the results of all members are comparable.
 
 use crate::damage::{FILES_DAMAGED, FILES_GONE};
 use crate::etcdserverpb::StatusResponse;
@@ -43,7 +44,8 @@ impl StatusResponse {
         self.errors.iter().any(|error| error.starts_with(&prefix))
     }
 
-    /// A member with an empty log also sends 0. Its store is empty too, so its `raftIndex` is at
+    /// Returns whether the member has sent the log indexes. A member with an empty log sends 0 and
+    /// seems to lack them. That does no harm: its store is empty too, so its `raftIndex` is at
     /// most 1.
     fn has_log_indexes(&self) -> bool {
         self.committed_log_index > 0
