@@ -1,4 +1,4 @@
-//! Errors of reading a file.
+//! The errors that the reader returns for a file that is not a valid bbolt database.
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -8,7 +8,7 @@ pub enum Error {
     #[error("the file is cut off: it has {actual} bytes, and the database alone has {expected}")]
     Truncated {
         actual: u64,
-        /// Size up to the last page in use.
+        /// The size of the database up to the last page in use.
         expected: u64,
     },
     /// The content of a page is invalid.

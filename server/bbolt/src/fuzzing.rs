@@ -1,4 +1,5 @@
-//! The decoder of bbolt's files, for mutated input.
+//! The fuzz target for bbolt's files. The fuzzer, and a test in this file, mutate valid files and
+//! pass them to the reader, which must neither panic nor use too much memory.
 
 use std::ops::ControlFlow;
 
@@ -25,11 +26,13 @@ fn read(input: &[u8]) -> Result<(), Error> {
         bytes += entry.map_or(0, |(key, value)| key.len() + value.len());
         ControlFlow::Continue(())
     })?;
+
     assert!(bytes <= input.len(), "the file has more data than bytes");
     Ok(())
 }
 
-/// Corrects the checksums of both meta pages, so that changes of their content are decoded.
+/// Corrects the checksums of both meta pages. Otherwise the reader would reject every mutation of
+/// these pages at once, and never decode it.
 #[must_use]
 pub fn with_checksums(input: &[u8]) -> Vec<u8> {
     let mut file = input.to_vec();
@@ -68,6 +71,7 @@ fn database(buckets: &[(&str, Entries<'_>)]) -> Vec<u8> {
         });
         result.expect("written");
     }
+
     let (pages, header) = writer.finish().expect("written");
     [header.encode(), pages].concat()
 }

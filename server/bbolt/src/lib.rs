@@ -1,4 +1,5 @@
-//! Reads and writes files of bbolt, the database in which etcd stores its data.
+//! Reads and writes files of bbolt, the database in which etcd stores its data. The crate
+//! `snapshot` uses it for etcd's snapshot files, and for the database of an etcd that is imported.
 //!
 //! Guarantees: bbolt 1.3 and later and etcd's tools can read the files that are written here. A
 //! file is written in one pass over sorted entries; that takes the memory of one page, and of one

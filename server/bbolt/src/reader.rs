@@ -1,4 +1,7 @@
-//! Reads a file that may be corrupt.
+//! Reads the buckets and entries of a bbolt file, such as a snapshot of etcd.
+//!
+//! The file may be corrupt, so the reader checks every page number and every length before it uses
+//! them. It reads pages on demand, and has no cache.
 
 use std::fs::File;
 use std::ops::ControlFlow;
@@ -16,15 +19,18 @@ const PAGE_BYTES: std::ops::RangeInclusive<usize> = 512..=1 << 20;
 /// No valid tree is deeper, because each page of bbolt has at least two keys.
 const MAX_TREE_DEPTH: usize = 64;
 
+/// An open bbolt file.
 #[derive(Debug)]
 pub struct Database {
     file: File,
     page_bytes: usize,
-    /// Number of complete pages in the file.
+    /// The number of pages in use, all of which the file contains.
     pages: u64,
+    /// The ID of the root page of the root bucket, whose entries are the other buckets.
     root: u64,
 }
 
+/// A named, sorted collection of keys and values in a [`Database`].
 #[derive(Debug)]
 pub struct Bucket<'d> {
     database: &'d Database,
@@ -45,6 +51,7 @@ struct Page {
     bytes: Vec<u8>,
 }
 
+/// One entry of a leaf page. If `flags` has `IS_BUCKET`, the value describes a bucket.
 struct Element<'p> {
     flags: u32,
     key: &'p [u8],
@@ -53,16 +60,19 @@ struct Element<'p> {
 
 type ElementVisitor<'v> = dyn FnMut(&Element<'_>) -> ControlFlow<()> + 'v;
 
-/// Called with the name of each bucket, and then with the name and each key and value.
+/// A function that is called once with the name of each bucket and `None`, and then once with that
+/// name and each key and value of the bucket.
 type BucketVisitor<'v> = dyn FnMut(&[u8], Option<(&[u8], &[u8])>) -> ControlFlow<()> + 'v;
 
 type EntryVisitor<'v> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'v;
 
+/// The state of one traversal of a bucket's tree, in the order of its keys.
 struct Walk<'v> {
     visit: &'v mut ElementVisitor<'v>,
     /// The previous key. All following keys must be greater.
     last: Option<Vec<u8>>,
-    /// Number of pages that may still be read. A walk that needs more reads some of them twice.
+    /// The number of pages that may still be read. It starts as the number of pages in the file, so
+    /// a walk that needs more has read some page twice.
     remaining_pages: &'v mut u64,
 }
 
@@ -75,6 +85,7 @@ impl Database {
     pub fn open(file: File) -> Result<Self, Error> {
         let length = file.metadata()?.len();
         let meta = newest_meta(&file, length)?;
+
         let page_bytes = meta.page_bytes as usize;
         let pages = length / page_bytes as u64;
         if meta.pages > pages {
@@ -83,6 +94,7 @@ impl Database {
                 expected: meta.pages.saturating_mul(page_bytes as u64),
             });
         }
+
         Ok(Self {
             file,
             page_bytes,
@@ -117,7 +129,8 @@ impl Database {
     /// page once, so the duration depends only on the size of the file.
     ///
     /// # Errors
-    /// Fails like [`Bucket::for_each`], also if several buckets share a page.
+    /// Fails for the same reasons as [`Bucket::for_each`], and also if several buckets share a
+    /// page.
     pub fn for_each(&self, visit: &mut BucketVisitor<'_>) -> Result<(), Error> {
         let mut buckets = Vec::new();
         let mut remaining_pages = self.pages;
@@ -127,6 +140,7 @@ impl Database {
             }
             ControlFlow::Continue(())
         })?;
+
         for (name, value) in buckets {
             let mut flow = visit(&name, None);
             if flow.is_continue() {
@@ -150,6 +164,8 @@ impl Database {
         }
     }
 
+    /// Returns the bucket that a value of the root bucket describes. The root page 0 means that the
+    /// bucket is inline.
     fn bucket_from_value(&self, value: &[u8]) -> Result<Bucket<'_>, Error> {
         let root = match (u64_at(value, 0), value.get(BUCKET_BYTES..)) {
             (Some(0), Some(page)) if page.len() >= HEADER_BYTES => {
@@ -166,9 +182,11 @@ impl Database {
 
     /// Reads a page with its overflow pages, and subtracts their number from `remaining_pages`.
     fn page(&self, id: u64, remaining_pages: &mut u64) -> Result<Page, Error> {
+        // The pages 0 and 1 are the meta pages.
         if id < 2 || id >= self.pages {
             return Err(corrupt(id, "there is no such page"));
         }
+
         let mut bytes = vec![0; self.page_bytes];
         let offset = id * self.page_bytes as u64;
         self.file.read_exact_at(&mut bytes, offset)?;
@@ -176,6 +194,7 @@ impl Database {
         if header.id != id {
             return Err(corrupt(id, "its header has the id of another page"));
         }
+
         let overflow = u64::from(header.overflow);
         if overflow >= self.pages - id {
             return Err(corrupt(id, "it extends beyond the last page"));
@@ -183,6 +202,7 @@ impl Database {
         *remaining_pages = remaining_pages
             .checked_sub(1 + overflow)
             .ok_or(corrupt(id, "it is used twice"))?;
+
         bytes.resize(self.page_bytes * (1 + overflow as usize), 0);
         let first = self.page_bytes;
         self.file
@@ -232,6 +252,7 @@ impl Bucket<'_> {
         Ok(result)
     }
 
+    /// Visits all elements of the bucket, including those that are nested buckets.
     fn walk(&self, remaining_pages: &mut u64, visit: &mut ElementVisitor<'_>) -> Result<(), Error> {
         let mut walk = Walk {
             visit,
@@ -257,6 +278,7 @@ impl Bucket<'_> {
 }
 
 impl Walk<'_> {
+    /// Visits the elements of the subtree whose root is the page `id`.
     fn tree(
         &mut self,
         database: &Database,
@@ -266,6 +288,7 @@ impl Walk<'_> {
         if depth > MAX_TREE_DEPTH {
             return Err(corrupt(id, "pages form a cycle"));
         }
+
         let page = database.page(id, self.remaining_pages)?;
         match page.header.kind {
             kind::LEAF => self.leaf(&page),
@@ -286,7 +309,8 @@ impl Walk<'_> {
         let mut bytes = 0;
         for at in 0..page.count() {
             let element = page.element(at)?;
-            // Otherwise a small file could contain far more data than its own size.
+            // Without this check, elements could share their bytes, and a small file could contain
+            // far more data than its own size.
             bytes += element.key.len() + element.value.len();
             if bytes > page.bytes.len() {
                 return Err(corrupt(page.id, "its elements overlap"));
@@ -294,6 +318,7 @@ impl Walk<'_> {
             if self.last.as_deref().is_some_and(|last| last >= element.key) {
                 return Err(corrupt(page.id, "its keys are out of order"));
             }
+
             let last = self.last.get_or_insert_default();
             last.clear();
             last.extend_from_slice(element.key);
@@ -310,25 +335,30 @@ impl Page {
         usize::from(self.header.count)
     }
 
+    /// Returns the ID of the child page at position `at` of this branch page.
     fn child(&self, at: usize) -> Result<u64, Error> {
         let child = u64_at(&self.bytes, HEADER_BYTES + at * ELEMENT_BYTES + 8);
         child.ok_or(corrupt(self.id, "its elements exceed its size"))
     }
 
+    /// Returns the element at position `at` of this leaf page.
     fn element(&self, at: usize) -> Result<Element<'_>, Error> {
         let start = HEADER_BYTES + at * ELEMENT_BYTES;
-        let number = |at: usize| {
-            let number = u32_at(&self.bytes, start + at);
+        let number = |offset: usize| {
+            let number = u32_at(&self.bytes, start + offset);
             number.ok_or(corrupt(self.id, "its elements exceed its size"))
         };
         let flags = number(0)?;
         let position = number(4)? as usize;
-        let key = number(8)? as usize;
-        let value = number(12)? as usize;
+        let key_bytes = number(8)? as usize;
+        let value_bytes = number(12)? as usize;
+
+        // The key starts `position` bytes after the element, and the value follows the key.
         let data = self.bytes.get(start + position..);
-        let data = data.and_then(|data| data.split_at_checked(key));
+        let data = data.and_then(|data| data.split_at_checked(key_bytes));
         let (key, rest) = data.ok_or(corrupt(self.id, "a key extends beyond it"))?;
-        let value = rest.get(..value);
+        let value = rest.get(..value_bytes);
+
         Ok(Element {
             flags,
             key,
@@ -354,6 +384,7 @@ fn newest_meta(file: &File, length: u64) -> Result<Meta, Error> {
         let header = Header::decode(&bytes).filter(|header| header.kind == kind::META);
         Ok(header.and_then(|_| Meta::decode(&bytes[HEADER_BYTES..])))
     };
+
     let has_valid_page_size = |meta: &Meta| PAGE_BYTES.contains(&(meta.page_bytes as usize));
     let first = meta_at(0)?.filter(has_valid_page_size);
     let second = match first {
@@ -367,6 +398,7 @@ fn newest_meta(file: &File, length: u64) -> Result<Meta, Error> {
             second
         }
     };
+
     let newest = first.into_iter().chain(second).max_by_key(|meta| meta.txid);
     newest.ok_or_else(|| Error::NotBbolt("it has no valid meta page".to_owned()))
 }

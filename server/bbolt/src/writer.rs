@@ -1,4 +1,8 @@
-//! Writes a complete file, page by page in ascending order.
+//! Writes a new bbolt file in one pass, page by page in ascending order. The crate `snapshot` uses
+//! it to produce a snapshot in etcd's format.
+//!
+//! The entries of a bucket arrive sorted, so its tree is built from the bottom up: a full leaf is
+//! written and added to the branch above it, and a full branch is treated in the same way.
 
 use std::io::{self, Write};
 
@@ -6,41 +10,50 @@ use crate::page::{
     BUCKET_BYTES, ELEMENT_BYTES, HEADER_BYTES, Header, IS_BUCKET, Meta, PAGE_BYTES, kind,
 };
 
-/// The page of the freelist, which is always empty.
+/// The ID of the page that lists the free pages. That list is always empty here.
 const FREELIST: u64 = 2;
 /// The minimum number of keys in a branch that bbolt accepts.
 const MIN_BRANCH_KEYS: usize = 2;
 
-/// Writes the pages of a file except the first two. Their content is known only when all others are
-/// written: see [`FileHeader`].
+/// Writes all pages of a file except the two meta pages at its beginning. The content of the meta
+/// pages is known only after all other pages are written, so [`Writer::finish`] returns it as a
+/// [`FileHeader`].
 pub struct Writer<W> {
     pages: PageWriter<W>,
     /// Names and root pages of the buckets that are complete.
     buckets: Vec<(Vec<u8>, u64)>,
 }
 
-/// The first two pages of a file.
+/// The two meta pages with which a file begins.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileHeader {
     meta: Meta,
 }
 
+/// Receives the entries of one bucket, in ascending order of their keys.
 pub struct BucketWriter<'w, W> {
     pages: &'w mut PageWriter<W>,
     leaf: Leaf,
+    /// The unfinished branch page at each level of the tree. The first one is directly above the
+    /// leaves.
     levels: Vec<Branch>,
+    /// The key of the previous entry.
     last: Option<Vec<u8>>,
 }
 
+/// Writes pages one after another, and numbers them.
 struct PageWriter<W> {
     out: W,
+    /// The ID that the next page gets.
     next: u64,
+    /// The bytes of the page that is being built.
     page: Vec<u8>,
 }
 
 /// Collects the entries of the next leaf page.
 #[derive(Default)]
 struct Leaf {
+    /// The flags of all elements: `IS_BUCKET` in the root bucket, and otherwise 0.
     flags: u32,
     /// The lengths of each element's key and value.
     elements: Vec<(u32, u32)>,
@@ -51,6 +64,7 @@ struct Leaf {
 #[derive(Default)]
 struct Branch {
     children: Vec<(Vec<u8>, u64)>,
+    /// The size of the elements and keys of `children`.
     bytes: usize,
 }
 
@@ -58,6 +72,7 @@ impl FileHeader {
     /// Returns the bytes of the two pages. The caller writes them to the beginning of the file.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(2 * PAGE_BYTES);
+
         // Like in the files of bbolt, the second meta page has the previous transaction id.
         for id in [0, 1] {
             let header = Header {
@@ -67,6 +82,7 @@ impl FileHeader {
                 overflow: 0,
             };
             header.encode(&mut out);
+
             let meta = Meta {
                 txid: self.meta.txid - id,
                 ..self.meta
@@ -74,6 +90,7 @@ impl FileHeader {
             meta.encode(&mut out);
             out.resize(PAGE_BYTES * (id as usize + 1), 0);
         }
+
         out
     }
 
@@ -125,6 +142,7 @@ impl<W: Write> Writer<W> {
             entries.put(name, &value)?;
         }
         let root = entries.finish()?;
+
         self.pages.out.flush()?;
         let meta = Meta {
             page_bytes: PAGE_BYTES as u32,
@@ -159,10 +177,12 @@ impl<'w, W: Write> BucketWriter<'w, W> {
             let message = "keys must be given in ascending order, each once, and none empty";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
         }
+
         if !self.leaf.has_room(key.len() + value.len()) {
             self.end_leaf()?;
         }
         self.leaf.push(key, value)?;
+
         let last = self.last.get_or_insert_default();
         last.clear();
         last.extend_from_slice(key);
@@ -171,16 +191,20 @@ impl<'w, W: Write> BucketWriter<'w, W> {
 
     /// Writes the remaining pages and returns the bucket's root page.
     fn finish(mut self) -> io::Result<u64> {
+        // An empty bucket consists of one empty leaf.
         if self.leaf.elements.is_empty() && self.levels.is_empty() {
             return self.leaf.write(self.pages);
         }
         if !self.leaf.elements.is_empty() {
             self.end_leaf()?;
         }
+
+        // Write the unfinished branches from the bottom up. The root is the only child of the top
+        // level.
         let mut level = 0;
         loop {
             let is_top = level + 1 == self.levels.len();
-            if let ([(_, root)], true) = (&self.levels[level].children[..], is_top) {
+            if is_top && let [(_, root)] = &self.levels[level].children[..] {
                 return Ok(*root);
             }
             self.end_branch(level)?;
@@ -188,12 +212,14 @@ impl<'w, W: Write> BucketWriter<'w, W> {
         }
     }
 
+    /// Writes the current leaf, and adds it to the lowest branch.
     fn end_leaf(&mut self) -> io::Result<()> {
         let first = self.leaf.first_key().to_vec();
         let page = self.leaf.write(self.pages)?;
         self.add_child(0, first, page)
     }
 
+    /// Writes the branch at `level` unless it is empty, and adds it to the branch above.
     fn end_branch(&mut self, level: usize) -> io::Result<()> {
         let branch = std::mem::take(&mut self.levels[level]);
         let Some((first, _)) = branch.children.first() else {
@@ -204,6 +230,7 @@ impl<'w, W: Write> BucketWriter<'w, W> {
         self.add_child(level + 1, first, page)
     }
 
+    /// Adds a written page, whose first key is `key`, to the branch at `level`.
     fn add_child(&mut self, level: usize, key: Vec<u8>, page: u64) -> io::Result<()> {
         if level == self.levels.len() {
             self.levels.push(Branch::default());
@@ -211,6 +238,7 @@ impl<'w, W: Write> BucketWriter<'w, W> {
         if !self.levels[level].has_room(key.len()) {
             self.end_branch(level)?;
         }
+
         let branch = &mut self.levels[level];
         branch.bytes += ELEMENT_BYTES + key.len();
         branch.children.push((key, page));
@@ -243,7 +271,8 @@ impl Leaf {
         let count = self.elements.len();
         let bytes = HEADER_BYTES + count * ELEMENT_BYTES + self.data.len();
         pages.begin(kind::LEAF, count, bytes);
-        // A position is relative to its element.
+
+        // Each element stores the position of its key, relative to the start of that element.
         let mut position = count * ELEMENT_BYTES;
         for (key, value) in &self.elements {
             for number in [self.flags, position as u32, *key, *value] {
@@ -253,6 +282,7 @@ impl Leaf {
             position -= ELEMENT_BYTES;
         }
         pages.page.extend_from_slice(&self.data);
+
         self.elements.clear();
         self.data.clear();
         pages.end()
@@ -268,6 +298,8 @@ impl Branch {
     fn write<W: Write>(&self, pages: &mut PageWriter<W>) -> io::Result<u64> {
         let count = self.children.len();
         pages.begin(kind::BRANCH, count, HEADER_BYTES + self.bytes);
+
+        // Each element stores the position of its key, relative to the start of that element.
         let mut position = count * ELEMENT_BYTES;
         for (key, page) in &self.children {
             pages
@@ -280,6 +312,7 @@ impl Branch {
             position += key.len();
             position -= ELEMENT_BYTES;
         }
+
         for (key, _) in &self.children {
             pages.page.extend_from_slice(key);
         }
@@ -288,7 +321,8 @@ impl Branch {
 }
 
 impl<W: Write> PageWriter<W> {
-    /// Starts a page with its header. `bytes` is the length of its content.
+    /// Starts a page with its header. The page has `count` elements, and `bytes` is its size
+    /// including the header.
     fn begin(&mut self, kind: u16, count: usize, bytes: usize) {
         self.page.clear();
         let header = Header {
@@ -300,6 +334,7 @@ impl<W: Write> PageWriter<W> {
         header.encode(&mut self.page);
     }
 
+    /// Pads the content to whole pages, writes it, and returns the ID of its first page.
     fn end(&mut self) -> io::Result<u64> {
         let pages = self.page.len().div_ceil(PAGE_BYTES);
         self.page.resize(pages * PAGE_BYTES, 0);

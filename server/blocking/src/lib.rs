@@ -1,13 +1,13 @@
-//! Threads, and calls that block one.
+//! Provides threads, condition variables, and the calls that block a thread.
 //!
-//! The crates of a member use these instead of the same items of std, parking_lot and tokio.
-//! Without the feature `simulation`, they are the same. With it, a simulation can run all threads
-//! of its members as coroutines on one thread, in an order that its seed determines, and with
-//! tokio's paused clock.
+//! The crates of a member use the items of this crate instead of those with the same names in std,
+//! parking_lot and tokio. Without the feature `simulation`, both behave in the same way. With the
+//! feature, a simulation can run all threads of its members as coroutines on one thread, in an
+//! order that its seed determines, and with tokio's paused clock.
 //!
-//! Guarantees: threads that belong to no simulation are those of the operating system, even with
-//! the feature. With `start_runtime` and [`reserve_threads`], a member continues while the
-//! operating system refuses new threads.
+//! Guarantees: a thread that belongs to no simulation is a thread of the operating system, even
+//! with the feature. A member that has called `start_runtime` and [`reserve_threads`] continues to
+//! work while the operating system refuses new threads.
 
 #[cfg(feature = "tokio")]
 mod runtime;

@@ -1,4 +1,5 @@
-//! Tasks and blocking calls on the threads of the operating system.
+//! The items for tasks and blocking calls that a member's crates get without the feature
+//! `simulation`. They pass each call on to tokio; `simulation/threads.rs` has their counterparts.
 
 use std::io;
 
@@ -20,8 +21,8 @@ impl TaskThread {
         self.0.handle()
     }
 
-    /// Stops the tasks without waiting for them. Otherwise, dropping this would block until they
-    /// have stopped, which is not allowed in a task of another runtime.
+    /// Stops the tasks without waiting for them. Dropping a `TaskThread` instead would block until
+    /// they have stopped, which is not allowed in a task of another runtime.
     pub fn shutdown_background(self) {
         self.0.shutdown_background();
     }

@@ -1,4 +1,8 @@
-//! Threads of the operating system, with spare ones for a time in which it refuses new threads.
+//! Starts threads of the operating system, and keeps spare threads for a time in which it refuses
+//! new ones.
+//!
+//! A member calls [`reserve_threads`] at its start. `spawn_thread` always tries a new thread first,
+//! and runs its function on a spare thread only if that fails.
 
 use std::io;
 use std::panic::{self, AssertUnwindSafe};
@@ -13,10 +17,12 @@ static SPARES: Mutex<Spares> = Mutex::new(Spares {
 });
 
 struct Spares {
+    /// The number of spare threads that were reserved.
     desired: usize,
     idle: Vec<IdleThread>,
 }
 
+/// A running thread that waits for a job.
 struct IdleThread {
     id: ThreadId,
     job: Sender<Job>,
@@ -24,6 +30,7 @@ struct IdleThread {
 
 struct Job {
     function: Box<dyn FnOnce() + Send>,
+    /// Receives whether the function has returned or panicked, for [`JoinHandle::join`].
     result: Sender<thread::Result<()>>,
 }
 
@@ -36,10 +43,12 @@ impl IdleThread {
     }
 }
 
-/// After its job, a thread replaces a spare one that is in use. Otherwise it ends.
+/// The main function of each thread. After its job, the thread becomes a spare one if fewer are
+/// idle than were reserved. Otherwise it ends, because the channel of its jobs is closed.
 fn run_jobs(mut receiver: Receiver<Job>) {
     while let Ok(Job { function, result }) = receiver.recv() {
         let outcome = panic::catch_unwind(AssertUnwindSafe(function));
+
         let mut spares = SPARES.lock();
         if spares.idle.len() < spares.desired {
             let (job, next) = mpsc::channel();
@@ -47,7 +56,8 @@ fn run_jobs(mut receiver: Receiver<Job>) {
             spares.idle.push(IdleThread { id, job });
             receiver = next;
         }
-        // The handle may have been dropped.
+
+        // Sending fails if the `JoinHandle` was dropped.
         let _ = result.send(outcome);
     }
 }
@@ -70,15 +80,19 @@ pub struct JoinHandle {
     result: Mutex<Receiver<thread::Result<()>>>,
 }
 
+/// Runs a function on a new thread, or on a spare one if the operating system refuses that.
 #[cfg_attr(feature = "simulation", expect(unreachable_pub))]
 pub fn spawn_thread(
     name: &str,
     function: impl FnOnce() + Send + 'static,
 ) -> io::Result<JoinHandle> {
     let thread = IdleThread::start(name).or_else(|error| SPARES.lock().idle.pop().ok_or(error))?;
-    let (function, (result, receiver)) = (Box::new(function), mpsc::channel());
-    // An idle thread does not end while its sender exists.
+
+    let function = Box::new(function);
+    let (result, receiver) = mpsc::channel();
+    // Sending cannot fail, because an idle thread does not end while its sender exists.
     let _ = thread.job.send(Job { function, result });
+
     Ok(JoinHandle {
         id: thread.id,
         result: Mutex::new(receiver),
@@ -89,7 +103,7 @@ impl JoinHandle {
     /// Waits until the thread's function has returned.
     ///
     /// # Errors
-    /// The function panicked.
+    /// Fails if the function has panicked.
     pub fn join(self) -> thread::Result<()> {
         let result = self.result.into_inner().recv();
         result.unwrap_or_else(|error| Err(Box::new(error)))

@@ -1,7 +1,8 @@
-//! Converts the entries of etcd's log to commands (etcd: `server/etcdserver/apply`).
+//! Converts the entries of etcd's log to MetaStore's commands (etcd: `server/etcdserver/apply`). An
+//! import does this for the entries that etcd's database does not include yet.
 //!
-//! Guarantees: the state machine has the same state after a command as etcd after the entry. The
-//! same entry results in the same command on all members.
+//! Guarantees: the state machine has the same state after a command as etcd has after the entry.
+//! The same entry results in the same command on all members.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -23,28 +24,37 @@ use crate::{Error, member_change};
 /// Returns the command of an entry, or none if the entry changes nothing. `min_lease_ttl` is the
 /// minimum TTL in seconds, which etcd enforces when it applies a grant.
 pub fn to_command(entry: &RaftEntry, min_lease_ttl: i64) -> Result<Option<Command>, Error> {
-    let command = match entry.kind {
-        entry_kind::NORMAL => request_command(&entry.data, min_lease_ttl),
-        entry_kind::CONFIGURATION_CHANGE => {
-            member_change::to_request(&entry.data).map(|request| Some(command(request)))
+    let unknown = Error::UnknownRequest(entry.index);
+    match entry.kind {
+        entry_kind::NORMAL => {
+            request_command(&entry.data, min_lease_ttl).map_err(|Unknown| unknown)
         }
-        _ => None,
-    };
-    command.ok_or(Error::UnknownRequest(entry.index))
+        entry_kind::CONFIGURATION_CHANGE => {
+            let request = member_change::to_request(&entry.data).ok_or(unknown)?;
+            Ok(Some(command(request)))
+        }
+        _ => Err(unknown),
+    }
 }
 
-/// The outer option is none if the request is unknown, the inner one if it changes nothing.
-fn request_command(data: &Bytes, min_lease_ttl: i64) -> Option<Option<Command>> {
-    // The first entry of a new leader.
+/// The error for a request that the supported versions of etcd do not write.
+struct Unknown;
+
+/// Converts the data of a normal entry. Returns `None` if the request changes nothing.
+fn request_command(data: &Bytes, min_lease_ttl: i64) -> Result<Option<Command>, Unknown> {
+    // The first entry of a new leader is empty.
     if data.is_empty() {
-        return Some(None);
+        return Ok(None);
     }
+
     let Ok(internal) = InternalRaftRequest::decode(data.clone()) else {
-        let v2 = V2Request::decode(data.clone()).ok()?;
-        return v2.is_metadata().then_some(None);
+        return match V2Request::decode(data.clone()) {
+            Ok(v2) if v2.is_metadata() => Ok(None),
+            _ => Err(Unknown),
+        };
     };
-    let request = internal.request?;
-    let request = match request {
+
+    let request = match internal.request.ok_or(Unknown)? {
         Request::V2(_)
         | Request::Range(_)
         | Request::Authenticate(_)
@@ -53,7 +63,7 @@ fn request_command(data: &Bytes, min_lease_ttl: i64) -> Option<Option<Command>> 
         | Request::UserList(_)
         | Request::RoleGet(_)
         | Request::RoleList(_)
-        | Request::DowngradeVersionTest(_) => return Some(None),
+        | Request::DowngradeVersionTest(_) => return Ok(None),
         Request::Put(request) => CommandRequest::Put(request),
         Request::DeleteRange(request) => CommandRequest::DeleteRange(request),
         Request::Txn(request) => CommandRequest::Txn(request),
@@ -69,11 +79,11 @@ fn request_command(data: &Bytes, min_lease_ttl: i64) -> Option<Option<Command>> 
         Request::AuthDisable(request) => CommandRequest::AuthDisable(request),
         Request::UserAdd(request) => match user_add(request)? {
             Some(request) => CommandRequest::UserAdd(request),
-            None => return Some(None),
+            None => return Ok(None),
         },
         Request::UserChangePassword(request) => match user_password(request)? {
             Some(request) => CommandRequest::UserPassword(request),
-            None => return Some(None),
+            None => return Ok(None),
         },
         Request::UserDelete(request) => CommandRequest::UserDelete(request),
         Request::UserGrantRole(request) => CommandRequest::UserGrantRole(request),
@@ -88,13 +98,15 @@ fn request_command(data: &Bytes, min_lease_ttl: i64) -> Option<Option<Command>> 
         Request::ClusterMemberAttrSet(request) => member_attributes(request),
         Request::DowngradeInfoSet(request) => downgrade(request),
     };
-    Some(Some(Command {
+
+    Ok(Some(Command {
         caller: internal.header.and_then(caller),
         request: Some(request),
     }))
 }
 
-/// Returns the client, unless authentication was disabled or a member created the request.
+/// Returns the user who has sent a request. There is none if authentication was disabled, or if a
+/// member has created the request.
 fn caller(header: RequestHeader) -> Option<Caller> {
     (!header.username.is_empty()).then_some(Caller {
         user: header.username,
@@ -123,15 +135,16 @@ fn downgrade(request: DowngradeInfoSetRequest) -> CommandRequest {
     })
 }
 
-/// The outer option is as for [`password_hash`]. The inner one is none if etcd rejects the request.
-fn user_add(request: AuthUserAddRequest) -> Option<Option<UserAdd>> {
+/// Converts the addition of a user. Returns `None` if etcd rejects the request because its password
+/// hash is invalid.
+fn user_add(request: AuthUserAddRequest) -> Result<Option<UserAdd>, Unknown> {
     let has_password = !request.options.is_some_and(|options| options.no_password);
     let hash = if has_password {
         password_hash(&request.password, &request.hashed_password)?
     } else {
         Some(Bytes::new())
     };
-    Some(hash.map(|password_hash| UserAdd {
+    Ok(hash.map(|password_hash| UserAdd {
         name: request.name,
         password_hash,
         options: request.options,
@@ -139,21 +152,25 @@ fn user_add(request: AuthUserAddRequest) -> Option<Option<UserAdd>> {
 }
 
 /// Does the same as [`user_add`] for a new password. A user that was created without a password
-/// keeps none.
-fn user_password(request: AuthUserChangePasswordRequest) -> Option<Option<UserPassword>> {
+/// still has none after the command.
+fn user_password(request: AuthUserChangePasswordRequest) -> Result<Option<UserPassword>, Unknown> {
     let hash = password_hash(&request.password, &request.hashed_password)?;
-    Some(hash.map(|password_hash| UserPassword {
+    Ok(hash.map(|password_hash| UserPassword {
         name: request.name,
         password_hash,
     }))
 }
 
 /// Decodes the bcrypt hash of a password (etcd: `selectPassword` in `server/auth/store.go`).
-/// Returns none for an entry from before etcd 3.5, which contains the password itself, so that each
-/// member has another hash. The inner option is none if the hash is invalid.
-fn password_hash(password: &str, hash: &str) -> Option<Option<Bytes>> {
-    let is_old = !password.is_empty() && hash.is_empty();
-    (!is_old).then(|| BASE64.decode(hash).ok().map(Bytes::from))
+/// Returns `None` if the encoding of the hash is invalid.
+///
+/// Fails for an entry from before etcd 3.5. Such an entry contains the password itself, so that
+/// each member computes another hash.
+fn password_hash(password: &str, hash: &str) -> Result<Option<Bytes>, Unknown> {
+    if !password.is_empty() && hash.is_empty() {
+        return Err(Unknown);
+    }
+    Ok(BASE64.decode(hash).ok().map(Bytes::from))
 }
 
 #[cfg(test)]

@@ -1,16 +1,18 @@
-//! The members of raft as its log determines them (`ConfState` and `ConfChange` of
-//! go.etcd.io/raft).
+//! Reconstructs from etcd's log which members took part in raft at a given index (`ConfState` and
+//! `ConfChange` of go.etcd.io/raft). An import uses the result to correct the members in the
+//! database of an etcd 3.5.
 
 use std::collections::BTreeSet;
 
 use prost::Message;
 
-use crate::message::{ConfChange, RaftEntry, SnapshotRecord, change, entry_kind};
+use crate::message::{ConfChange, ConfState, RaftEntry, SnapshotRecord, change, entry_kind};
 
 /// The members that take part in raft.
 ///
-/// It can contain members that etcd has rejected when it applied their addition, for example
-/// because of a peer URL that another member has. The database never contains them.
+/// A configuration can contain members that etcd has rejected when it applied their addition, for
+/// example because of a peer URL that another member has. etcd's database never contains such
+/// members.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Configuration {
     pub voters: BTreeSet<u64>,
@@ -18,12 +20,15 @@ pub struct Configuration {
 }
 
 impl Configuration {
-    /// Returns the configuration at a snapshot; none if etcd was older than version 3.5.
+    /// Returns the configuration at a snapshot. Returns `None` if the snapshot has none, because
+    /// etcd was older than version 3.5.
     fn of(snapshot: &SnapshotRecord) -> Option<Self> {
-        let state = snapshot.conf_state.as_ref();
-        // Without a snapshot, the log starts with the additions of the initial members.
-        let is_start = snapshot.index == 0;
-        let state = state.cloned().or_else(|| is_start.then(Default::default))?;
+        let state = match &snapshot.conf_state {
+            Some(state) => state.clone(),
+            // The index 0 stands for the start of the log, before the initial members are added.
+            None if snapshot.index == 0 => ConfState::default(),
+            None => return None,
+        };
         Some(Self {
             voters: state.voters.into_iter().collect(),
             learners: state.learners.into_iter().collect(),
@@ -49,6 +54,7 @@ impl Configuration {
     }
 }
 
+/// The changes of the members among the entries that were read from the log.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct ConfigurationLog {
     /// The index of the first entry that was read; 0 if there is none.
@@ -58,11 +64,13 @@ pub(crate) struct ConfigurationLog {
 }
 
 impl ConfigurationLog {
-    /// Adds the next entry of the log. It replaces all existing ones from its index on.
+    /// Takes note of the next entry of the log. As in raft, the entry replaces all earlier entries
+    /// from its index on.
     pub(crate) fn add(&mut self, entry: &RaftEntry) -> Result<(), prost::DecodeError> {
         if self.first == 0 || entry.index < self.first {
             self.first = entry.index;
         }
+
         while self.changes.pop_if(|(at, _)| *at >= entry.index).is_some() {}
         if entry.kind == entry_kind::CONFIGURATION_CHANGE {
             let change = ConfChange::decode(entry.data.clone())?;
@@ -71,12 +79,18 @@ impl ConfigurationLog {
         Ok(())
     }
 
-    /// Returns the configuration after the entry at `index`. `snapshots` are those in the log.
-    /// Returns none if the log does not contain it.
+    /// Returns the configuration after the entry at `index`: that of the newest snapshot up to
+    /// `index`, with the later changes applied. `snapshots` are the snapshots that the log records.
+    /// Returns `None` if the log does not contain enough to determine the configuration.
     pub(crate) fn at(&self, index: u64, snapshots: &[SnapshotRecord]) -> Option<Configuration> {
         let snapshot = snapshots.iter().rfind(|snapshot| snapshot.index <= index)?;
+        // All entries after the snapshot must have been read.
         let is_complete = self.first.saturating_sub(1) <= snapshot.index;
-        let mut configuration = Configuration::of(snapshot).filter(|_| is_complete)?;
+        if !is_complete {
+            return None;
+        }
+
+        let mut configuration = Configuration::of(snapshot)?;
         let is_in_range = |at: &u64| *at > snapshot.index && *at <= index;
         for (_, change) in self.changes.iter().filter(|(at, _)| is_in_range(at)) {
             configuration.apply(change);

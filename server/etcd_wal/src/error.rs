@@ -1,4 +1,5 @@
-//! Errors of etcd's log.
+//! The reasons why etcd's log cannot be imported. In the comments, "the database" is etcd's bbolt
+//! file, which includes the entries of the log up to some index.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,30 +14,31 @@ pub enum Error {
     #[error("{} is damaged at byte {offset}: {reason}", .path.display())]
     Corrupt {
         path: PathBuf,
-        /// The end of the last valid record in the last segment.
+        /// The end of the last valid record in this segment.
         offset: u64,
         reason: String,
     },
-    /// The log does not reach back to the database.
+    /// The log starts too late: the first entry that the database does not include is missing.
     #[error("{} lacks entries: the database includes the log up to index {applied}, and the next entry is missing", .path.display())]
     Gap {
         path: PathBuf,
         /// The last entry that the database includes.
         applied: u64,
     },
-    /// The log ends before the database, so that later entries may be lost too.
+    /// The log ends before the last entry that the database includes, so later entries may be lost
+    /// too.
     #[error(
         "{} is damaged at byte {offset}: the log ends there, but the database includes it up to index {applied}",
         .path.display()
     )]
     Short {
         path: PathBuf,
-        /// The end of its last valid record.
+        /// The end of the last valid record in the last segment.
         offset: u64,
         /// The last entry that the database includes.
         applied: u64,
     },
-    /// The log has another entry at the position of the database.
+    /// At the index of the database's last entry, the log has an entry of another term.
     #[error(
         "{} is not the log of this database: its entry {index} has term {found}, and the database term {expected}",
         .path.display()
@@ -48,14 +50,14 @@ pub enum Error {
         found: u64,
         expected: u64,
     },
-    /// The database lacks several changes of the members, so the quorums of two members may not
-    /// overlap.
+    /// The log has several changes of the members that the database does not include, so the
+    /// quorums of two members may not overlap. The value is the index of the second change.
     #[error(
         "etcd was stopped directly after several changes of its members (log entry {0}): start etcd again on all members, \
          wait until the cluster is healthy, and stop it with SIGTERM"
     )]
     MembershipChanges(u64),
-    /// An entry is invalid, or has an unsupported version.
+    /// The entry at this index is invalid, or was written by an unsupported version of etcd.
     #[error("log entry {0} holds a request that etcd 3.5 to 3.7 does not write")]
     UnknownRequest(u64),
 }

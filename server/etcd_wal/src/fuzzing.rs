@@ -1,4 +1,5 @@
-//! The decoder of etcd's log, for mutated input.
+//! The fuzz target for etcd's log. The fuzzer, and a test in this file, mutate valid logs and pass
+//! them to the reader, which must neither panic nor use too much memory.
 
 use std::fs;
 
@@ -29,7 +30,8 @@ pub const LOG: Decoder = Decoder {
         let is_valid = read_log(segments).is_ok();
         read_log(&with_checksums(segments)).is_ok() || is_valid
     },
-    // An empty operation of a transaction has two bytes.
+    // The factor is high because an empty operation of a transaction has only two bytes in the
+    // input.
     memory_factor: 300,
 };
 
@@ -43,6 +45,7 @@ fn read_log(segments: &[impl AsRef<[u8]>]) -> Result<(), Error> {
         let name = format!("{number:016x}-{number:016x}.wal");
         fs::write(files.path().join(name), segment).expect("the input can be written");
     }
+
     let log = RaftLog::read(files.path(), 0)?;
     let _ = (log.snapshot(), log.configuration_at(u64::MAX));
     let entries = log.into_entries_after(Position { term: 0, index: 0 })?;
@@ -51,8 +54,8 @@ fn read_log(segments: &[impl AsRef<[u8]>]) -> Result<(), Error> {
         .try_for_each(|entry| to_command(entry, MIN_LEASE_TTL).map(drop))
 }
 
-/// Writes the readable records again with correct checksums, so that changes of their content are
-/// decoded.
+/// Writes the readable records again with correct checksums. Otherwise the reader would reject
+/// every mutated record at once, and never decode it.
 fn with_checksums(segments: &[&[u8]]) -> Vec<Vec<u8>> {
     let mut crc = 0;
     let correct = |segment: &&[u8]| {
@@ -79,6 +82,7 @@ fn records(mut segment: &[u8]) -> impl Iterator<Item = Record> {
     })
 }
 
+/// Generates two valid inputs: a log of one segment, and a log of two segments.
 fn generate() -> Vec<Vec<u8>> {
     let mut first = segment(0);
     let requests = requests();
@@ -92,6 +96,7 @@ fn generate() -> Vec<Vec<u8>> {
         };
         first.message(kind::ENTRY, &entry(1, index, request.encode_to_vec()));
     }
+
     let mut second = segment(first.crc());
     let conf_state = Some(ConfState {
         voters: vec![7],
@@ -103,7 +108,8 @@ fn generate() -> Vec<Vec<u8>> {
         conf_state,
     };
     second.message(kind::SNAPSHOT, &snapshot);
-    // Replaces an entry that was not committed.
+
+    // This entry replaces one of the first segment that was not committed.
     second.message(kind::ENTRY, &entry(2, 3, Vec::new()));
     second.message(kind::ENTRY, &add_learner(4));
     let state = HardState {
@@ -112,6 +118,7 @@ fn generate() -> Vec<Vec<u8>> {
         commit: 4,
     };
     second.message(kind::STATE, &state);
+
     let single = join_parts(&[first.bytes()]);
     vec![single, join_parts(&[first.bytes(), second.bytes()])]
 }
@@ -156,6 +163,7 @@ fn requests() -> [Request; 5] {
         ..put("key", vec![7; 40])
     };
     let nested = txn([], [put.clone().op()], []);
+
     [
         Request::LeaseGrant(LeaseGrantRequest { id: 3, ttl: 60 }),
         Request::Put(put),

@@ -1,4 +1,8 @@
-//! The content of a log (etcd: `ReadAll` in `server/storage/wal/wal.go`).
+//! Reads the content of etcd's log from its segment files (etcd: `ReadAll` in
+//! `server/storage/wal/wal.go`).
+//!
+//! An import first reads etcd's database, which includes the log up to some index. It then takes
+//! the later entries from here, and checks that the log and the database belong together.
 
 use std::path::{Path, PathBuf};
 
@@ -18,26 +22,29 @@ pub struct Position {
     pub index: u64,
 }
 
+/// The place where the valid data of a log ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogEnd {
+    /// The file name of the last segment.
     pub segment: String,
     /// The end of the last valid record in the last segment.
     pub offset: u64,
 }
 
+/// The content of etcd's log, from the index on that was passed to [`RaftLog::read`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct RaftLog {
     pub cluster_id: u64,
     pub member_id: u64,
     pub hard_state: HardState,
     pub end: LogEnd,
-    /// Whether an incomplete record follows. etcd was killed while it was writing it, or the file
-    /// is damaged.
+    /// Whether an incomplete record follows `end`. Either etcd was killed while it was writing that
+    /// record, or the file is damaged.
     pub is_torn: bool,
     directory: PathBuf,
     snapshots: Vec<SnapshotRecord>,
     configurations: ConfigurationLog,
-    /// Entries without gaps between them.
+    /// The entries from the requested index on. Their indexes are consecutive.
     entries: Vec<RaftEntry>,
 }
 
@@ -50,13 +57,14 @@ fn missing_ids(directory: &Path) -> Error {
 }
 
 impl RaftLog {
-    /// Reads the entries from `index` on, and all changes of the members. A database that includes
-    /// the log up to this index exists.
+    /// Reads the entries from `index` on, and all changes of the members. `index` is that of the
+    /// last entry that etcd's database includes.
     ///
     /// # Errors
-    /// The log is missing or corrupt, or starts later.
+    /// Fails if the log is missing or corrupt, or if it starts after `index`.
     pub fn read(directory: &Path, index: u64) -> Result<Self, Error> {
         let segments = select_segments(directory, index)?;
+
         let mut content = LogContent::default();
         let mut crc = 0;
         let mut offset = 0;
@@ -68,8 +76,10 @@ impl RaftLog {
                 let result = content.add(&record, index, &mut crc);
                 result.map_err(|reason| reader.corrupt(reason))?;
             }
-            (offset, is_torn) = (reader.offset(), reader.is_torn());
+            offset = reader.offset();
+            is_torn = reader.is_torn();
         }
+
         let segment = segments.last().map(|segment| segment.name.clone());
         let metadata = content.metadata.ok_or_else(|| missing_ids(directory))?;
         Ok(Self {
@@ -88,15 +98,16 @@ impl RaftLog {
         })
     }
 
-    /// Reads only the ids of the cluster and the member, with which each segment begins. etcd may
-    /// be running.
+    /// Reads only the IDs of the cluster and of the member, with which each segment begins, and
+    /// returns them in this order. etcd may be running.
     ///
     /// # Errors
-    /// The log is missing or corrupt.
+    /// Fails if the log is missing or corrupt.
     pub fn read_ids(directory: &Path) -> Result<(u64, u64), Error> {
         let segments = select_segments(directory, u64::MAX)?;
         let last = segments.last().ok_or_else(|| missing_ids(directory))?;
         let mut reader = SegmentReader::open(last.path(directory), true)?;
+
         let mut content = LogContent::default();
         let mut crc = 0;
         while let Some(record) = reader.next_record(&mut crc)? {
@@ -128,17 +139,18 @@ impl RaftLog {
         self.configurations.at(index, &self.snapshots)
     }
 
-    /// Returns the entries after the last one that the database includes. At most one of them
-    /// changes the members.
+    /// Returns the entries after `applied`, which is the last entry that the database includes. At
+    /// most one of the returned entries changes the members.
     ///
     /// # Errors
-    /// The log does not belong to the database, lacks entries, or changes the members more than
-    /// once.
+    /// Fails if the log does not belong to the database, lacks entries, or changes the members more
+    /// than once after `applied`.
     pub fn into_entries_after(mut self, applied: Position) -> Result<Vec<RaftEntry>, Error> {
         let newer = |entry: &RaftEntry| entry.index > applied.index;
         if !self.entries.last().is_some_and(newer) {
-            // The entries that were read start with the one at `applied.index`. A received snapshot
-            // replaces it.
+            // The log has nothing newer. It must still contain the entry at `applied.index`, with
+            // which the entries that were read start, unless a snapshot that etcd has received
+            // replaces that entry.
             let is_received = |one: &SnapshotRecord| one.index >= applied.index;
             if self.entries.is_empty() && !self.snapshots.iter().any(is_received) {
                 return Err(Error::Short {
@@ -150,14 +162,17 @@ impl RaftLog {
             self.check_term(applied)?;
             return Ok(Vec::new());
         }
+
         if self.entries[0].index > applied.index + 1 {
             return Err(Error::Gap {
                 path: self.directory,
                 applied: applied.index,
             });
         }
+
         self.check_term(applied)?;
         self.entries.retain(newer);
+
         let is_change = |entry: &&RaftEntry| entry.kind == entry_kind::CONFIGURATION_CHANGE;
         match self.entries.iter().filter(is_change).nth(1) {
             Some(second) => Err(Error::MembershipChanges(second.index)),
@@ -165,7 +180,7 @@ impl RaftLog {
         }
     }
 
-    /// Rejects a log with another entry at this position.
+    /// Fails if the entry at the index of `applied` has another term than `applied`.
     fn check_term(&self, applied: Position) -> Result<(), Error> {
         let is_applied = |entry: &&RaftEntry| entry.index == applied.index;
         match self.entries.iter().find(is_applied) {
@@ -180,7 +195,7 @@ impl RaftLog {
     }
 }
 
-/// What the records so far contain.
+/// The content of the records that were read so far.
 #[derive(Default)]
 struct LogContent {
     metadata: Option<Metadata>,
@@ -191,8 +206,8 @@ struct LogContent {
 }
 
 impl LogContent {
-    /// Adds a record. Entries before `first` are skipped. The error describes why the record is
-    /// invalid.
+    /// Adds a record. Entries before the index `first` are skipped, and `crc` is the running
+    /// checksum of the log. The error describes why the record is invalid.
     fn add(&mut self, record: &Record, first: u64, crc: &mut u32) -> Result<(), String> {
         match record.kind {
             kind::ENTRY => {
@@ -213,7 +228,8 @@ impl LogContent {
                 self.metadata = Some(metadata);
             }
             kind::CRC => {
-                // The first selected segment continues a checksum that is not known.
+                // Each segment begins with the checksum of all earlier ones. For the first segment
+                // that is read, `crc` is still 0, and there is nothing to compare.
                 if *crc != 0 && *crc != record.crc {
                     return Err("the segment does not continue the previous one".to_owned());
                 }
@@ -224,8 +240,9 @@ impl LogContent {
         Ok(())
     }
 
-    /// Adds an entry. It replaces the existing ones from its index on, which were not committed. If
-    /// entries before it are missing, etcd has received a snapshot that includes all earlier ones.
+    /// Adds an entry. It replaces the existing entries from its index on, which were not committed.
+    /// If entries directly before it are missing, etcd has received a snapshot that includes all
+    /// earlier entries, so these are dropped.
     fn add_entry(&mut self, entry: RaftEntry) {
         let first = self
             .entries

@@ -1,7 +1,7 @@
-//! Converts changes of the members to requests (etcd: `applyConfChange` in
-//! `server/etcdserver/server.go`).
+//! Converts an entry of etcd's log that changes the members to a request of MetaStore (etcd:
+//! `applyConfChange` in `server/etcdserver/server.go`). `command.rs` calls this during an import.
 //!
-//! In etcd such a change takes effect when it is applied, and so does the request.
+//! In etcd such a change takes effect when it is applied, and the same is true of the request.
 
 use bytes::Bytes;
 use metastore_proto::commandpb::command::Request;
@@ -11,14 +11,15 @@ use serde::Deserialize;
 
 use crate::message::{ConfChange, change};
 
-/// The part of a change that raft does not read.
+/// The field of a `ConfChange` that raft does not read. etcd stores the member in it, as JSON.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct ChangeContext {
     #[prost(bytes = "bytes", tag = "4")]
     pub(crate) member: Bytes,
 }
 
-/// The member (`ConfigChangeContext` in `server/etcdserver/api/membership/cluster.go`).
+/// The content of that JSON (`ConfigChangeContext` in
+/// `server/etcdserver/api/membership/cluster.go`).
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ChangedMember {
@@ -36,9 +37,11 @@ pub(crate) fn to_request(data: &Bytes) -> Option<Request> {
     if kind == change::REMOVE {
         return Some(Request::MemberRemove(MemberRemove { member_id }));
     }
+
     let context = ChangeContext::decode(data.clone()).ok()?;
     let member: ChangedMember = serde_json::from_slice(&context.member).ok()?;
     let peer_urls = member.peer_urls.unwrap_or_default();
+
     match kind {
         change::ADD_VOTER | change::ADD_LEARNER if member.is_promote => {
             Some(Request::MemberPromote(MemberPromote { member_id }))
@@ -47,7 +50,8 @@ pub(crate) fn to_request(data: &Bytes) -> Option<Request> {
             member_id,
             peer_urls,
             is_learner: member.is_learner,
-            // etcd's limit is a flag, which the log does not contain.
+            // etcd's limit for learners is a flag, which the log does not contain. So no limit
+            // applies.
             learners_max: u32::MAX,
         })),
         change::UPDATE => Some(Request::MemberUpdate(MemberUpdate {

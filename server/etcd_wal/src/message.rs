@@ -1,4 +1,5 @@
-//! The messages in the log: `walpb`, `raftpb`, and `InternalRaftRequest` of `etcdserverpb`.
+//! The protobuf messages in etcd's log, with the fields that an import needs. They are those of
+//! etcd's packages `walpb` and `raftpb`, and `InternalRaftRequest` of `etcdserverpb`.
 
 use bytes::Bytes;
 use metastore_proto::etcdserverpb::{
@@ -13,6 +14,8 @@ use metastore_proto::membershippb::{
 };
 use prost::{Message, Oneof};
 
+/// One record of a segment. `kind` says which message `data` contains, and `crc` is the running
+/// checksum of the log up to this record.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Record {
     #[prost(int64, tag = "1")]
@@ -23,7 +26,7 @@ pub(crate) struct Record {
     pub(crate) data: Bytes,
 }
 
-/// The first record of each segment after its checksum.
+/// The IDs of the log's owner. In each segment, this record follows the initial checksum.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct Metadata {
     #[prost(uint64, tag = "1")]
@@ -39,7 +42,8 @@ pub(crate) struct SnapshotRecord {
     pub(crate) index: u64,
     #[prost(uint64, tag = "2")]
     pub(crate) term: u64,
-    /// None if etcd was older than version 3.5, and for the start of the log.
+    /// The members at the snapshot. The field is missing if etcd was older than version 3.5, and in
+    /// the record for the start of the log.
     #[prost(message, optional, tag = "3")]
     pub(crate) conf_state: Option<ConfState>,
 }
@@ -58,7 +62,7 @@ pub(crate) struct ConfState {
 pub struct HardState {
     #[prost(uint64, tag = "1")]
     pub term: u64,
-    /// The member that got this one's vote in the term; 0 if none did.
+    /// The member for which the owner of the log has voted in this term, or 0 if it has not voted.
     #[prost(uint64, tag = "2")]
     pub vote: u64,
     /// The newest index that was known to be committed. etcd may have applied later entries.
@@ -66,6 +70,7 @@ pub struct HardState {
     pub commit: u64,
 }
 
+/// One entry of the raft log. If it is a normal entry, `data` is usually an `InternalRaftRequest`.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct RaftEntry {
     #[prost(int32, tag = "1")]
@@ -79,12 +84,14 @@ pub struct RaftEntry {
     pub(crate) data: Bytes,
 }
 
+/// The values of the field `kind` of a [`RaftEntry`].
 pub(crate) mod entry_kind {
     pub(crate) const NORMAL: i32 = 0;
     /// An entry with a [`ConfChange`](super::ConfChange).
     pub(crate) const CONFIGURATION_CHANGE: i32 = 1;
 }
 
+/// A change of the members.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct ConfChange {
     #[prost(int32, tag = "2")]
@@ -93,15 +100,17 @@ pub(crate) struct ConfChange {
     pub(crate) member_id: u64,
 }
 
+/// The values of the field `kind` of a [`ConfChange`].
 pub(crate) mod change {
     /// Adds a voter, or promotes a learner.
     pub(crate) const ADD_VOTER: i32 = 0;
     pub(crate) const REMOVE: i32 = 1;
-    /// Changes only addresses.
+    /// Changes only the peer URLs of a member.
     pub(crate) const UPDATE: i32 = 2;
     pub(crate) const ADD_LEARNER: i32 = 3;
 }
 
+/// A request of a client or of a member, as etcd writes it to its log.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct InternalRaftRequest {
     #[prost(message, optional, tag = "100")]
@@ -205,8 +214,9 @@ pub(crate) struct V2Request {
 }
 
 impl V2Request {
-    /// Returns whether the request publishes a member or the cluster version. etcd 3.7 ignores
-    /// these requests, because members publish themselves again, and rejects all others.
+    /// Returns whether the request publishes a member or the cluster version. etcd 3.7 ignores such
+    /// requests, because members publish themselves again. It rejects all other requests of the v2
+    /// API.
     pub(crate) fn is_metadata(&self) -> bool {
         let is_member_path = self.path.contains("/members/");
         self.method == "PUT"

@@ -1,8 +1,13 @@
-//! Reads the records of one segment (etcd: `server/storage/wal/decoder.go`).
+//! Reads the records of one segment of etcd's log, for `log.rs` (etcd:
+//! `server/storage/wal/decoder.go`).
 //!
-//! A record is an encoded `walpb.Record` after its length: the lower 56 bits are the length itself,
-//! and if the highest bit is set, the three lowest bits of the last byte are the number of padding
-//! bytes. Each record has the CRC-32C of all data up to its own, across the segments.
+//! A record consists of a length field of 8 bytes, an encoded `walpb.Record`, and padding. The
+//! lower 56 bits of the field are the length of the encoded message. If the highest bit is set, the
+//! three lowest bits of the highest byte are the number of padding bytes. Each record has the
+//! CRC-32C of all data up to its own, across the segments.
+//!
+//! A record is *torn* if it was not written completely, for example because etcd was killed. That
+//! is an error unless the record is in the last segment.
 
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -18,6 +23,7 @@ const LENGTH_BYTES: u64 = 8;
 /// The unit in which a disk writes.
 const SECTOR_BYTES: u64 = 512;
 
+/// The values of the field `kind` of a [`Record`].
 pub(crate) mod kind {
     pub(crate) const METADATA: i64 = 1;
     pub(crate) const ENTRY: i64 = 2;
@@ -29,10 +35,11 @@ pub(crate) mod kind {
 pub(crate) struct SegmentReader {
     path: PathBuf,
     file: BufReader<File>,
+    /// The size of the file in bytes.
     length: u64,
     /// The end of the last valid record.
     offset: u64,
-    /// Whether it is the log's last segment, whose last record may be torn.
+    /// Whether this is the log's last segment, whose last record may be torn.
     is_last: bool,
     is_torn: bool,
 }
@@ -69,13 +76,15 @@ impl SegmentReader {
         if remaining < LENGTH_BYTES {
             return self.end_at_torn_record("a record has no length");
         }
+
         let mut field = [0; LENGTH_BYTES as usize];
         self.read(&mut field)?;
         let field = u64::from_le_bytes(field);
         if field == 0 {
-            // The rest is preallocated.
+            // The rest of the file is preallocated, and contains no records.
             return Ok(None);
         }
+
         let bytes = field & ((1 << 56) - 1);
         let padding = if field >> 63 == 1 {
             (field >> 56) & 7
@@ -85,6 +94,7 @@ impl SegmentReader {
         if bytes + padding > remaining - LENGTH_BYTES {
             return self.end_at_torn_record("a record reaches beyond the end of the file");
         }
+
         let mut data = vec![0; usize::try_from(bytes + padding).unwrap_or(usize::MAX)];
         self.read(&mut data)?;
         let data = Bytes::from(data);
@@ -95,6 +105,8 @@ impl SegmentReader {
             }
             Err(error) => return Err(self.corrupt(error.to_string())),
         };
+
+        // A record of the kind CRC has no data. The caller compares its checksum with `crc`.
         if record.kind != kind::CRC {
             *crc = crc32c::crc32c_append(*crc, &record.data);
             if record.crc != *crc {
@@ -105,6 +117,7 @@ impl SegmentReader {
                 };
             }
         }
+
         self.offset += LENGTH_BYTES + bytes + padding;
         Ok(Some(record))
     }
@@ -123,7 +136,8 @@ impl SegmentReader {
         read.map_err(|error| Error::io(&self.path, error))
     }
 
-    /// etcd truncates its last segment before a record that is not complete.
+    /// Handles a torn record. In the last segment, the log ends before that record, where etcd
+    /// truncates it too. In any other segment, the record is corruption.
     fn end_at_torn_record(&mut self, reason: &str) -> Result<Option<Record>, Error> {
         self.is_torn = self.is_last;
         if self.is_last {
@@ -133,8 +147,8 @@ impl SegmentReader {
         }
     }
 
-    /// Returns whether a part of the record was never written: in the last segment, some sector
-    /// contains only zeros.
+    /// Returns whether a part of the record was never written. That is assumed if this is the last
+    /// segment, and the record's part in some sector of the disk contains only zeros.
     fn has_unwritten_sector(&self, data: &[u8]) -> bool {
         let start = self.offset + LENGTH_BYTES;
         let first = (SECTOR_BYTES - start % SECTOR_BYTES) as usize;

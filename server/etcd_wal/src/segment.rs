@@ -1,5 +1,8 @@
-//! The segment files of a log: `<number>-<index of the first entry>.wal`, both as 16 hexadecimal
-//! digits.
+//! Finds the segment files in the directory of etcd's log, and selects those that an import must
+//! read.
+//!
+//! The name of a segment is `<number>-<index of the first entry>.wal`, both as 16 hexadecimal
+//! digits. The numbers of successive segments are consecutive.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,6 +12,7 @@ use crate::Error;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Segment {
     number: u64,
+    /// The index of the segment's first entry.
     index: u64,
     pub(crate) name: String,
 }
@@ -54,22 +58,28 @@ pub(crate) fn list_segments(directory: &Path) -> Result<Vec<Segment>, Error> {
 }
 
 /// Returns the segments that contain the entries from `index` on (etcd: `selectWALFiles`), and all
-/// that precede them without a gap.
+/// earlier segments that precede them without a gap in the numbers.
 pub(crate) fn select_segments(directory: &Path, index: u64) -> Result<Vec<Segment>, Error> {
     let mut segments = list_segments(directory)?;
     if segments.is_empty() {
         return Err(Error::Missing(directory.to_owned()));
     }
+
     let first = segments.iter().rposition(|segment| segment.index <= index);
     let first = first.ok_or_else(|| Error::Gap {
         path: directory.to_owned(),
         applied: index,
     })?;
+
+    // A missing segment before the one with `index` does no harm: the segments before the gap are
+    // dropped.
     let is_continued = |pair: &[Segment]| pair[0].number.checked_add(1) == Some(pair[1].number);
     let gap = segments[..=first]
         .windows(2)
         .rposition(|pair| !is_continued(pair));
     segments.drain(..gap.map_or(0, |gap| gap + 1));
+
+    // A missing segment after the one with `index` means that entries are lost.
     let missing = segments.windows(2).find(|pair| !is_continued(pair));
     match missing {
         Some(pair) => Err(Error::Corrupt {

@@ -1,4 +1,5 @@
-//! Writes logs for tests, as etcd does.
+//! Writes logs in etcd's format. The tests of this crate and of the import use them, and so does
+//! the fuzz target.
 
 use std::path::Path;
 
@@ -19,7 +20,7 @@ pub struct TestLog<'e> {
     pub hard_state: HardState,
     /// The last entry of a snapshot that was received before the entries.
     pub snapshot: Option<Position>,
-    /// The entries. Each puts one key, and consists of its term, its index and the key.
+    /// The term, the index and the key of each entry. An entry puts its key with an empty value.
     pub entries: &'e [(u64, u64, &'e str)],
 }
 
@@ -27,7 +28,7 @@ impl TestLog<'_> {
     /// Writes the log.
     ///
     /// # Panics
-    /// The file cannot be written.
+    /// Panics if the file cannot be written.
     pub fn write(&self, directory: &Path) {
         let mut writer = SegmentWriter::new(0);
         let metadata = Metadata {
@@ -35,6 +36,7 @@ impl TestLog<'_> {
             cluster_id: self.cluster_id,
         };
         writer.message(kind::METADATA, &metadata);
+
         if let Some(Position { term, index }) = self.snapshot {
             let snapshot = SnapshotRecord {
                 index,
@@ -43,6 +45,7 @@ impl TestLog<'_> {
             };
             writer.message(kind::SNAPSHOT, &snapshot);
         }
+
         for (term, index, key) in self.entries {
             let request = InternalRaftRequest {
                 header: None,
@@ -57,12 +60,14 @@ impl TestLog<'_> {
             writer.message(kind::ENTRY, &entry);
         }
         writer.message(kind::STATE, &self.hard_state);
+
         let name = format!("{:016x}-{:016x}.wal", 0, 0);
         std::fs::create_dir_all(directory).expect("a directory");
         std::fs::write(directory.join(name), writer.bytes()).expect("written");
     }
 }
 
+/// Builds the bytes of one segment, record by record.
 pub struct SegmentWriter {
     bytes: Vec<u8>,
     crc: u32,

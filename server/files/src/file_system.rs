@@ -1,4 +1,5 @@
-//! The space of a file system, and which files share it.
+//! Measures the space of a file system, and finds out whether two files are on the same one. The
+//! log, backups, imports and repairs use this to check the disk space before they need it.
 
 use std::fs::{self, File};
 use std::io;
@@ -8,7 +9,8 @@ use std::path::Path;
 
 use rustix::fs::StatVfs;
 
-/// The free space of a file system that reports no size, like a tmpfs without a limit.
+/// The free space that is assumed for a file system that reports no size, like a tmpfs without a
+/// limit.
 const UNLIMITED_BYTES: u64 = 1 << 60;
 
 /// The space of a file system.
@@ -16,7 +18,8 @@ const UNLIMITED_BYTES: u64 = 1 << 60;
 pub struct Space {
     /// The size; 0 if the file system reports none.
     pub bytes: u64,
-    /// What a user other than root can still write. Adding sizes of files to it does not overflow.
+    /// The bytes that a user other than root can still write. The value is capped, so that adding
+    /// sizes of files to it does not overflow.
     pub free_bytes: u64,
 }
 
@@ -24,7 +27,7 @@ impl Space {
     /// Measures the file system of a path.
     ///
     /// # Errors
-    /// The path does not exist.
+    /// Fails if the path does not exist.
     pub fn of_path(path: &Path) -> io::Result<Self> {
         Ok(Self::new(&rustix::fs::statvfs(path)?))
     }
@@ -32,7 +35,7 @@ impl Space {
     /// Measures the file system of an open file or directory.
     ///
     /// # Errors
-    /// The file system fails.
+    /// Fails if the file system returns an error.
     pub fn of_file(file: &File) -> io::Result<Self> {
         Ok(Self::new(&rustix::fs::fstatvfs(file)?))
     }
@@ -49,8 +52,10 @@ impl Space {
     }
 }
 
-/// Returns whether two files use the same disk space. Each subvolume of btrfs gives its files
-/// another device number, but their mounts have the same.
+/// Returns whether two files use the same disk space.
+///
+/// The device numbers of the files do not always show that: each subvolume of btrfs gives its files
+/// another number. The mounts of such subvolumes have the same device, so these are compared too.
 pub fn is_same_file_system(one: &Path, other: &Path) -> bool {
     let (Ok(one), Ok(other)) = (File::open(one), File::open(other)) else {
         return false;
@@ -67,7 +72,8 @@ pub fn is_same_file_system(one: &Path, other: &Path) -> bool {
     device.is_some() && device == mount_device(&other, &mounts)
 }
 
-/// Returns the device of the mount through which a file was opened, such as `0:43`.
+/// Returns the device of the mount through which a file was opened, such as `0:43`. `mounts` is the
+/// content of `/proc/self/mountinfo`.
 fn mount_device<'m>(file: &File, mounts: &'m str) -> Option<&'m str> {
     let info = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).ok()?;
     let id = info.lines().find_map(|line| line.strip_prefix("mnt_id:"))?;

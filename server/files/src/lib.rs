@@ -1,7 +1,8 @@
-//! What all crates need of files: their whole content, the space of their file system, and their
-//! names in messages.
+//! Helpers for files that many crates of the server share. They read the whole content of a file,
+//! measure the space of its file system, and format its name for a message.
 //!
-//! Guarantees that the memory for a file is limited, whatever its path names.
+//! Guarantees: reading a file takes a limited amount of memory, even if its path names a huge file,
+//! a pipe or a device.
 
 mod file_system;
 mod read;

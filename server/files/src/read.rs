@@ -1,16 +1,18 @@
-//! Reads a whole file, up to a limit. A flag can name a database or a device by mistake.
+//! Reads a whole file, up to a limit. The server reads small files such as certificates with these
+//! functions instead of `std::fs`, because a flag can name a database or a device by mistake.
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// Large enough for a revocation list with several hundred thousand entries.
+/// The default limit. It is large enough for a certificate revocation list with several hundred
+/// thousand entries.
 const MAX_FILE_BYTES: u64 = 32 << 20;
 
 /// Returns the content of a file of at most 32 MiB.
 ///
 /// # Errors
-/// As for [`read_limited`].
+/// Fails like [`read_limited`].
 pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
     read_limited(path, MAX_FILE_BYTES)
 }
@@ -18,7 +20,7 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
 /// Returns the text in a file of at most 32 MiB.
 ///
 /// # Errors
-/// As for [`read_limited`]. Invalid UTF-8 is [`io::ErrorKind::InvalidData`], too.
+/// Fails like [`read_limited`], and with [`io::ErrorKind::InvalidData`] for invalid UTF-8.
 pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
     io::read_to_string(read(path)?.as_slice())
 }
@@ -26,7 +28,8 @@ pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
 /// Returns the content of a file, a pipe or a device.
 ///
 /// # Errors
-/// It cannot be read, or has more than `max_bytes`, which is [`io::ErrorKind::InvalidData`].
+/// Fails if the file cannot be read. If it has more than `max_bytes`, the error is
+/// [`io::ErrorKind::InvalidData`].
 pub fn read_limited(path: impl AsRef<Path>, max_bytes: u64) -> io::Result<Vec<u8>> {
     let too_large = || {
         let text = format!("the file has more than {max_bytes} bytes");

@@ -1,17 +1,17 @@
-//! Paths and other foreign text in messages, which a person reads in a terminal and copies into a
-//! shell.
+//! Makes paths and other text from outside safe for log lines, errors and command output. A person
+//! reads such messages in a terminal, and may copy commands from them into a shell.
 
 use std::borrow::Cow;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-/// Returns the text without the characters that control a terminal or begin a line. They are
-/// escaped as in JSON, so a line of JSON keeps its meaning.
+/// Escapes the characters of a text that control a terminal or begin a line. They are escaped as in
+/// JSON, so a line of JSON keeps its meaning.
 pub fn printable_line(text: &str) -> Cow<'_, str> {
     escape(text, is_control)
 }
 
-/// As [`printable_line`], but newlines and tabs remain.
+/// Does the same as [`printable_line`], but keeps newlines and tabs.
 pub fn printable_lines(text: &str) -> Cow<'_, str> {
     escape(text, |character| {
         is_control(character) && !matches!(character, '\n' | '\t')
@@ -22,6 +22,7 @@ fn escape(text: &str, needs_escape: impl Fn(char) -> bool) -> Cow<'_, str> {
     if !text.contains(&needs_escape) {
         return text.into();
     }
+
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
         if needs_escape(character) {
@@ -33,19 +34,21 @@ fn escape(text: &str, needs_escape: impl Fn(char) -> bool) -> Cow<'_, str> {
     escaped.into()
 }
 
-/// Includes the characters that change the direction of the following text.
+/// Returns whether a character is a control character, or changes the direction of the following
+/// text.
 fn is_control(character: char) -> bool {
     character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Returns a path as one argument of a command that a message advises. It is quoted only if a shell
-/// would interpret it.
+/// Formats a path as one argument of a shell command, for a message that recommends the command.
+/// The path is quoted only if a shell would interpret it.
 pub fn shell_word(path: &Path) -> String {
     let bytes = path.as_os_str().as_bytes();
     if bytes.starts_with(b"-") {
-        // The command would take it for a flag.
+        // The command would take the path for a flag, so it gets the prefix `./`.
         return shell_word(&Path::new(".").join(path));
     }
+
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"/._-+:,@".contains(byte);
     match path.to_str() {
         Some(text) if !text.is_empty() && bytes.iter().all(is_plain) => text.to_owned(),

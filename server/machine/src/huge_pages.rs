@@ -1,10 +1,13 @@
-//! With `transparent_hugepage=always`, the first byte of each arena and of many stacks costs 2 MiB,
-//! and the kernel fills the gaps that the allocator has returned. So the process opts out.
+//! Disables transparent huge pages for the process, before `main` starts.
+//!
+//! With the kernel's setting `transparent_hugepage=always`, the first byte of each arena of the
+//! allocator, and of many stacks, costs 2 MiB. The kernel also fills the gaps that the allocator
+//! has returned to it.
 
 use std::io;
 
-/// The constructors of shared libraries allocate before `main`, and the loader calls only this
-/// section earlier.
+/// Makes the loader call `disable` when the process starts. The constructors of shared libraries
+/// allocate memory before `main`, and only the functions in `.preinit_array` run earlier.
 #[allow(unsafe_code, reason = "the function needs no initialized library")]
 #[unsafe(link_section = ".preinit_array")]
 #[used]
@@ -18,14 +21,15 @@ extern "C" fn disable() {
 /// Lets the kernel's setting decide again whether this process gets transparent huge pages.
 ///
 /// # Errors
-/// The kernel rejects the change.
+/// Fails if the kernel rejects the change.
 pub fn allow_huge_pages() -> io::Result<()> {
     set_disabled(false)
 }
 
 #[allow(unsafe_code, reason = "a system call")]
 fn set_disabled(is_disabled: bool) -> io::Result<()> {
-    let (value, unused): (libc::c_ulong, libc::c_ulong) = (is_disabled.into(), 0);
+    let value: libc::c_ulong = is_disabled.into();
+    let unused: libc::c_ulong = 0;
     // SAFETY: this operation takes only numbers, and accesses no memory.
     match unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, value, unused, unused, unused) } {
         0 => Ok(()),

@@ -1,5 +1,6 @@
-//! Keeps the memory of a process independent of its machine: of the number of cores, and of the
-//! kernel's setting for transparent huge pages.
+//! Keeps the memory use of a process independent of its machine: of the number of cores, and of the
+//! kernel's setting for transparent huge pages. The binaries of the server and of the operator use
+//! this crate.
 //!
 //! Guarantees that a binary that uses this crate gets no huge page until it calls
 //! [`allow_huge_pages`].

@@ -1,4 +1,5 @@
-//! The number of tokio's workers. Each has a stack, and a cache in the allocator.
+//! Chooses the number of tokio's worker threads when a binary starts. The number is limited,
+//! because each worker has a stack and a cache in the allocator, which need memory.
 
 use std::ffi::OsStr;
 use std::io;
@@ -6,18 +7,19 @@ use std::num::NonZero;
 
 use tokio::runtime::Builder;
 
-/// The variable that tokio reads if a runtime sets no number.
+/// The environment variable that tokio reads if a runtime sets no number of workers.
 const WORKERS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
 
 /// Returns the builder of a runtime with I/O, timers, and a worker for each available core up to
 /// `max_workers`. `TOKIO_WORKER_THREADS` selects any other number.
 ///
 /// # Errors
-/// That variable is not a positive number.
+/// Fails if `TOKIO_WORKER_THREADS` is set to anything but a positive number.
 pub fn runtime_builder(max_workers: usize) -> io::Result<Builder> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let selected = std::env::var_os(WORKERS_VARIABLE);
     let workers = count_workers(selected.as_deref(), cores, max_workers)?;
+
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(workers).enable_all();
     Ok(builder)

@@ -1,4 +1,5 @@
-//! Histograms: a count for each bucket, and the sum of the values.
+//! A histogram for Prometheus, which many threads can update without a lock. It has a count for
+//! each bucket, and the sum of all values. A scrape of `/metrics` reads it with `snapshot`.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -10,10 +11,11 @@ pub struct Histogram {
     bounds: Box<[f64]>,
     /// One count for each bound, and one for the values above the last bound.
     counts: Box<[AtomicU64]>,
-    /// The bits of an `f64`.
+    /// The sum of all values, stored as the bits of an `f64`.
     sum: AtomicU64,
 }
 
+/// The values of a [`Histogram`] at one time.
 #[derive(Debug, Clone, PartialEq)]
 pub struct HistogramSnapshot {
     /// For each bound, the number of values that are not greater.
@@ -40,10 +42,11 @@ impl Histogram {
 
     #[inline]
     pub fn observe(&self, value: f64) {
-        // Most values are in the first buckets, so this is cheaper than a binary search.
+        // Most values are in the first buckets, so a linear search is cheaper than a binary one.
         let bucket = self.bounds.iter().position(|bound| value <= *bound);
         let bucket = bucket.unwrap_or(self.bounds.len());
         self.counts[bucket].fetch_add(1, Relaxed);
+
         let add = |sum| Some((f64::from_bits(sum) + value).to_bits());
         // `add` always returns a value, so the update cannot fail.
         let _ = self.sum.fetch_update(Relaxed, Relaxed, add);
@@ -60,7 +63,7 @@ impl Histogram {
         self.observe(time.as_millis() as f64);
     }
 
-    /// Adds the seconds until the timer is dropped.
+    /// Returns a timer. When it is dropped, it adds the elapsed seconds to the histogram.
     pub fn start_timer(&self) -> Timer<'_> {
         Timer(self, Instant::now())
     }
@@ -73,6 +76,7 @@ impl Histogram {
             buckets.push((*bound, count));
         }
         count += self.counts[self.bounds.len()].load(Relaxed);
+
         HistogramSnapshot {
             buckets,
             count,
@@ -82,7 +86,7 @@ impl Histogram {
 }
 
 impl Default for Histogram {
-    /// Has the default buckets of Prometheus' libraries.
+    /// Creates a histogram with the default buckets of Prometheus' libraries.
     fn default() -> Self {
         let bounds = [
             0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,

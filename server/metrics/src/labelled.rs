@@ -1,4 +1,5 @@
-//! Metrics with `N` labels. As in etcd, a series appears at its first use.
+//! Metrics with `N` labels, for use as fields in the macro `metrics!`. Such a metric has one series
+//! for each combination of label values. As in etcd, a series appears at its first use.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -12,8 +13,8 @@ use crate::scrape::{Instrument, Kind, Scrape};
 pub type CounterVec<const N: usize> = NumberVec<true, N>;
 pub type GaugeVec<const N: usize> = NumberVec<false, N>;
 
-/// Counters or gauges with any label values. Finding a series takes a lock and allocates, so this
-/// is for rare events.
+/// Counters or gauges with arbitrary label values. Finding a series takes a lock and allocates, so
+/// this type is meant for rare events.
 #[derive(Debug)]
 pub struct NumberVec<const IS_COUNTER: bool, const N: usize> {
     labels: [&'static str; N],
@@ -26,6 +27,7 @@ impl<const IS_COUNTER: bool, const N: usize> NumberVec<IS_COUNTER, N> {
         Self { labels, series }
     }
 
+    /// Returns the series with these label values, and creates it if it is new.
     pub fn with(&self, values: [&str; N]) -> Arc<Number<IS_COUNTER>> {
         let mut series = self.series.lock();
         series.entry(values.map(str::to_owned)).or_default().clone()
@@ -45,7 +47,8 @@ impl<const IS_COUNTER: bool, const N: usize> Instrument for NumberVec<IS_COUNTER
     }
 }
 
-/// The values of a label of a [`HistogramVec`], indexed by a `bool`.
+/// The values for a label of a [`HistogramVec`] that is true or false. The index of a value is its
+/// `bool` as a number.
 pub const BOOLEAN: &[&str] = &["false", "true"];
 
 /// The name of a label, and all its values.
@@ -58,13 +61,16 @@ type Series<const N: usize> = ([usize; N], Histogram);
 /// request.
 #[derive(Debug)]
 pub struct HistogramVec<const N: usize> {
+    /// The arguments of [`Histogram::new`] for each series.
     buckets: (f64, f64, usize),
     labels: [Label; N],
+    /// One slot for each combination of label values. A slot is filled at its first use.
     series: Box<[OnceLock<Series<N>>]>,
 }
 
 impl<const N: usize> HistogramVec<N> {
-    /// The first arguments are those of [`Histogram::new`].
+    /// Creates the histograms. `start`, `factor` and `buckets` are the arguments of
+    /// [`Histogram::new`].
     pub fn new(start: f64, factor: f64, buckets: usize, labels: [Label; N]) -> Self {
         let count: usize = labels.iter().map(|(_, values)| values.len()).product();
         Self {
@@ -74,13 +80,14 @@ impl<const N: usize> HistogramVec<N> {
         }
     }
 
-    /// Returns the series with these indexes into the values of the labels.
+    /// Returns the series that has, for each label, the value at the given index.
     #[inline]
     pub fn with(&self, indexes: [usize; N]) -> &Histogram {
         let mut position = 0;
         for ((_, values), index) in self.labels.iter().zip(&indexes) {
             position = position * values.len() + index;
         }
+
         let (_, histogram) = self.series[position].get_or_init(|| {
             let (start, factor, buckets) = self.buckets;
             (indexes, Histogram::new(start, factor, buckets))

@@ -1,5 +1,8 @@
-//! The metrics of a member. Each is one row, in the crate that knows its value: of [`metrics!`] if
-//! the value is counted, or of [`report!`] if it is read when `/metrics` is requested.
+//! The types and macros with which the crates of a member declare their metrics.
+//!
+//! Each metric is one row of a macro, in the crate that knows its value. The macro is [`metrics!`]
+//! if the value is counted as events happen, and [`report!`] if it is read when `/metrics` is
+//! requested.
 //!
 //! Guarantees: counting takes no lock and allocates no memory, except for a series with labels.
 //! There is no global state, so one process can have several members.
@@ -64,10 +67,12 @@ macro_rules! metrics {
 /// reading of each series.
 ///
 /// ```
-/// let (mut scrape, queues) = (metastore_metrics::Scrape::default(), [("puts", 3_u64)]);
+/// let mut scrape = metastore_metrics::Scrape::default();
+/// let queues = [("puts", 3_u64)];
+/// let lengths = queues.map(|(name, length)| ([name], length));
 /// metastore_metrics::report! { scrape,
 ///     Gauge "queues" = queues.len(), "Number of queues.";
-///     Gauge "queue_length" ["queue"] = queues.map(|(name, length)| ([name], length)), "Length of each queue.";
+///     Gauge "queue_length" ["queue"] = lengths, "Length of each queue.";
 /// }
 /// assert_eq!(scrape.families.len(), 2);
 /// ```

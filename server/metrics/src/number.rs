@@ -1,4 +1,5 @@
-//! Counters and gauges.
+//! Counters and gauges without labels, for use as fields in the macro `metrics!`. Both are one
+//! atomic number, which many threads can update without a lock.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -37,7 +38,7 @@ impl Gauge {
         self.0.store(value, Relaxed);
     }
 
-    /// Adds 1 until the guard is dropped.
+    /// Adds 1 to the gauge, and returns a guard that subtracts it again when it is dropped.
     pub fn track(&self) -> GaugeGuard<'_> {
         self.inc();
         GaugeGuard(self)

@@ -1,4 +1,8 @@
-//! The values of all metrics at one time.
+//! A scrape: the values of all metrics at one time.
+//!
+//! For each request of `/metrics`, the client API passes an empty [`Scrape`] to the parts of the
+//! member. Each part adds its metrics in [`Collect::collect_metrics`], and the API then formats the
+//! result for Prometheus.
 
 use std::time::Duration;
 
@@ -7,7 +11,7 @@ use crate::number::{Counter, Gauge};
 
 /// A part of a member that has metrics.
 pub trait Collect {
-    /// Adds its metrics and those of its parts. May block.
+    /// Adds the metrics of this part, and of the parts that it contains, to `scrape`. It may block.
     fn collect_metrics(&self, scrape: &mut Scrape);
 
     fn scrape(&self) -> Scrape {
@@ -16,8 +20,8 @@ pub trait Collect {
         scrape
     }
 
-    /// Returns the sum of the series of a metric, for tests. Of a histogram, the number of values
-    /// counts.
+    /// Returns the sum of all series of a metric, for tests. A histogram contributes the number of
+    /// its values.
     ///
     /// # Panics
     /// Panics if there is no such metric.
@@ -29,17 +33,18 @@ pub trait Collect {
     }
 }
 
-/// The type of a field of [`crate::metrics!`].
+/// A type that can be a field in [`crate::metrics!`], because it can add itself to a scrape.
 pub trait Instrument {
     fn report(&self, scrape: &mut Scrape, name: &'static str, help: &'static str);
 }
 
 #[derive(Debug, Default)]
 pub struct Scrape {
-    /// Includes those that have no series yet.
+    /// All metrics, including those that have no series yet.
     pub families: Vec<Family>,
 }
 
+/// One metric with all its series, which Prometheus calls a metric family.
 #[derive(Debug)]
 pub struct Family {
     pub kind: Kind,
@@ -64,6 +69,7 @@ pub enum Value {
 }
 
 impl Value {
+    /// Returns the number, or how many values the histogram has.
     fn amount(&self) -> f64 {
         match self {
             Self::Number(number) => *number,
@@ -78,6 +84,8 @@ impl Scrape {
         self.add_series(kind, name, help, [], [([""; 0], value)]);
     }
 
+    /// Adds a metric with labels. Each item of `series` has the label values and the reading of one
+    /// series.
     pub fn add_series<const N: usize>(
         &mut self,
         kind: Kind,
@@ -99,17 +107,19 @@ impl Scrape {
     }
 }
 
-/// What can be the value of a series. A duration is reported in seconds, and `true` as 1.
+/// A type that can be the value of a series. A duration is reported in seconds, and `true` as 1.
 pub trait Reading {
-    /// Returns `None` to omit the series.
+    /// Returns the current value, or `None` to omit the series.
     fn read(&self) -> Option<Value>;
 
-    /// Omits the series until something was counted, as etcd does for most series with labels.
+    /// Does the same as `read`, but omits the series until something was counted, as etcd does for
+    /// most series with labels.
     fn read_if_used(&self) -> Option<Value> {
         self.read().filter(|value| value.amount() != 0.0)
     }
 }
 
+/// Implements [`Reading`] for several types. Each row looks like a closure that converts one type.
 macro_rules! readings {
     ($(|$this:ident: $type:ty| $value:expr;)*) => {$(
         impl Reading for $type {

@@ -1,4 +1,6 @@
-//! A condition variable for threads and coroutines.
+//! The condition variable that a member's crates get with the feature `simulation`. It blocks a
+//! real thread as usual. Within a simulation, where threads are coroutines, it only suspends the
+//! calling coroutine.
 
 use std::time::{Duration, Instant};
 
@@ -8,8 +10,8 @@ use tokio::time::timeout;
 
 use super::{coroutine, is_entered};
 
-/// As parking_lot's condition variable. In a simulation, a wait can end without a notification,
-/// which std's allows too.
+/// A condition variable with the methods of parking_lot's. In a simulation, a wait can end without
+/// a notification for this waiter, which std's condition variable allows too.
 #[derive(Debug, Default)]
 pub struct Condvar {
     threads: parking_lot::Condvar,
@@ -55,7 +57,8 @@ impl Condvar {
         if !is_entered() {
             return self.threads.wait(guard);
         }
-        // Created before the lock is released, so that it receives each notification from then on.
+        // The future is created before the lock is released, so that it receives each notification
+        // from then on.
         let notified = self.coroutines.notified();
         MutexGuard::unlocked(guard, || coroutine::wait(notified));
     }

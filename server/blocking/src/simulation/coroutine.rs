@@ -1,8 +1,10 @@
-//! Functions that can wait without blocking the operating system's thread.
+//! Coroutines: functions with their own stack, which can wait without blocking the operating
+//! system's thread. A simulation runs each thread of a member as such a coroutine, inside a tokio
+//! task.
 //!
-//! A wait outside of any coroutine continues the other coroutines of the same runtime until it is
-//! over. So a task may call a function that waits for a thread, as with tokio's `block_in_place`,
-//! but no time passes meanwhile.
+//! Code that is not in a coroutine can call [`wait`] too. That call runs the coroutines of the same
+//! runtime until the wait is over. So a task may call a function that waits for a thread, as with
+//! tokio's `block_in_place`, but no simulated time passes meanwhile.
 
 use std::cell::RefCell;
 use std::pin::{Pin, pin};
@@ -15,24 +17,26 @@ use tokio::runtime::{Handle, Id};
 
 /// Size of a stack in words. Only the part that is used needs memory.
 const STACK_WORDS: usize = (2 << 20) / size_of::<usize>();
-/// After so many rounds, a wait outside of any coroutine would never end.
+/// If a wait outside of any coroutine is not over after all coroutines were resumed this many
+/// times, it would never end.
 const MAX_ROUNDS: usize = 10_000;
 
 thread_local! {
-    /// Wakes the task of the coroutine that is running.
+    /// The waker of the task whose coroutine is running, or `None` outside of any coroutine.
     static CURRENT: RefCell<Option<Waker>> = const { RefCell::new(None) };
     /// The coroutines that have not ended, with their runtimes.
     static COROUTINES: RefCell<Vec<(Id, Weak<Stack>)>> = const { RefCell::new(Vec::new()) };
 }
 
+/// The execution state of one coroutine.
 struct Stack {
-    /// None while the coroutine is running, and after it has ended.
+    /// The suspended function. It is `None` while the coroutine is running, and after it has ended.
     suspended: Mutex<Option<Generator<'static, (), ()>>>,
-    /// Wakes the task; set when the task was polled.
+    /// The waker of the coroutine's task. It is set whenever the task is polled.
     waker: Mutex<Waker>,
 }
 
-/// A function that runs in the task which polls this.
+/// A future that runs a function as a coroutine, in the task that polls the future.
 pub(super) struct Coroutine<T> {
     stack: Arc<Stack>,
     output: Arc<Mutex<Option<T>>>,
@@ -51,11 +55,13 @@ impl<T: Send + 'static> Coroutine<T> {
             suspended: Mutex::new(Some(suspended)),
             waker: Mutex::new(Waker::noop().clone()),
         });
+
         let entry = (Handle::current().id(), Arc::downgrade(&stack));
         COROUTINES.with_borrow_mut(|coroutines| {
             coroutines.retain(|(_, stack)| stack.strong_count() > 0);
             coroutines.push(entry);
         });
+
         Self { stack, output }
     }
 }
@@ -75,15 +81,15 @@ impl<T> Future for Coroutine<T> {
 
 impl<T> Drop for Coroutine<T> {
     fn drop(&mut self) {
-        // A coroutine that has not ended is unwound, which calls the destructors of its variables.
-        // They must not wait.
+        // Dropping a coroutine that has not ended unwinds its stack, which calls the destructors of
+        // its variables. These destructors must not wait.
         let suspended = self.stack.suspended.lock().take();
         let _restore = RestoreCurrent(CURRENT.take());
         drop(suspended);
     }
 }
 
-/// Sets [`CURRENT`] again, also after a panic.
+/// Restores the previous value of [`CURRENT`] when it is dropped, also after a panic.
 struct RestoreCurrent(Option<Waker>);
 
 impl Drop for RestoreCurrent {
@@ -95,7 +101,8 @@ impl Drop for RestoreCurrent {
 impl Stack {
     /// Continues the coroutine until it waits or ends. A panic in it continues in the caller.
     fn resume(&self) {
-        // The lock is not held meanwhile, because the coroutine may end with its task.
+        // The lock is not held while the coroutine runs, because the coroutine may end with its
+        // task.
         let Some(mut running) = self.suspended.lock().take() else {
             return;
         };
@@ -103,6 +110,7 @@ impl Stack {
         let restore = RestoreCurrent(CURRENT.replace(Some(waker)));
         running.resume();
         drop(restore);
+
         if !running.is_done() {
             *self.suspended.lock() = Some(running);
         }
@@ -114,7 +122,8 @@ pub(super) fn is_running() -> bool {
     CURRENT.with_borrow(Option::is_some)
 }
 
-/// Waits for a future in a coroutine or, if no time has to pass, in a task.
+/// Waits for a future, and returns its output. A coroutine is suspended meanwhile. A caller outside
+/// of any coroutine can only wait for something that needs no simulated time.
 pub(super) fn wait<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
     if !is_running() {
@@ -131,6 +140,7 @@ pub(super) fn wait<F: Future>(future: F) -> F::Output {
     }
 }
 
+/// Waits outside of any coroutine: runs the coroutines of this runtime until the future is ready.
 fn wait_in_task<F: Future>(mut future: Pin<&mut F>) -> F::Output {
     let mut context = Context::from_waker(Waker::noop());
     for _ in 0..MAX_ROUNDS {

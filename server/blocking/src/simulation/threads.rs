@@ -1,4 +1,6 @@
-//! Threads, and calls to functions that may block.
+//! The functions for threads and blocking calls that a member's crates get with the feature
+//! `simulation`. Each uses a coroutine if the calling thread runs a simulation (`is_entered`), and
+//! otherwise does the same as without the feature.
 
 use std::io;
 use std::thread;
@@ -31,11 +33,11 @@ pub fn spawn_thread(
 }
 
 impl JoinHandle {
-    /// Waits until the thread has ended. In a simulation, only a thread can wait for another one: a
-    /// task returns immediately.
+    /// Waits until the thread has ended. In a simulation, only a simulated thread can wait for
+    /// another one. If an ordinary tokio task is the caller, this returns immediately.
     ///
     /// # Errors
-    /// The thread panicked.
+    /// Fails if the thread has panicked.
     pub fn join(self) -> thread::Result<()> {
         match self {
             Self::Thread(thread) => thread.join(),
@@ -57,7 +59,7 @@ impl JoinHandle {
     }
 }
 
-/// As tokio's function of this name.
+/// Runs a function that may block, like tokio's `spawn_blocking`.
 pub fn spawn_blocking<T: Send + 'static>(
     function: impl FnOnce() -> T + Send + 'static,
 ) -> task::JoinHandle<T> {
@@ -68,7 +70,7 @@ pub fn spawn_blocking<T: Send + 'static>(
     }
 }
 
-/// As tokio's function of this name.
+/// Runs a function that may block in the calling task, like tokio's `block_in_place`.
 pub fn block_in_place<T>(function: impl FnOnce() -> T) -> T {
     if is_entered() {
         function()
@@ -90,7 +92,8 @@ pub fn send_blocking<T>(sender: &mpsc::Sender<T>, value: T) -> Result<(), SendEr
 #[derive(Debug)]
 pub struct TaskThread {
     handle: Handle,
-    /// None in a simulation, where the tasks run on the runtime of the caller.
+    /// The runtime that owns the thread. It is `None` in a simulation, where the tasks run on the
+    /// runtime of the caller.
     runtime: Option<Runtime>,
 }
 
@@ -103,6 +106,7 @@ impl TaskThread {
                 runtime: None,
             });
         }
+
         let mut builder = Builder::new_multi_thread();
         let runtime = crate::start_runtime(builder.worker_threads(1).thread_name(name))?;
         Ok(Self {
@@ -116,8 +120,8 @@ impl TaskThread {
         &self.handle
     }
 
-    /// Stops the tasks without waiting for them. Dropping this would block until they have stopped,
-    /// which is not allowed in a task of another runtime.
+    /// Stops the tasks without waiting for them. Dropping a `TaskThread` instead would block until
+    /// they have stopped, which is not allowed in a task of another runtime.
     pub fn shutdown_background(self) {
         if let Some(runtime) = self.runtime {
             runtime.shutdown_background();
