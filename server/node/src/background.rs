@@ -1,4 +1,5 @@
-//! Background tasks: those of the leader, and those that every member runs for itself.
+//! The background tasks of a member, which `start.rs` spawns on every member. Most of them act only
+//! while their member is the leader. Each ends when the member stops.
 
 mod auto_compaction;
 mod cluster_version;

@@ -1,7 +1,9 @@
-//! Measures commands: the space that they need, and the work to apply them.
+//! Estimates the space that a command needs, and the work to apply it. The quota uses the space for
+//! the admission of a write, and the queue of proposals uses the work to share its capacity among
+//! clients.
 //!
-//! Guarantees: every measure of a transaction is that of its compares and of its larger branch, at
-//! any depth.
+//! Guarantees: every measure of a transaction is that of its compares plus that of its larger
+//! branch. This also holds for nested transactions.
 
 use metastore_mvcc::Store;
 use metastore_proto::commandpb::{Command, command::Request};
@@ -12,7 +14,7 @@ use metastore_state_machine::{StateView, query_from_request};
 const KEY_VALUE_OVERHEAD: u64 = 256;
 /// Bytes that etcd counts for a lease (leaseOverhead).
 const LEASE_OVERHEAD: u64 = 64;
-/// The work for one key of a range, in bytes that take as long to write.
+/// The work to visit one key of a range. The unit of all work is the time to write one byte.
 const KEY_WORK: u64 = 64;
 /// Reading this number of bytes takes as long as writing one.
 const READ_BYTES_PER_WORK: u64 = 4;
@@ -46,7 +48,7 @@ impl Measure for u64 {
     }
 }
 
-/// Whether any operation has a property.
+/// A `bool` measures whether any operation of a command has a property.
 impl Measure for bool {
     fn both(self, other: Self) -> Self {
         self || other
@@ -57,7 +59,7 @@ impl Measure for bool {
     }
 }
 
-/// Returns the measure of a command, from that of each operation.
+/// Returns the measure of a command. The function `of` returns the measure of a single operation.
 #[inline]
 pub(crate) fn measure<M: Measure>(command: &Command, of: impl Fn(Operation<'_>) -> M) -> M {
     match &command.request {
@@ -77,10 +79,11 @@ fn measure_txn<M: Measure>(txn: &TxnRequest, of: &impl Fn(Operation<'_>) -> M) -
         Some(request_op::Request::RequestDeleteRange(delete)) => {
             of(Operation::Visit(&delete.key, &delete.range_end))
         }
-        // etcd does not count these towards its quota, so they can fill its disk.
+        // etcd does not count nested transactions towards its quota, so they can fill its disk.
         Some(request_op::Request::RequestTxn(nested)) => measure_txn(nested, of),
         None => M::default(),
     };
+
     let branch = |ops: &[RequestOp]| ops.iter().map(of_op).fold(M::default(), M::both);
     txn.compare
         .iter()
@@ -88,12 +91,12 @@ fn measure_txn<M: Measure>(txn: &TxnRequest, of: &impl Fn(Operation<'_>) -> M) -
         .fold(branch(&txn.success).either(branch(&txn.failure)), M::both)
 }
 
-/// What a command costs, as far as it is known without the stored data.
+/// The part of a command's cost that is known without a look at the stored data.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Summary {
-    /// etcd's estimate of the bytes that it adds to the store.
+    /// etcd's estimate of the bytes that the command adds to the store.
     pub(crate) bytes: u64,
-    /// Whether its duration grows with the stored data.
+    /// Whether the time to apply the command grows with the stored data.
     pub(crate) is_slow: bool,
 }
 
@@ -145,8 +148,8 @@ pub(crate) fn needs_space(command: &Command) -> bool {
     Summary::of(command).bytes > 0
 }
 
-/// Returns the work to apply a slow command with the current data, in bytes that take as long to
-/// write.
+/// Returns the work to apply a slow command to the current data, as the number of bytes that take
+/// as long to write.
 pub(crate) fn work(command: &Command, store: &Store, view: &StateView) -> u64 {
     measure(command, |operation| match operation {
         Operation::Range(range) if !range.count_only => {
@@ -164,8 +167,8 @@ pub(crate) fn work(command: &Command, store: &Store, view: &StateView) -> u64 {
     })
 }
 
-/// Returns the work for up to `limit` keys of a range, if its values have the average size of the
-/// group where it starts, or else of the store.
+/// Returns the work for up to `limit` keys of a range. The values are assumed to have the average
+/// size of the group in which the range starts, or that of the whole store if the group is empty.
 fn range_work(key: &[u8], end: &[u8], limit: u64, store: &Store) -> u64 {
     let group = store.group_usage(store.grouping().prefix(key));
     let average = group

@@ -1,5 +1,6 @@
-//! Decides from hashes whether the members have consistent data, and which ones are corrupt.
-//! Follows `server/etcdserver/corrupt.go`.
+//! Decides from hashes whether the members have consistent data, and which of them are corrupt. The
+//! functions do no I/O: `background/consistency_check.rs` fetches the hashes and acts on the
+//! result. They follow etcd's `server/etcdserver/corrupt.go`.
 //!
 //! A hash belongs to a revision and depends on the last compaction, so only hashes with the same
 //! compaction revision are compared.
@@ -8,10 +9,10 @@ use std::collections::BTreeMap;
 
 use metastore_mvcc::HashKv;
 
-/// The hashes of the reachable members at one revision.
+/// The ID and the hash of each reachable member, all for the same revision.
 pub(crate) type MemberHashes = [(u64, HashKv)];
 
-/// The reason why a member counts as corrupt, with its hash.
+/// The reason why a member counts as corrupt. For a follower, the value is that follower's hash.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Mismatch<'a> {
     /// The leader has computed two different hashes of the same data.
@@ -24,8 +25,9 @@ pub(crate) enum Mismatch<'a> {
     Hash(&'a HashKv),
 }
 
-/// Returns the corrupt member, if there is one. Compares the leader's own hashes from before and
-/// after the requests, and those of the others with them (`PeriodicCheck`).
+/// Returns the first corrupt member, if there is one (etcd: `PeriodicCheck`). The leader has
+/// computed its own hash `before` it has asked the others for `peer_hashes`, and again `after`
+/// that.
 pub(crate) fn find_corrupt_member<'a>(
     leader: u64,
     before: &HashKv,
@@ -37,8 +39,10 @@ pub(crate) fn find_corrupt_member<'a>(
     if same_moment && after.hash != before.hash {
         return Some((leader, Mismatch::Leader));
     }
+
     peer_hashes.iter().find_map(|(member, peer)| {
-        // After the requests, the leader must have applied everything that the others had applied.
+        // When the leader computes `after`, it must have applied everything that the others had
+        // applied.
         let mismatch = if peer.current_revision > after.current_revision {
             Mismatch::Revision(peer)
         } else if peer.compact_revision > after.compact_revision {
@@ -59,13 +63,14 @@ pub(crate) enum CompactionHashCheck {
     Match,
     /// All available hashes are equal, but some are missing.
     Incomplete,
-    /// These members differ from the majority. 0 stands for the whole cluster if there is no
-    /// majority.
+    /// The hashes of these members differ from that of the majority. If there is no majority, the
+    /// list contains only 0, which stands for the whole cluster.
     Corrupt(Vec<u64>),
 }
 
-/// Compares the leader's hash at a compaction with those of the `count` other members
-/// (`checkPeerHashes`).
+/// Compares the leader's hash at a compaction with those of the other members (etcd:
+/// `checkPeerHashes`). `count` is the number of other members, including those that have returned
+/// no hash.
 pub(crate) fn check_compaction_hashes(
     leader: u64,
     local_hash: &HashKv,
@@ -82,6 +87,7 @@ pub(crate) fn check_compaction_hashes(
         by_hash.entry(peer_hash.hash).or_default().push(*member);
         compared += 1;
     }
+
     if by_hash.len() == 1 {
         return if compared == count {
             CompactionHashCheck::Match
@@ -89,6 +95,7 @@ pub(crate) fn check_compaction_hashes(
             CompactionHashCheck::Incomplete
         };
     }
+
     let members = count + 1;
     let quorum = members / 2 + 1;
     let majority = by_hash.iter().find(|(_, members)| members.len() >= quorum);
@@ -99,7 +106,8 @@ pub(crate) fn check_compaction_hashes(
     CompactionHashCheck::Corrupt(by_hash.into_values().flatten().collect())
 }
 
-/// Returns the members whose data differs from that of a starting member (`InitialCheck`).
+/// Returns the members whose data differs from that of this member, which is starting (etcd:
+/// `InitialCheck`).
 pub(crate) fn mismatching_members(local_hash: &HashKv, peer_hashes: &MemberHashes) -> Vec<u64> {
     let differs = |peer_hash: &HashKv| {
         peer_hash.compact_revision == local_hash.compact_revision

@@ -1,13 +1,15 @@
-//! Releases the disk space of deleted rows, and logs it with etcd's messages
-//! (`server/storage/backend/backend.go`).
+//! Serves etcd's request `Defragment`: releases the disk space of deleted rows in the engine, and
+//! logs that with etcd's messages (`server/storage/backend/backend.go`).
 
 use std::ops::ControlFlow;
 use std::time::Instant;
 
 use metastore_mvcc::{Store, human_size};
 
-/// Defragments the engine; blocks until it is done. The size of the database is that of `Status`,
-/// which only a compaction reduces, so the size on the disk is logged too.
+/// Defragments the engine, and blocks until that is done.
+///
+/// etcd's fields in the log lines have the size that `Status` reports, which only a compaction
+/// reduces. So the size on the disk is logged too.
 pub(crate) fn run(store: &Store) -> Result<(), metastore_engine::Error> {
     let engine = store.engine();
     let since = Instant::now();
@@ -21,6 +23,7 @@ pub(crate) fn run(store: &Store) -> Result<(), metastore_engine::Error> {
         disk_size_bytes = disk_before,
         "defragmenting"
     );
+
     engine.reclaim_space(&|progress| {
         tracing::debug!(
             done = progress.done,
@@ -29,6 +32,7 @@ pub(crate) fn run(store: &Store) -> Result<(), metastore_engine::Error> {
         );
         ControlFlow::Continue(())
     })?;
+
     let after = store.logical_bytes();
     let disk_after = engine.disk_bytes();
     let difference = after.checked_signed_diff(before);

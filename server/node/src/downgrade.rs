@@ -1,9 +1,10 @@
-//! Enables the downgrade of a cluster to an older version
-//! (`server/etcdserver/version/{version,downgrade}.go`).
+//! Serves etcd's request `Downgrade`, which prepares a cluster for members of an older version
+//! (etcd: `server/etcdserver/version/{version,downgrade}.go`).
 //!
-//! An administrator names the previous minor version. The leader then lowers the cluster version to
-//! it, so that members with that version can join. When all members run it, the leader ends the
-//! downgrade.
+//! An administrator names the previous minor version as the target. The leader then lowers the
+//! cluster version to the target, so that members with that version can join. When all members run
+//! that version, the leader ends the downgrade. The leader's steps are in
+//! `background/cluster_version.rs`.
 
 use metastore_proto::commandpb::{Command, Downgrade, command::Request};
 use metastore_proto::requests::command;
@@ -14,16 +15,17 @@ use tokio::sync::Notify;
 use crate::error::{DowngradeError, Error};
 use crate::versions::Version;
 
+/// The part of a member that validates, enables and cancels a downgrade.
 pub struct ClusterDowngrade {
     pub(crate) raft: RaftHandle,
     pub(crate) view: StateView,
-    /// Notified when the cluster version may have to change.
+    /// Wakes the leader's task for the cluster version, because that version may have to change.
     pub(crate) changed: Notify,
 }
 
 impl ClusterDowngrade {
-    /// Returns the target version if the cluster can be downgraded to `target`, which is
-    /// `major.minor` or longer.
+    /// Checks that the cluster can be downgraded to `target`, and returns the parsed version.
+    /// `target` is `major.minor` or a full version.
     pub async fn check(&self, target: &str) -> Result<Version, Error> {
         let target = Version::read(target)
             .or_else(|| Version::read(&format!("{target}.0")))
@@ -31,6 +33,7 @@ impl ClusterDowngrade {
         if Version::of_cluster(&self.view).is_none() {
             return Err(DowngradeError::NoClusterVersion.into());
         }
+
         self.raft
             .read_barrier()
             .await
@@ -44,6 +47,7 @@ impl ClusterDowngrade {
         Ok(target)
     }
 
+    /// Enables the downgrade to `target`, if [`Self::check`] allows it.
     pub async fn enable(&self, target: &str) -> Result<(), Error> {
         let target = self.check(target).await?;
         self.raft.propose(downgrade(Some(target))).await??;
@@ -74,6 +78,7 @@ impl ClusterDowngrade {
     }
 }
 
+/// Creates the command that enables the downgrade to `target`, or ends it if that is `None`.
 fn downgrade(target: Option<Version>) -> Command {
     let downgrade = Downgrade {
         enabled: target.is_some(),

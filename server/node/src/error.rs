@@ -14,10 +14,10 @@ pub enum Error {
     /// There was no response in time. The outcome is unknown.
     #[error("request timed out")]
     Timeout,
-    /// Like `Timeout`; this member was elected leader during the request.
+    /// A timeout, where this member was elected leader during the request.
     #[error("request timed out, possibly due to previous leader failure")]
     TimeoutDueToLeaderFailure,
-    /// Like `Timeout`; the connection to the leader, or from the leader to a quorum, was
+    /// A timeout, where the connection to the leader, or from the leader to a quorum, was
     /// interrupted during the request.
     #[error("request timed out, possibly due to connection lost")]
     TimeoutDueToConnectionLost,
@@ -62,7 +62,7 @@ pub enum Error {
     Storage(String),
 }
 
-/// A prefix or a group is at its limit. Nothing was written.
+/// A write was rejected because a prefix or a group of keys is at its quota. Nothing was written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("quota of prefix \"{prefix}\" exceeded: {used} {unit} used, limit {limit}")]
 pub struct QuotaExceeded {
@@ -91,7 +91,8 @@ impl Error {
         Self::Storage(error.to_string())
     }
 
-    /// etcd returns the same error for all failures of a read index.
+    /// Converts the error of a read barrier. A missing leader becomes a timeout, because etcd
+    /// returns the same error for all failures of a read index.
     pub(crate) fn of_read_barrier(error: ReadError) -> Self {
         match error {
             ReadError::NoLeader => Self::Timeout,

@@ -1,4 +1,5 @@
-//! The decoder of the file with simple tokens, for mutated input.
+//! The fuzz target for the file in which a member saves its simple tokens. The fuzzer, and a test
+//! in this file, mutate a valid file and load it, which must neither panic nor use too much memory.
 
 use std::fs;
 
@@ -6,17 +7,17 @@ use metastore_fuzzing::{Decoder, directory};
 
 use crate::token_file::{SavedToken, SavedTokens, TokenFile};
 
-/// Loads the tokens of the last run.
+/// Loads the input as the file that the member's previous run has saved.
 pub const TOKENS: Decoder = Decoder {
     name: "saved-tokens",
     generate: || vec![write_tokens()],
     decode: |input| {
         let files = directory();
         fs::write(files.path().join(FILE), input).expect("the input can be written");
-        // The tokens of a corrupt file are ignored.
+        // A corrupt file results in no tokens instead of an error.
         TokenFile::of(files.path()).read() != SavedTokens::default()
     },
-    // An empty token has two bytes.
+    // The factor is high because an empty token has only two bytes in the input.
     memory_factor: 200,
 };
 
@@ -34,6 +35,7 @@ fn write_tokens() -> Vec<u8> {
         auth_revision: 3,
         tokens: vec![token(1), token(2)],
     };
+
     let written = TokenFile::of(files.path()).write(&tokens);
     written.expect("written");
     fs::read(files.path().join(FILE)).expect("the file exists")

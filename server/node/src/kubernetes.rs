@@ -1,13 +1,15 @@
-//! How a store of Kubernetes is recognized. Some defaults differ for it.
+//! Recognizes a store that holds the data of Kubernetes. Two defaults differ for such a store: it
+//! recovers by itself at its quota, and `--force-new-cluster` raises its revision.
 
 use metastore_mvcc::Store;
 use metastore_proto::commandpb::RevisionBump;
 
-/// kube-apiserver creates the first key at its first start. The second follows five minutes later,
-/// unless it does not compact. With another `--etcd-prefix`, [`Store::has_system_namespace`] finds
-/// the first one.
+/// Keys that show that kube-apiserver uses the store. It creates the first key at its first start.
+/// The second follows five minutes later, unless its compaction is disabled. With another
+/// `--etcd-prefix`, the first key has another name, which [`Store::has_system_namespace`] finds.
 const MARKER_KEYS: [&str; 2] = ["/registry/namespaces/kube-system", "compact_rev_key"];
-/// More revisions than a member misses in a day at 10,000 writes per second.
+/// The default amount by which a forced cluster raises the revision of a store of Kubernetes. It is
+/// more than the revisions that a member misses in a day at 10,000 writes per second.
 const DEFAULT_REVISION_BUMP: u64 = 1_000_000_000;
 
 pub(crate) fn is_kubernetes_store(store: &Store) -> bool {
@@ -15,12 +17,20 @@ pub(crate) fn is_kubernetes_store(store: &Store) -> bool {
     store.has_system_namespace() || MARKER_KEYS.iter().any(exists)
 }
 
-/// Returns how a forced cluster raises its revision. The keys may be in entries that are not
-/// applied yet, so raft looks for them.
+/// Returns how `--force-new-cluster` raises the revision. A configured amount applies to any store,
+/// and the default only to a store with one of the [`MARKER_KEYS`].
+///
+/// These keys may be in log entries that are not applied yet. So this function does not look for
+/// them, and passes them on to raft.
 pub(crate) fn revision_bump(configured: Option<u64>) -> RevisionBump {
-    let (amount, if_any_key) = match configured {
-        Some(amount) => (amount, Vec::new()),
-        None => (DEFAULT_REVISION_BUMP, MARKER_KEYS.map(String::from).into()),
-    };
-    RevisionBump { amount, if_any_key }
+    match configured {
+        Some(amount) => RevisionBump {
+            amount,
+            if_any_key: Vec::new(),
+        },
+        None => RevisionBump {
+            amount: DEFAULT_REVISION_BUMP,
+            if_any_key: MARKER_KEYS.map(String::from).into(),
+        },
+    }
 }

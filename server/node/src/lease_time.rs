@@ -1,24 +1,27 @@
-//! The clock for leases. It stops while this process is not running.
+//! The clock with which the lessor measures the TTLs of leases. It stops while this process is not
+//! running.
 //!
 //! A process that is suspended, or gets no CPU time, receives no renewals. Its clients may have
-//! sent them, so this time must not count. The monotonic clock also stops while the whole host is
-//! suspended.
+//! sent renewals all the same, so that time must not count against their leases. If the whole host
+//! is suspended, the monotonic clock already stops by itself.
 
 use std::time::{Duration, Instant};
 
-/// While the process is running, the clock is read at shorter intervals than this.
+/// A longer gap between two readings means that the process was suspended. While the process is
+/// running, the task that revokes expired leases reads the clock more often than this.
 const GAP_MAX: Duration = Duration::from_secs(1);
 
 /// Follows the monotonic clock, but ignores long gaps between two readings.
 #[derive(Debug, Default)]
 pub(crate) struct LeaseTime {
+    /// The latest reading of the monotonic clock.
     last: Option<Instant>,
-    /// The sum of the gaps.
+    /// The sum of all long gaps.
     lost: Duration,
 }
 
 impl LeaseTime {
-    /// Returns the lease time at `now`. It never decreases.
+    /// Converts a reading of the monotonic clock to the time for leases, which never decreases.
     pub(crate) fn at(&mut self, now: Instant) -> Instant {
         let last = self.last.map_or(now, |last| last.max(now));
         let gap = self.last.map_or(Duration::ZERO, |previous| last - previous);
@@ -29,6 +32,7 @@ impl LeaseTime {
                 "this process was suspended; all leases are extended by that time"
             );
         }
+
         self.last = Some(last);
         last.checked_sub(self.lost).unwrap_or(last)
     }

@@ -1,10 +1,14 @@
-//! The primary lessor: the leader's deadlines of all leases.
+//! The lessor, which keeps the deadline of each lease on the leader. Background tasks promote it,
+//! tell it about grants and revocations, and ask it for expired leases. Clients' renewals reach it
+//! through `local_lessor.rs`.
 //!
-//! Only the leader measures time. When a member becomes the leader, every lease starts with its
-//! full TTL, or with the remaining TTL of its last checkpoint (etcd: lessor.Promote,
-//! server/lease/lessor.go). A renewal takes O(1): the queue is corrected when an entry reaches its
-//! front. All results belong to the term in which the lessor was promoted, and are invalid in any
-//! other.
+//! Only the leader measures time; as in etcd, its lessor is called the primary one. When a member
+//! becomes the leader, every lease starts with its full TTL, or with the remaining TTL of its last
+//! checkpoint (etcd: lessor.Promote, server/lease/lessor.go). All results belong to the term in
+//! which the lessor was promoted, and are invalid in any other term.
+//!
+//! A renewal takes O(1), because it does not touch the queue of deadlines. An outdated entry of the
+//! queue is corrected when it reaches the front.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, HashSet};
@@ -22,15 +26,16 @@ struct TimedLease {
     deadline: Instant,
 }
 
+/// The state of the [`Lessor`].
 #[derive(Default)]
 struct Clock {
     time: LeaseTime,
     /// The term in which this member is the leader.
     term: u64,
-    /// None while this member is not the leader.
+    /// The TTL and the deadline of each lease, or `None` while this member is not the leader.
     leases: Option<HashMap<i64, TimedLease>>,
-    /// Times at which leases may have expired. Each lease has at least one entry that is not later
-    /// than its deadline.
+    /// The queue of the times at which leases may expire, with their IDs. Each lease has at least
+    /// one entry that is not later than its deadline.
     due: BinaryHeap<Reverse<(Instant, i64)>>,
     /// The leases whose revocation was proposed in `term`. A leader that loses its quorum and
     /// regains it is promoted again in the same term, and its proposals can still be committed.
@@ -45,37 +50,42 @@ pub(crate) struct Lessor {
     lessor: Mutex<Clock>,
 }
 
-/// The state of a lease before the promotion: id, TTL, and the remaining seconds if less than the
-/// TTL.
+/// A lease as the applied log describes it, for a promotion.
 pub(crate) struct LeaseState {
     pub(crate) id: i64,
     pub(crate) ttl: i64,
+    /// The remaining seconds according to the lease's last checkpoint, or 0 if there is none.
     pub(crate) remaining: i64,
 }
 
-/// Leases that must be processed in one term, and in no other.
+/// A list of leases, with the term for which it is valid. The caller must propose its commands for
+/// these leases in that term, and in no other.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct InTerm<T> {
     pub(crate) term: u64,
     pub(crate) leases: Vec<T>,
 }
 
-/// Returns a duration that can be added to the time. An imported lease may have any TTL.
+/// Converts a TTL to a duration that can be added to an `Instant` without an overflow. An imported
+/// lease may have any TTL.
 pub(crate) fn seconds(seconds: i64) -> Duration {
     let seconds = seconds.clamp(0, MAX_LEASE_TTL_SECONDS);
     Duration::from_secs(seconds.unsigned_abs())
 }
 
-/// Rounds up, because a lease must not expire before the TTL that its client received.
+/// Converts a duration to seconds. It rounds up, because a lease must not expire before the TTL
+/// that its client has received.
 fn seconds_rounded_up(remaining: Duration) -> i64 {
     let started_second = u64::from(remaining.subsec_nanos() > 0);
     i64::try_from(remaining.as_secs() + started_second).unwrap_or(i64::MAX)
 }
 
 impl Lessor {
-    /// Starts the TTL of every lease. This member must be the leader of `term`. Each lease is
-    /// extended by `extension`, because its client may have needed that time to find the new
-    /// leader. A lease that has expired in this term stays expired.
+    /// Makes this the primary lessor, and starts the TTL of every lease in `states`. This member
+    /// must be the leader of `term`.
+    ///
+    /// Each lease is extended by `extension`, because its client may have needed that time to find
+    /// the new leader. A lease that has already expired in this term stays expired.
     pub(crate) fn promote(
         &self,
         term: u64,
@@ -86,12 +96,14 @@ impl Lessor {
         let mut lessor = self.lessor.lock();
         let now = lessor.time.at(now);
         lessor.due.clear();
+
         let mut revoking = std::mem::take(&mut lessor.revoking);
         if lessor.term != term {
             revoking.clear();
             lessor.checkpointing.clear();
         }
         lessor.term = term;
+
         let mut leases = HashMap::new();
         for lease in states {
             let remaining = if lease.remaining > 0 {
@@ -118,10 +130,12 @@ impl Lessor {
         lessor.due = BinaryHeap::new();
     }
 
+    /// Starts the TTL of a lease whose grant was applied.
     pub(crate) fn granted(&self, now: Instant, id: i64, ttl: i64) {
         let mut lessor = self.lessor.lock();
         lessor.revoking.remove(&id);
         let deadline = lessor.time.at(now) + seconds(ttl);
+
         let Some(leases) = &mut lessor.leases else {
             return;
         };
@@ -129,6 +143,7 @@ impl Lessor {
         lessor.due.push(Reverse((deadline, id)));
     }
 
+    /// Forgets a lease whose revocation was applied.
     pub(crate) fn revoked(&self, id: i64) {
         let mut lessor = self.lessor.lock();
         lessor.revoking.remove(&id);
@@ -137,8 +152,8 @@ impl Lessor {
         }
     }
 
-    /// Returns up to `limit` expired leases. After `retry_after` they are returned again, in case
-    /// their revocation fails.
+    /// Returns the IDs of up to `limit` expired leases, which the caller must revoke. After
+    /// `retry_after` a lease is returned again, in case its revocation has failed.
     pub(crate) fn expired(&self, now: Instant, limit: usize, retry_after: Duration) -> InTerm<i64> {
         let mut lessor = self.lessor.lock();
         let now = lessor.time.at(now);
@@ -152,6 +167,7 @@ impl Lessor {
         else {
             return InTerm::default();
         };
+
         let mut expired = Vec::new();
         while expired.len() < limit {
             match due.peek() {
@@ -161,6 +177,8 @@ impl Lessor {
             let Some(Reverse((_, id))) = due.pop() else {
                 break;
             };
+
+            // The entry may be outdated, because the lease was revoked or renewed since.
             let Some(lease) = leases.get(&id) else {
                 continue;
             };
@@ -172,14 +190,15 @@ impl Lessor {
                 due.push(Reverse((now + retry_after, id)));
             }
         }
+
         InTerm {
             term: *term,
             leases: expired,
         }
     }
 
-    /// Returns the deadlines of the given leases. One that is not known yet has its full TTL.
-    /// Returns None if this member is not the primary lessor.
+    /// Returns the deadline and the ID of each lease, given its ID and TTL. A lease that the lessor
+    /// does not know yet has its full TTL. Returns `None` if this member is not the primary lessor.
     pub(crate) fn deadlines(
         &self,
         now: Instant,
@@ -205,9 +224,11 @@ impl Lessor {
         ids
     }
 
-    /// Returns the remaining seconds of the given leases that have less than their TTL. They cannot
-    /// be renewed until [`Self::end_checkpoint`], because the checkpoint would undo the renewal at
-    /// the next leader.
+    /// Returns the ID and the remaining seconds of each given lease that has less than its TTL
+    /// left. The caller writes these to the log as a checkpoint.
+    ///
+    /// The returned leases cannot be renewed until [`Self::end_checkpoint`], because the checkpoint
+    /// would undo the renewal at the next leader.
     pub(crate) fn begin_checkpoint(&self, now: Instant, ids: &[i64]) -> InTerm<(i64, i64)> {
         let mut lessor = self.lessor.lock();
         let now = lessor.time.at(now);
@@ -215,6 +236,7 @@ impl Lessor {
         let Some(leases) = &lessor.leases else {
             return InTerm::default();
         };
+
         let mut remainders = Vec::new();
         for id in ids {
             let Some(lease) = leases.get(id) else {
@@ -225,6 +247,7 @@ impl Lessor {
                 remainders.push((*id, remaining));
             }
         }
+
         lessor
             .checkpointing
             .extend(remainders.iter().map(|(id, _)| *id));
@@ -242,29 +265,35 @@ impl Lessor {
         }
     }
 
-    /// Restarts the TTL of a lease and returns it. A lease after its deadline cannot be renewed:
-    /// whether it is revoked, or restarted by the next leader, is only known later (etcd:
-    /// lessor.Renew). A lease that is not known yet starts now.
+    /// Restarts the TTL of a lease, and returns that TTL. A lease that the lessor does not know yet
+    /// starts now, with `ttl`.
+    ///
+    /// A lease after its deadline cannot be renewed, because it is only known later whether it is
+    /// revoked, or restarted by the next leader (etcd: lessor.Renew). The error is then
+    /// `NotPrimaryLessor`, as it is during a checkpoint of the lease.
     pub(crate) fn renew(&self, now: Instant, id: i64, ttl: i64) -> Result<i64, NotPrimaryLessor> {
         let mut lessor = self.lessor.lock();
         let now = lessor.time.at(now);
         let is_checkpointing = lessor.checkpointing.contains(&id);
         let Clock { leases, due, .. } = &mut *lessor;
         let leases = leases.as_mut().ok_or(NotPrimaryLessor)?;
+
         let lease = leases.entry(id).or_insert_with(|| {
             let deadline = now + seconds(ttl);
             due.push(Reverse((deadline, id)));
             TimedLease { ttl, deadline }
         });
+
         if lease.deadline <= now || is_checkpointing {
             return Err(NotPrimaryLessor);
         }
-        // The extension after a change of the leader is kept.
+        // The deadline never moves back, so that the extension after a change of the leader is
+        // kept.
         lease.deadline = lease.deadline.max(now + seconds(lease.ttl));
         Ok(lease.ttl)
     }
 
-    /// Returns the remaining time, or None for a lease that is not known yet.
+    /// Returns the remaining time of a lease, or `None` if the lessor does not know the lease yet.
     pub(crate) fn remaining(
         &self,
         now: Instant,

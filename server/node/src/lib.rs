@@ -1,10 +1,12 @@
-//! One member: the operations that the API uses, and the background tasks.
+//! Puts one member together from its store, its state machine and raft. The crate provides the
+//! operations that the client API calls, and runs the member's background tasks.
 //!
 //! Guarantees: after the response to a write, the write is committed and visible on this member.
 //! The revision in responses never decreases. Everything that waits is bounded and has a deadline.
 //!
-//! [`Node`] is the handle, and `start` creates it. [`Membership`], [`ClusterDowngrade`] and
-//! [`Quota`] are parts of it that do not know it. The tasks in `background` use the handle.
+//! [`Node`] is the handle of a member, and the module `start` creates it. [`Membership`],
+//! [`ClusterDowngrade`] and [`Quota`] are parts of the member that do not depend on `Node`. The
+//! tasks in `background` use the handle.
 
 mod background;
 mod command_cost;

@@ -1,5 +1,6 @@
-//! Renews leases on the leader, and returns their remaining time. The requests come from clients of
-//! all members: `server/raft/src/lease_requests.rs` forwards them.
+//! Renews leases on the leader, and returns their remaining time. The requests come from the
+//! clients of all members: the crate `raft` forwards them to the leader, and there calls the trait
+//! [`PrimaryLessor`].
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,8 +11,9 @@ use metastore_state_machine::StateView;
 use crate::lessor::{Lessor, seconds};
 use crate::metrics::NodeMetrics;
 
-/// Combines the lessor with the leases of the applied log, because the lessor is notified of grants
-/// and revocations a moment later.
+/// Combines the lessor, which has the deadlines, with the leases of the applied state. The state
+/// decides whether a lease exists, because the lessor learns of grants and revocations a moment
+/// later.
 pub(crate) struct LocalLessor {
     pub(crate) lessor: Arc<Lessor>,
     pub(crate) view: StateView,

@@ -1,4 +1,10 @@
-//! Changes the members, with the preconditions of etcd (`server/etcdserver/server.go`).
+//! Serves the requests that add, remove, update and promote members, and that move the leader.
+//! Before it proposes a change, it checks the same preconditions as etcd
+//! (`server/etcdserver/server.go`). Most of these checks apply only with `--strict-reconfig-check`.
+//!
+//! The list of members in the state and the voters of raft can differ for a moment: raft gives an
+//! added member a vote when it has caught up, and takes away the vote of a removed member after the
+//! removal.
 //!
 //! Guarantees: when a change returns, it is effective on this member. A member is removed only if
 //! the remaining voters have a quorum. The caller must have checked the format of peer URLs.
@@ -22,7 +28,7 @@ use crate::options::MemberRules;
 use crate::status::Status;
 
 /// A member counts as healthy when it has been reachable for this time. etcd requires 5 s
-/// (HealthInterval) from the first connection on. This member measures from the first successful
+/// (HealthInterval) from the first connection on. MetaStore measures from the first successful
 /// request, which is later, so it requires less.
 const HEALTHY_AFTER: Duration = Duration::from_millis(4_500);
 /// Minimum part of the log that a learner needs for a promotion, in percent (etcd:
@@ -36,6 +42,7 @@ const STOP_DELAY: Duration = Duration::from_secs(1);
 /// Maximum time that a removed leader waits for a new leader.
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The part of a member that changes the members of its cluster.
 pub struct Membership {
     pub(crate) member_id: u64,
     pub(crate) rules: MemberRules,
@@ -46,8 +53,8 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Adds a member. Returns its id and all members. Unless it is a learner, it becomes a voter as
-    /// soon as it has caught up.
+    /// Adds a member, and returns its ID and all members. Unless the new member is a learner, it
+    /// becomes a voter as soon as it has caught up.
     pub async fn add_member(
         &self,
         peer_urls: Vec<String>,
@@ -58,9 +65,11 @@ impl Membership {
             may_add(&self.view.members(), is_learner, |id| self.is_healthy(id))
                 .inspect_err(|error| self.warn_rejected_addition(&peer_urls, error))?;
         }
+
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let seconds = i64::try_from(now.unwrap_or_default().as_secs()).unwrap_or(i64::MAX);
         let id = member_id(&peer_urls, "", Some(seconds));
+
         let addition = MemberAdd {
             member_id: id,
             peer_urls,
@@ -71,8 +80,8 @@ impl Membership {
         Ok((id, members))
     }
 
-    /// Removes a member permanently and returns the remaining ones. Returns when its vote no longer
-    /// counts.
+    /// Removes a member permanently, and returns the remaining members. The call returns when the
+    /// vote of the removed member no longer counts.
     pub async fn remove_member(&self, id: u64) -> Result<Arc<Members>, Error> {
         if self.rules.strict {
             self.raft.probe_members().await;
@@ -81,14 +90,17 @@ impl Membership {
             may_remove(&self.view.members(), id, is_reachable, is_healthy)
                 .inspect_err(|error| self.warn_rejected_removal(id, error))?;
         }
+
         let deadline = Instant::now() + self.raft.request_timeout();
         self.wait_for_quorum_without(id, deadline)
             .await
             .inspect_err(|error| self.warn_rejected_removal(id, error))?;
+
         let removal = MemberRemove { member_id: id };
         let members = self.change_members(Request::MemberRemove(removal)).await;
-        // The caller may also stop the member if it is not found, because an earlier request has
-        // removed it.
+
+        // This waits even if the request has failed with "not found" because an earlier request has
+        // removed the member. The caller may stop the member after that answer, too.
         if self.view.members().is_removed(id) && self.can_remove_vote(id).await {
             self.wait_vote_removed(id, deadline).await?;
         }
@@ -128,9 +140,10 @@ impl Membership {
                 return Err(Error::LearnerNotReady);
             }
         }
+
         if members.get(id).is_some() && self.rules.strict {
             may_promote(&members).inspect_err(|error| {
-                // The name of the field is etcd's.
+                // etcd names this field `requested_member_remove_id` for a promotion, too.
                 tracing::warn!(
                     local_member_id = format_args!("{:x}", self.member_id),
                     requested_member_remove_id = format_args!("{id:x}"),
@@ -139,6 +152,7 @@ impl Membership {
                 );
             })?;
         }
+
         let promotion = MemberPromote { member_id: id };
         let members = self
             .change_members(Request::MemberPromote(promotion))
@@ -157,10 +171,11 @@ impl Membership {
         if members.get(target).is_none_or(|member| member.is_learner) {
             return Err(Error::BadLeaderTransferee);
         }
+
         let mut status = self.status.clone();
         let transfer = async {
             self.raft.transfer_leadership_to(target).await;
-            // Another task updates the status, which the client may request next.
+            // The client may request the status next, so wait until another task has updated it.
             let _ = status.wait_for(|status| status.leader == target).await;
         };
         let result = tokio::time::timeout(self.raft.request_timeout(), transfer).await;
@@ -171,13 +186,14 @@ impl Membership {
     pub async fn wait_removed(&self) {
         self.raft.wait_removed().await;
         sleep(STOP_DELAY).await;
+        // A removed leader first waits for its successor.
         let mut status = self.status.clone();
         let succeeded = status.wait_for(|status| !status.is_leader());
         let _ = tokio::time::timeout(LEADER_TRANSFER_TIMEOUT, succeeded).await;
     }
 
-    /// Delays the stop of this member if it was removed and its vote still counts, for the request
-    /// timeout at most. If it is one of two members, the other one could never lead without this
+    /// Delays the stop of this member if it was removed and its vote still counts, at most for the
+    /// request timeout. If this is one of two members, the other one could never lead without this
     /// vote.
     pub async fn wait_safe_to_stop(&self) {
         if !self.raft.is_removed() {
@@ -190,14 +206,14 @@ impl Membership {
         }
     }
 
-    /// Returns whether the remaining voters have a quorum for their new membership. Strict rules
-    /// have checked that before.
+    /// Returns whether the voters that remain without `id` have a quorum, which raft needs to take
+    /// away that member's vote. With strict rules, that was checked before the removal.
     async fn can_remove_vote(&self, id: u64) -> bool {
         let has_quorum = || self.remaining_voters(id) == RemainingVoters::HasQuorum;
         if self.rules.strict || has_quorum() {
             return true;
         }
-        // A member may have returned during the removal.
+        // A member may have become reachable again during the removal.
         self.raft.probe_members().await;
         has_quorum()
     }
@@ -238,7 +254,7 @@ impl Membership {
             tracing::warn!(
                 local_member_id,
                 requested_member_remove = format_args!("{id:x}"),
-                active_peers = voters.iter().filter(|(id, _)| self.is_healthy(*id)).count(),
+                active_peers = voters.iter().filter(|voter| self.is_healthy(voter.id)).count(),
                 %error,
                 "rejecting member remove request; local member has not been connected to all peers, reconfigure breaks active quorum"
             );
@@ -267,8 +283,9 @@ impl Membership {
         })
     }
 
-    /// Waits while the voters except `id` have no quorum, but will soon have one: a member that was
-    /// added becomes a voter when it has caught up.
+    /// Checks that the voters except `id` have a quorum. If they have none but will soon have one,
+    /// this waits until `deadline`: a member that was added becomes a voter when it has caught up.
+    /// Without strict rules, it only requires that some voter remains.
     async fn wait_for_quorum_without(&self, id: u64, deadline: Instant) -> Result<(), Error> {
         let strict = self.rules.strict;
         loop {
@@ -287,19 +304,19 @@ impl Membership {
     }
 }
 
-/// The remaining voters after the removal of a member. `is_growing` is true if another member will
-/// soon become a voter.
+/// The state of the voters that would remain after the removal of a member. `is_growing` is true if
+/// another member will soon become a voter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RemainingVoters {
-    /// A quorum of them is reachable.
+    /// A quorum of the remaining voters is reachable.
     HasQuorum,
-    /// Too few of them are reachable.
+    /// Too few of the remaining voters are reachable.
     Unreachable { is_growing: bool },
-    /// There are none.
+    /// No voter would remain.
     Empty { is_growing: bool },
 }
 
-/// Evaluates raft's `voters` without `id`.
+/// Determines what would remain of raft's `voters` after the removal of the member `id`.
 fn remaining_voters(
     voters: &[u64],
     members: &Members,
@@ -319,6 +336,8 @@ fn remaining_voters(
     if !voters.contains(&id) || is_enough {
         return RemainingVoters::HasQuorum;
     }
+
+    // A pending member is a voter in the list of members, but has no vote in raft yet.
     let is_pending = |id: u64| !voters.contains(&id) && is_reachable(id);
     let mut voting_members = members.iter().filter(|member| !member.is_learner);
     let is_growing = voting_members.any(|member| is_pending(member.id));
@@ -330,7 +349,7 @@ fn remaining_voters(
 }
 
 /// Returns whether a learner has enough entries of the log for a promotion. The numbers can come
-/// from another member.
+/// from another member, so the computation must not overflow for any of them.
 fn is_learner_ready(replicated: u64, total: u64) -> bool {
     total > 0 && u128::from(replicated) * 100 >= u128::from(total) * READY_PERCENT
 }
@@ -339,19 +358,30 @@ fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// Returns the ids of the voters, and whether each has ever started.
-fn voting(members: &Members) -> Vec<(u64, bool)> {
+/// A member that is not a learner.
+#[derive(Clone, Copy)]
+struct Voter {
+    id: u64,
+    /// Whether the member has ever started, which gives it a name.
+    has_started: bool,
+}
+
+fn voting(members: &Members) -> Vec<Voter> {
     let voters = members.iter().filter(|member| !member.is_learner);
     voters
-        .map(|member| (member.id, !member.name.is_empty()))
+        .map(|member| Voter {
+            id: member.id,
+            has_started: !member.name.is_empty(),
+        })
         .collect()
 }
 
-fn started(voters: &[(u64, bool)]) -> usize {
-    voters.iter().filter(|(_, started)| *started).count()
+fn started(voters: &[Voter]) -> usize {
+    voters.iter().filter(|voter| voter.has_started).count()
 }
 
-/// Follows mayAddMember and IsReadyToAddVotingMember.
+/// Checks that the cluster keeps its quorum if a member is added (etcd: mayAddMember and
+/// IsReadyToAddVotingMember).
 fn may_add(
     members: &Members,
     is_learner: bool,
@@ -362,18 +392,20 @@ fn may_add(
     if voters.len() == 1 && started(&voters) == 1 {
         return Ok(());
     }
+
     let quorum = quorum(voters.len() + 1);
     if !is_learner && started(&voters) < quorum {
         return Err(Error::NotEnoughStartedMembers);
     }
-    let healthy = voters.iter().filter(|(id, _)| is_healthy(*id)).count();
+    let healthy = voters.iter().filter(|voter| is_healthy(voter.id)).count();
     if voters.len() > 1 && healthy < quorum {
         return Err(Error::Unhealthy);
     }
     Ok(())
 }
 
-/// Follows mayRemoveMember and IsReadyToRemoveVotingMember.
+/// Checks that the cluster keeps its quorum if the member `id` is removed (etcd: mayRemoveMember
+/// and IsReadyToRemoveVotingMember).
 fn may_remove(
     members: &Members,
     id: u64,
@@ -383,27 +415,30 @@ fn may_remove(
     if members.is_learner(id) {
         return Ok(());
     }
+
     let voters = voting(members);
     let remaining: Vec<_> = voters
         .iter()
         .copied()
-        .filter(|voter| voter.0 != id)
+        .filter(|voter| voter.id != id)
         .collect();
     if started(&remaining) < quorum(remaining.len()) {
         return Err(Error::NotEnoughStartedMembers);
     }
-    // An unreachable member does not contribute to the quorum.
+
+    // An unreachable member does not contribute to the quorum, so its removal cannot harm.
     if !is_reachable(id) {
         return Ok(());
     }
-    let healthy = voters.iter().filter(|(id, _)| is_healthy(*id)).count();
+    let healthy = voters.iter().filter(|voter| is_healthy(voter.id)).count();
     if healthy < 1 + quorum(voters.len().saturating_sub(1)) {
         return Err(Error::Unhealthy);
     }
     Ok(())
 }
 
-/// Follows IsReadyToPromoteMember: the learner counts as started.
+/// Checks that a quorum has started if a learner is promoted, where the learner counts as started
+/// (etcd: IsReadyToPromoteMember).
 fn may_promote(members: &Members) -> Result<(), Error> {
     let voters = voting(members);
     if started(&voters) + 1 < quorum(voters.len() + 1) {

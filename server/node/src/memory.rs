@@ -1,14 +1,15 @@
-//! How much memory a member needs.
+//! Estimates how much memory a member needs for its current data and clients.
+//! `Node::required_memory` collects the inputs.
 //!
-//! The formula is also in `docs/*/sizing.md`. A test compares the constants, and another one in
-//! `tests/cluster` compares the result with the memory of members.
+//! The formula is also in `docs/*/sizing.md`. A test compares the constants with that page, and a
+//! test in `tests/cluster` compares the result with the memory of real members.
 
 use metastore_state_machine::LeaseTableSize;
 
-/// The binary, its threads, the recent changes, the newest entries of the log, and the buffers of
-/// usual requests.
+/// The memory that every member needs: for the binary, its threads, the recent changes, the newest
+/// entries of the log, and the buffers of usual requests.
 const BASE_BYTES: u64 = 88 << 20;
-/// The workers that [`BASE_BYTES`] includes.
+/// The number of tokio's worker threads that [`BASE_BYTES`] includes.
 const BASE_WORKERS: u64 = 2;
 /// Memory of a further worker: its stack, its cache in the allocator, and its share of the threads
 /// for large reads.
@@ -57,6 +58,7 @@ impl MemoryDemand {
     pub(crate) fn bytes(&self) -> u64 {
         let cached = self.value_cache_bytes.min(self.data_bytes);
         let caches = self.engine_bytes.saturating_add(cached);
+
         [
             BASE_BYTES,
             self.workers.saturating_sub(BASE_WORKERS) * WORKER_BYTES,

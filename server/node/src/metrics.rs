@@ -1,4 +1,5 @@
-//! Metrics of a member: applied commands, leases, defragmentation, repairs and backups.
+//! The metrics of a member for applied commands, leases, defragmentation, repairs and backups. The
+//! file also has [`ApplyTimer`], which the state machine calls for each command to measure it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,7 +14,7 @@ use crate::request_text;
 metrics! {
     pub struct NodeMetrics {
         applies: HistogramVec<3>(0.0001, 2.0, 20, [("op", RequestKind::NAMES), ("success", BOOLEAN), ("version", &["v3"])]) = "etcd_server_apply_duration_seconds", "The latency distributions of v2 apply called by backend.";
-        /// Includes slow reads.
+        /// This counter includes slow reads.
         slow_applies: Counter = "etcd_server_slow_apply_total", "The total number of slow apply requests (likely overloaded from slow disk).";
         leases_granted: Counter = "etcd_debugging_lease_granted_total", "The total number of granted leases.";
         leases_revoked: Counter = "etcd_debugging_lease_revoked_total", "The total number of revoked leases.";
@@ -33,7 +34,8 @@ metrics! {
 }
 
 impl NodeMetrics {
-    /// To be called once, because each repair starts a new process.
+    /// Sets the number of repairs and the time of the last one. It is called once in a process,
+    /// because each repair starts a new process.
     pub fn set_repairs(&self, count: u64, last_unix_time: u64) {
         self.repairs.add(count);
         self.last_repair.set(last_unix_time);
@@ -51,13 +53,16 @@ impl NodeMetrics {
         self.backup_errors.inc();
     }
 
+    /// Counts a command that was applied.
     fn applied(&self, command: &Command, outcome: &Outcome, took: Duration) {
+        // The labels are indexes into the values of `op`, `success` and `version`.
         let labels = [
             RequestKind::of(command) as usize,
             usize::from(is_success(outcome)),
             0,
         ];
         self.applies.with(labels).observe_duration(took);
+
         match outcome.as_ref().map(|applied| &applied.response) {
             Ok(Response::LeaseGrant { ttl, .. }) => {
                 self.leases_granted.inc();
@@ -74,11 +79,12 @@ fn is_success(outcome: &Outcome) -> bool {
     matches!(outcome, Ok(_) | Err(Error::Compacted))
 }
 
-/// Measures the duration of applied commands, and logs those that are slow or rejected. Reads the
-/// clock once per command.
+/// Measures how long each command takes to apply, and logs the commands that are slow or rejected.
+/// It reads the clock only once per command.
 pub(crate) struct ApplyTimer {
     metrics: Arc<NodeMetrics>,
     slow: Duration,
+    /// The time at which the current command has started.
     since: Instant,
 }
 
@@ -92,12 +98,14 @@ impl ApplyTimer {
         }
     }
 
-    /// Logs a command with the messages of etcd's `server/etcdserver/txn/util.go`. Its response is
-    /// unknown, because only the member of the client creates one.
+    /// Logs a slow or rejected command with the messages of etcd's `server/etcdserver/txn/util.go`.
+    /// The field `response` is empty, because only the member to which the client is connected
+    /// creates a response.
     #[cold]
     fn report(&mut self, command: &Command, outcome: &Outcome, took: Duration) {
         let request = request_text::command(command);
         let error = outcome.as_ref().err().map(tracing::field::display);
+
         if took > self.slow {
             self.metrics.slow_applies.inc();
             tracing::warn!(
@@ -110,10 +118,12 @@ impl ApplyTimer {
                 "apply request took too long"
             );
         }
+
         if !is_success(outcome) {
             tracing::warn!(?took, %request, response = "", error, "failed to apply request");
         }
-        // A slow output of the log must not make the next command count as slow.
+
+        // Writing the log line may be slow, which must not make the next command count as slow.
         self.since = Instant::now();
     }
 }

@@ -1,5 +1,6 @@
-//! The handle of a member: proposals, reads, leases, maintenance and status, and access to its
-//! other parts.
+//! [`Node`], the handle through which the client API, repairs and backups use a running member. It
+//! offers proposals, reads, leases, maintenance and the status, and gives access to the member's
+//! other parts. Most methods pass the call on to one of these parts. `start.rs` creates the handle.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -40,6 +41,7 @@ use crate::token_file::TokenFile;
 use crate::usage;
 use crate::versions::Versions;
 
+/// The parts of a member, which all clones of a [`Node`] share.
 pub(crate) struct NodeInner {
     pub(crate) member_id: u64,
     pub(crate) cluster_id: u64,
@@ -54,6 +56,7 @@ pub(crate) struct NodeInner {
     pub(crate) metrics: Arc<NodeMetrics>,
     pub(crate) tokens: Arc<SimpleTokens>,
     pub(crate) token_file: TokenFile,
+    /// Decides which groups of keys the metrics may name.
     pub(crate) label_policy: usage::LabelPolicy,
     pub(crate) limits: Limits,
     pub(crate) access: Access,
@@ -64,18 +67,21 @@ pub(crate) struct NodeInner {
     pub(crate) versions: Versions,
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) min_lease_ttl: i64,
+    /// The source of new lease IDs.
     pub(crate) next_id: AtomicI64,
     pub(crate) stopped: AtomicBool,
     /// Whether [`Node::wait_ready`] has returned.
     pub(crate) was_ready: AtomicBool,
     pub(crate) peer_query: PeerQuery,
-    /// Locked during a defragmentation, so that there is only one.
+    /// This lock is held during a defragmentation, so that only one runs at a time.
     pub(crate) defragmenting: tokio::sync::Mutex<()>,
+    /// The thread that runs the tasks of raft, or `None` after the member has stopped.
     pub(crate) raft_runtime: parking_lot::Mutex<Option<TaskThread>>,
 }
 
 impl Drop for NodeInner {
-    /// The last handle may be dropped in a task, which must not block until a runtime has stopped.
+    /// Stops the thread of raft without waiting for it. The last handle may be dropped in a task,
+    /// which must not block until a runtime has stopped.
     fn drop(&mut self) {
         if let Some(runtime) = self.raft_runtime.get_mut().take() {
             runtime.shutdown_background();
@@ -90,14 +96,14 @@ pub struct Node {
 }
 
 impl Node {
-    /// Proposes a command of this member, before those of clients. Resolves with its outcome on
-    /// this member.
+    /// Proposes a command that this member has created itself; it is queued before the commands of
+    /// clients. Returns the outcome when this member has applied the command.
     pub async fn propose(&self, command: Command) -> Result<AppliedCommand, Error> {
         Ok(self.inner.raft.propose(command).await??)
     }
 
-    /// Proposes a command of a client in the turn of its connection. The future resolves with its
-    /// outcome on this member.
+    /// Proposes a command of a client, in the flow of that client's connection. The future resolves
+    /// with the outcome when this member has applied the command.
     pub fn propose_for_client(
         &self,
         flow: &ProposalFlow,
@@ -109,7 +115,9 @@ impl Node {
         } else {
             0
         };
-        // The command is queued here, so the future does not contain it.
+
+        // The command is queued before the future is created, so the future does not have to
+        // contain it.
         let proposed = self.inner.raft.propose_for_client(flow, work, command);
         async move {
             match proposed.await {
@@ -130,8 +138,8 @@ impl Node {
         Ok(self.inner.raft.propose_as_leader(term, command).await??)
     }
 
-    /// Waits until this member has applied everything that any member had responded to before the
-    /// call.
+    /// Waits until this member has applied every write that any member had responded to before the
+    /// call. A read after that is linearizable.
     pub async fn read_barrier(&self) -> Result<(), Error> {
         let barrier = self.inner.raft.read_barrier();
         barrier.await.map_err(Error::of_read_barrier)
@@ -148,8 +156,8 @@ impl Node {
         self.inner.raft.is_log_stalled()
     }
 
-    /// Returns whether this member has given up its leadership because its entries did not get
-    /// through, and the fault may persist.
+    /// Returns whether this member has given up its leadership because its entries did not reach
+    /// the other members, and that fault of the network may persist.
     pub fn cannot_replicate(&self) -> bool {
         self.inner.raft.cannot_replicate()
     }
@@ -162,13 +170,14 @@ impl Node {
             .filter(|damage| damage.severity > Severity::Repairing)
     }
 
-    /// Returns whether the files are gone and no other member has a vote, so that the state can
-    /// never change again.
+    /// Returns whether this member's files are gone and no other member has a vote. The state can
+    /// then never change again.
     pub fn is_last_copy(&self) -> bool {
         self.has_damage(Severity::Gone) && self.is_sole_voter()
     }
 
-    /// Returns whether [`Self::wait_failed`] has stopped the member instead of resolving.
+    /// Returns whether this member has lost its files after it had served clients, so that
+    /// [`Self::wait_failed`] has stopped it instead of ending the process.
     pub fn is_serving_without_files(&self) -> bool {
         self.is_stopped()
             && self.has_damage(Severity::Gone)
@@ -196,8 +205,8 @@ impl Node {
         Ok(self.inner.raft.wait_all_applied().await?)
     }
 
-    /// Returns whether the member needs the space of old data, which unfinished lists and snapshots
-    /// retain.
+    /// Returns whether the member urgently needs the space of old data, which unfinished lists and
+    /// snapshots retain. The API then cuts off slow clients.
     pub fn needs_retained_space(&self) -> bool {
         self.inner.raft.is_disk_full() || self.store().is_retaining_too_much()
     }
@@ -210,6 +219,7 @@ impl Node {
         &self.inner.membership
     }
 
+    /// Returns raft's interface for the replacement of a damaged member.
     pub fn replacer(&self) -> Replacer {
         self.inner.raft.replacer()
     }
@@ -231,7 +241,8 @@ impl Node {
         &self.inner.view
     }
 
-    /// Returns what fills the store, without the clients. Blocks while it reads the index.
+    /// Returns which keys and groups fill the store. The part of the response about clients is left
+    /// empty. The call blocks while it reads the index.
     pub fn usage(&self, request: &UsageRequest) -> UsageResponse {
         UsageResponse {
             header: Some(self.header(self.store().revision())),
@@ -252,6 +263,7 @@ impl Node {
         &self.inner.watchable
     }
 
+    /// Returns the current status of this member, with its positions in the log.
     pub fn status(&self) -> Status {
         let mut status = self.inner.status.borrow().clone();
         let position = self.inner.raft.log_indexes();
@@ -262,9 +274,9 @@ impl Node {
 
     /// Returns the indexes for tools that were written for etcd.
     ///
-    /// etcd has an entry for each write, so tools take the index as an upper limit of the revision.
-    /// Here an entry holds many writes, so the revision is added, unless a member is too old to do
-    /// the same. `status` has the positions in the log.
+    /// etcd has a log entry for each write, so tools take the index as an upper limit of the
+    /// revision. In MetaStore an entry holds many writes. So the revision is added to each index,
+    /// unless some member is too old to do the same. `status` has the real positions in the log.
     pub fn reported_indexes(&self, status: &Status) -> ReportedIndexes {
         let revision = self.store().revision();
         let offset = if self.inner.raft.feature_level() >= FeatureLevel::COUNTS_REVISIONS {
@@ -279,7 +291,8 @@ impl Node {
         }
     }
 
-    /// Returns a receiver for changes of the leader. The indexes in it are not updated.
+    /// Returns a receiver that is notified when the leader changes. The indexes in its status are
+    /// not updated.
     pub fn watch_status(&self) -> watch::Receiver<Status> {
         self.inner.status.clone()
     }
@@ -337,6 +350,7 @@ impl Node {
         let engine = self.store().engine();
         let index = store.index_size();
         let sizes = store.changed_sizes().unwrap_or(self.inner.initial_sizes);
+
         let demand = MemoryDemand {
             engine_bytes: match engine.kind() {
                 Kind::RocksDb => sizes.engine_bytes as u64,
@@ -352,6 +366,7 @@ impl Node {
             watches: u64::try_from(self.watchable().counts().watchers).unwrap_or(0),
             connections,
         };
+
         demand.bytes()
     }
 
@@ -375,8 +390,9 @@ impl Node {
         self.inner.min_lease_ttl
     }
 
-    /// Restarts the TTL of a lease and returns it in seconds. A checkpoint of its remaining TTL is
-    /// invalidated before (etcd: lessor.Renew, server/lease/lessor.go).
+    /// Restarts the TTL of a lease, and returns that TTL in seconds. If the lease has a checkpoint
+    /// of its remaining TTL, the checkpoint is cleared before the call returns (etcd: lessor.Renew,
+    /// server/lease/lessor.go).
     pub async fn lease_renew(&self, id: i64) -> Result<i64, Error> {
         let result = self.inner.raft.renew_lease(id).await?;
         let renewal = result.ok_or(Error::LeaseNotFound)?;
@@ -388,7 +404,8 @@ impl Node {
             let request = Request::LeaseCheckpoint(LeaseCheckpointRequest {
                 checkpoints: vec![checkpoint],
             });
-            // Boxed, because each stream of renewals has memory for this future.
+            // The future is boxed, because each stream of renewals would otherwise reserve memory
+            // for it.
             Box::pin(self.propose(command(request))).await?;
         }
         Ok(renewal.ttl)
@@ -446,16 +463,16 @@ impl Node {
         hashed.map_err(Error::storage)
     }
 
-    /// Returns the current data of this member, which can be written to a snapshot file. Reads all
-    /// data, blocks on the disk, and fails when the result is no longer wanted.
+    /// Returns the current data of this member, which can be written to a snapshot file. The call
+    /// reads all data and blocks on the disk. It fails as soon as `should_continue` returns false.
     pub fn export_snapshot(
         &self,
         should_continue: &dyn Fn() -> bool,
     ) -> Result<Export, metastore_snapshot::Error> {
         let store = &self.inner.store;
         let snapshot = store.snapshot_for_backup().or_else(|error| {
-            // Users make backups especially when the disk is full. The data that is already in the
-            // engine is consistent too.
+            // Users make backups especially when the disk is full, so a failed flush must not
+            // prevent one. The data that is already in the engine is consistent too.
             tracing::warn!(%error, "failed to flush the newest writes; this snapshot does not contain them");
             store.persisted_snapshot()
         });
@@ -499,13 +516,14 @@ impl Node {
         self.inner.raft.transfer_leadership(timeout).await;
     }
 
-    /// Stops the member. All acknowledged writes are on disk.
+    /// Stops the member. All acknowledged writes are on disk afterwards.
     pub async fn stop(&self) {
         if self.inner.stopped.swap(true, Ordering::Relaxed) {
             return;
         }
-        // The store's writer is dropped with raft. Entries that are applied after this are applied
-        // again at the next start.
+
+        // The store is flushed first, because its writer is dropped with raft. Entries that are
+        // applied after the flush are applied again at the next start.
         if !self.inner.raft.has_lost_files() {
             let store = self.inner.store.clone();
             let flushed = metastore_blocking::spawn_blocking(move || store.flush()).await;
@@ -513,13 +531,16 @@ impl Node {
                 tracing::warn!("failed to flush the state; the next start replays the log");
             }
         }
+
         self.inner.raft.stop().await;
+
         let tokens = self.inner.tokens.save(&self.view().auth());
         if !self.inner.raft.has_lost_files()
             && let Err(error) = self.inner.token_file.write(&tokens)
         {
             tracing::warn!(%error, "failed to save the simple tokens; their clients must authenticate again after the next start");
         }
+
         if let Some(runtime) = self.inner.raft_runtime.lock().take() {
             runtime.shutdown_background();
         }
@@ -543,8 +564,9 @@ impl Collect for Node {
         self.inner.store.collect_metrics(scrape);
         self.inner.watchable.collect_metrics(scrape);
         self.inner.quota.collect_metrics(scrape);
-        // A member that catches up can have keys before it has the entry that enables
-        // authentication.
+
+        // A member that is still catching up can have keys before it has the entry that enables
+        // authentication. So it assumes that authentication may be enabled.
         let may_have_auth =
             !self.inner.was_ready.load(Ordering::Relaxed) || self.view().is_auth_enabled();
         let policy = &self.inner.label_policy;
@@ -555,6 +577,7 @@ impl Collect for Node {
             may_have_auth,
             scrape,
         );
+
         let status = self.status();
         let members = self.view().members();
         let indexes = self.reported_indexes(&status);
@@ -564,6 +587,7 @@ impl Collect for Node {
         let current = members.iter().map(|member| (member.id, true));
         let known = current.chain(members.removed().map(|id| (id, false)));
         let known = known.map(|(id, is_current)| ([status.member_id, id].map(hex), is_current));
+
         report! { scrape,
             Gauge "etcd_server_id" ["server_id"] = [([hex(status.member_id)], true)], "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.";
             Gauge "etcd_server_version" ["server_version"] = [([&self.versions().server], true)], "Which version is running. 1 for 'server_version' label with current version.";

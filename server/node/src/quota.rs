@@ -1,10 +1,15 @@
-//! The admission of writes. It decides before a command is proposed whether there is space for it:
-//! in the store (etcd: server/storage/quota.go), in its group, and below its prefixes.
+//! The admission of writes. Before the client API proposes a command, it calls [`Quota::admit`],
+//! which decides whether there is space for the command: in the store (etcd:
+//! server/storage/quota.go), in the groups of its keys, and below their prefixes.
+//!
+//! A full store usually raises the alarm NOSPACE, as in etcd. A store that *recovers* compacts old
+//! revisions instead, while writes wait (see `recovery`). A write is *in flight* from its admission
+//! until it is applied.
 //!
 //! Guarantees: what a log entry does never depends on these decisions, so members with different
-//! limits stay equal. Only a caller with the permission for its write waits. Below the quota of the
-//! store, a write of keys without a limit of their own takes no lock, allocates nothing and reads
-//! no clock.
+//! limits stay equal. Only a caller that has the permission for its write ever waits. While the
+//! store is below its quota, a write of keys without a limit of their own takes no lock, allocates
+//! nothing and reads no clock.
 
 mod growth;
 mod ledger;
@@ -38,8 +43,8 @@ use limits::ScopeLimits;
 use recovery::Recovery;
 use waiting::{LARGE_WRITE_BYTES, Reason, WaitingWrites};
 
-/// The groups are compared with their share whenever the size of the store has changed by this
-/// fraction of a share.
+/// The largest group is compared with its share of the quota whenever the size of the store has
+/// changed by a share divided by this number.
 const SHARE_CHECK_STEPS: u64 = 64;
 /// Interval between two warnings of the same kind.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -51,8 +56,9 @@ metrics! {
     }
 }
 
+/// The part of a member that admits writes.
 pub struct Quota {
-    /// 0 if there is no quota.
+    /// The quota of the whole store in bytes, or 0 if there is none.
     limit: u64,
     member_id: u64,
     raft: RaftHandle,
@@ -65,6 +71,7 @@ pub struct Quota {
     in_flight_bytes: AtomicU64,
     waiting: Arc<WaitingWrites>,
     metrics: Arc<QuotaMetrics>,
+    /// The size that the store had when the groups were last compared with their share.
     size_at_share_check: AtomicU64,
     next_share_warning: Mutex<Instant>,
     next_full_warning: Mutex<Instant>,
@@ -74,6 +81,7 @@ pub struct Quota {
 pub struct Permit<'a> {
     quota: &'a Quota,
     pub(crate) summary: Summary,
+    /// What the ledger has reserved for the command, if the command was checked against it.
     growths: Option<Growths>,
 }
 
@@ -86,18 +94,20 @@ impl Drop for Permit<'_> {
     }
 }
 
-/// A command for which a limit may be near.
+/// A command that is near some limit, and so needs a closer check.
 #[derive(Clone, Copy)]
 struct Write<'a> {
     command: &'a Command,
     summary: Summary,
+    /// Whether the store recovers at its quota, instead of raising the alarm.
     recovers: bool,
-    /// Whether it is the first one of a queue. Others do not overtake the writes that wait for the
-    /// same room.
+    /// Whether the write is the first of its queue. Any other write must not overtake the writes
+    /// that wait for the same room.
     has_turn: bool,
 }
 
-/// The decision about a write, or the reason why it must wait for one.
+/// The result of one attempt to admit a write. The outer error says why the write must wait for a
+/// decision. The inner result is that decision: a permit, or the limit that the write would exceed.
 type Attempt<'a> = Result<Result<Permit<'a>, Excess>, Reason>;
 
 impl Quota {
@@ -107,6 +117,7 @@ impl Quota {
         let waiting = Arc::<WaitingWrites>::default();
         let listener = waiting.clone();
         store.on_space_freed(Arc::new(move || listener.wake()));
+
         let recovery = Recovery::new(
             options.quota_rules.recovery,
             limit,
@@ -116,6 +127,7 @@ impl Quota {
             metrics.clone(),
             waiting.clone(),
         );
+
         Self {
             limit,
             member_id: options.member_id,
@@ -146,12 +158,12 @@ impl Quota {
         {
             return Ok(self.permit(summary, None));
         }
-        // Boxed, because the future of every write would contain it.
+        // The future is boxed, because the future of every write would otherwise contain it.
         Box::pin(self.admit_near_limit(command, summary)).await
     }
 
-    /// Does what etcd does before all other checks of a request: if the store has no space for it,
-    /// raises the alarm NOSPACE and fails. A store that recovers passes.
+    /// Does what etcd does before all other checks of a request: if the store has no space for the
+    /// command, this raises the alarm NOSPACE and fails. A store that recovers always passes.
     pub async fn check_store(&self, command: &Command) -> Result<(), Error> {
         let bytes = Summary::of(command).bytes;
         let is_full =
@@ -159,23 +171,28 @@ impl Quota {
         if !is_full || self.recovery.is_active() {
             return Ok(());
         }
+
         self.raise_alarm().await?;
         self.metrics.rejections.with(["store"]).inc();
         Err(ApplyError::NoSpace.into())
     }
 
+    /// Returns whether `bytes` more would reach the quota of the store, or the alarm NOSPACE is
+    /// raised.
     #[inline]
     fn is_near_quota(&self, bytes: u64) -> bool {
         if self.limit == 0 {
             return false;
         }
-        // In this order, a write that ends meanwhile is not missed.
+        // The writes in flight are read before the size, so that a write that ends meanwhile is not
+        // missed.
         let in_flight = self.in_flight_bytes.load(SeqCst);
         let size = self.store.committed_bytes();
         self.check_shares(size);
         size + in_flight + bytes >= self.limit || self.view.has_no_space_alarm()
     }
 
+    /// The slow path of [`Self::admit`], which may wait.
     async fn admit_near_limit(
         &self,
         command: &Command,
@@ -187,24 +204,28 @@ impl Quota {
         if !recovers {
             self.check_store(command).await?;
         }
+
         let mut write = Write {
             command,
             summary,
             recovers,
             has_turn: false,
         };
+
         if let Err(denied) = permission {
-            // This member may not have applied a new permission yet, so the state machine decides
-            // if there is room. The error of a limit would reveal sizes.
+            // This member may not have applied a new permission yet. So the write is proposed if
+            // there is room, and the state machine decides about the permission. Without room, the
+            // caller gets the denial, because the error of a limit would reveal sizes.
             let uncounted = Summary {
                 bytes: 0,
                 ..summary
             };
-            return self
-                .has_room(write)
-                .then(|| self.permit(uncounted, None))
-                .ok_or(denied.into());
+            if !self.has_room(write) {
+                return Err(denied.into());
+            }
+            return Ok(self.permit(uncounted, None));
         }
+
         let mut attempt = self.attempt(write);
         if let Err(reason) = &attempt {
             write.has_turn = true;
@@ -214,6 +235,7 @@ impl Quota {
                 .wait(reason.clone(), bytes, || self.attempt(write))
                 .await;
         }
+
         let (scope, error) = match attempt {
             Ok(Ok(permit)) => return Ok(permit),
             Ok(Err(excess)) => (excess.scope.clone(), self.scopes.error(&excess)),
@@ -226,7 +248,7 @@ impl Quota {
         Err(error)
     }
 
-    /// Returns whether a write needs neither a wait nor a recovery. Reserves nothing.
+    /// Returns whether a write needs neither a wait nor a recovery. It reserves nothing.
     fn has_room(&self, write: Write<'_>) -> bool {
         let growths = self.scopes.growths(write.command, write.recovers);
         let levels = |scope: &Scope| self.scopes.levels(scope, write.recovers);
@@ -235,15 +257,17 @@ impl Quota {
             && !(write.recovers && self.is_near_quota(write.summary.bytes))
     }
 
+    /// Decides about a write, and checks a rejection a second time.
     fn attempt(&self, write: Write<'_>) -> Attempt<'_> {
         match self.decide(write) {
-            // A key that was created between the reads of the growth and of the usage is counted in
-            // both.
+            // The rejection may be wrong: a key that was created between the reads of the growth
+            // and of the usage is counted in both.
             Ok(Err(_)) => self.decide(write),
             attempt => attempt,
         }
     }
 
+    /// Checks a write against all limits once, and reserves its space if it fits.
     fn decide(&self, write: Write<'_>) -> Attempt<'_> {
         let Write {
             command,
@@ -252,6 +276,7 @@ impl Quota {
             has_turn,
         } = write;
         let is_behind = |reason: &Reason| !has_turn && self.waiting.has_queue(reason);
+
         if recovers && self.is_near_quota(summary.bytes) {
             let in_flight = self.in_flight_bytes.load(SeqCst);
             if let Some(reason) =
@@ -262,6 +287,7 @@ impl Quota {
                 return Err(reason);
             }
         }
+
         let growths = self.scopes.growths(command, recovers);
         let mut ledger = self.ledger.lock();
         let levels = |scope: &Scope| self.scopes.levels(scope, recovers);
@@ -289,6 +315,7 @@ impl Quota {
         }
     }
 
+    /// Gives back what was reserved for a permit, and lets the waiting writes try again.
     fn release(&self, permit: &Permit<'_>) {
         if permit.summary.bytes >= LARGE_WRITE_BYTES {
             self.in_flight_bytes.fetch_sub(permit.summary.bytes, SeqCst);
@@ -311,7 +338,7 @@ impl Quota {
         self.metrics.rejections.with([quota]).inc();
     }
 
-    /// Returns a response with only the quotas.
+    /// Returns a response to a request for the usage, in which only the quotas are filled in.
     pub(crate) fn describe(&self) -> UsageResponse {
         UsageResponse {
             quota: self.limit,
@@ -319,6 +346,7 @@ impl Quota {
         }
     }
 
+    /// Raises the alarm NOSPACE for this member, unless it is raised already.
     async fn raise_alarm(&self) -> Result<(), Error> {
         let alarms = self.view.alarms(AlarmType::Nospace);
         if alarms.iter().any(|alarm| alarm.member_id == self.member_id) {
@@ -327,6 +355,7 @@ impl Quota {
         if alarms.is_empty() {
             self.warn_full("message exceeded backend quota; raising alarm");
         }
+
         let alarm = AlarmRequest {
             action: AlarmAction::Activate.into(),
             member_id: self.member_id,
@@ -349,6 +378,7 @@ impl Quota {
         );
     }
 
+    /// Warns if a group uses more than its share. `size` is the size of the store.
     #[inline]
     fn check_shares(&self, size: u64) {
         if let Some(share) = self.scopes.group_share()
@@ -379,7 +409,8 @@ impl Quota {
 
 impl Collect for Quota {
     fn collect_metrics(&self, scrape: &mut Scrape) {
-        // An alert can see the first rejection only if the series has existed before.
+        // This creates each series, because an alert can see the first rejection only if the series
+        // has existed before.
         for quota in ["store", "group", "prefix"] {
             self.metrics.rejections.with([quota]);
         }
@@ -388,7 +419,8 @@ impl Collect for Quota {
     }
 }
 
-/// Returns whether the time for the `next` warning has come, and then moves it.
+/// Returns whether the time `next` for a warning has come. If so, `next` is moved to the end of the
+/// following interval.
 fn is_warning_due(next: &Mutex<Instant>) -> bool {
     let mut next = next.lock();
     let now = Instant::now();

@@ -1,16 +1,17 @@
-//! The kinds of requests, as labels of metrics.
+//! The kinds of requests, under the names that etcd gives them. The metric for the duration of
+//! applied requests uses them as the values of its label `op`.
 
 use metastore_proto::commandpb::{Command, command::Request};
 
 macro_rules! request_kinds {
     ($($name:ident),* $(,)?) => {
-        /// A command or a read with etcd's name (`dispatch` in
+        /// The kind of a command or of a read, with etcd's name (`dispatch` in
         /// `server/etcdserver/apply/uber_applier.go`).
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum RequestKind { $($name,)* Unknown }
 
         impl RequestKind {
-            /// The label of each variant.
+            /// The label of each variant, in the order of the variants.
             pub const NAMES: &[&str] = &[$(stringify!($name),)* "unknown"];
         }
     };
@@ -23,7 +24,7 @@ request_kinds! {
     AuthEnable, AuthDisable, AuthStatus, Authenticate,
     AuthUserAdd, AuthUserDelete, AuthUserChangePassword, AuthUserGrantRole, AuthUserRevokeRole, AuthUserGet, AuthUserList,
     AuthRoleAdd, AuthRoleDelete, AuthRoleGrantPermission, AuthRoleRevokePermission, AuthRoleGet, AuthRoleList,
-    // etcd does not measure this one.
+    // etcd does not measure changes of the members.
     ConfChange,
 }
 

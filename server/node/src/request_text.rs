@@ -1,5 +1,5 @@
-//! Formats requests for the log in protobuf's text format, as etcd does
-//! (`api/etcdserverpb/raft_internal_stringer.go`).
+//! Formats requests for the log lines about slow and rejected requests. It uses protobuf's text
+//! format, as etcd does (`api/etcdserverpb/raft_internal_stringer.go`).
 //!
 //! Guarantees: a text contains no value, password or token. Keys and names are escaped, and long
 //! ones are shortened. Nothing is formatted until the result is displayed.
@@ -75,6 +75,7 @@ pub(crate) fn command(command: &Command) -> impl Display {
                 .scalar("auth_revision", caller.auth_revision)
                 .result?;
         }
+
         f.write_str("> ")?;
         let request = command.request.as_ref();
         request.map_or(Ok(()), |request| write_request(f, request))
@@ -169,6 +170,7 @@ fn write_compare(f: &mut Formatter<'_>, compare: &Compare) -> fmt::Result {
     .result
 }
 
+/// Returns a key or a name in quotes, escaped and shortened to [`MAX_KEY_BYTES`].
 fn quoted(key: &[u8]) -> impl Display {
     from_fn(move |f| {
         let (start, rest) = key.split_at(key.len().min(MAX_KEY_BYTES));
@@ -182,6 +184,7 @@ fn quoted(key: &[u8]) -> impl Display {
 struct Fields<'a, 'f> {
     formatter: &'a mut Formatter<'f>,
     separator: &'static str,
+    /// The first error of the formatter. After an error, no further field is written.
     result: fmt::Result,
 }
 

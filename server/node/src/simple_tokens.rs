@@ -1,12 +1,16 @@
-//! Simple tokens of authenticated users, identified by their hashes (etcd:
+//! The simple tokens that a member accepts, identified by their hashes (etcd:
 //! `server/auth/simple_token.go`).
 //!
-//! Guarantees: after a token was issued, every member that has applied its log entry accepts it. It
-//! becomes invalid when it was not used on that member for its TTL, when its user is deleted or
-//! gets another password, or when authentication is disabled. After a regular restart, a member
-//! accepts the same tokens, and those that were issued meanwhile. After a crash, or after it has
-//! received a snapshot, it may not know some of them. As in etcd, their clients must authenticate
-//! again.
+//! When a client authenticates, the hash of its new token goes through the raft log, and
+//! [`TokenApplyObserver`] adds it on every member. The client API then looks up the token of each
+//! request here.
+//!
+//! Guarantees: after a token was issued, every member that has applied its log entry accepts it. A
+//! token becomes invalid on a member when it was not used there for its TTL, when its user is
+//! deleted or gets another password, or when authentication is disabled. After a regular restart, a
+//! member accepts the same tokens as before, and those that were issued meanwhile. After a crash,
+//! or after it has received a snapshot, it may not know some tokens. As in etcd, their clients must
+//! authenticate again.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -32,9 +36,10 @@ struct SimpleToken {
     user: Arc<str>,
     /// The hash of the user's password when the token was issued.
     password: Bytes,
-    /// The index of the log entry, which is a part of the token.
+    /// The index of the log entry that has issued the token. The client's token contains it, too.
     index: u64,
-    /// The time at which it expires if it is not used: milliseconds since `SimpleTokens::epoch`.
+    /// The time at which the token expires if it is not used, in milliseconds since
+    /// `SimpleTokens::epoch`.
     ends: AtomicU64,
 }
 
@@ -43,13 +48,15 @@ pub struct SimpleTokens {
     by_hash: RwLock<HashMap<TokenHash, SimpleToken>>,
     epoch: Instant,
     ttl: Duration,
+    /// A counter that grows whenever users, roles or permissions change.
     changes: watch::Sender<u64>,
-    /// Whether the log is being applied again after a start. Its tokens may be expired.
+    /// Whether the member is still applying the entries from before its start. The tokens in such
+    /// entries may already be expired.
     catching_up: AtomicBool,
 }
 
 impl SimpleTokens {
-    /// A token expires after it was not used for `ttl`.
+    /// Creates an empty set, in which a token expires after it was not used for `ttl`.
     pub(crate) fn new(ttl: Duration) -> Self {
         Self {
             by_hash: RwLock::default(),
@@ -74,7 +81,7 @@ impl SimpleTokens {
         }
     }
 
-    /// Returns the user of a token and restarts its TTL.
+    /// Returns the user of a valid token, and restarts the token's TTL.
     pub fn user_for_token(&self, hash: &TokenHash, index: u64) -> Option<Arc<str>> {
         self.user_at(Instant::now(), hash, index)
     }
@@ -95,8 +102,8 @@ impl SimpleTokens {
         Some(token.user.clone())
     }
 
-    /// Called when everything that was committed before the start is applied. From now on the TTL
-    /// of a token starts when its entry is applied, independent of the clocks of other members.
+    /// Notes that everything that was committed before the start is applied. From now on the TTL of
+    /// a token starts when its entry is applied, independent of the clocks of other members.
     pub(crate) fn caught_up(&self) {
         self.catching_up.store(false, Relaxed);
     }
@@ -116,6 +123,7 @@ impl SimpleTokens {
         let now = self.millis(Instant::now());
         let unix_now = unix_millis();
         let tokens = self.by_hash.read();
+
         let saved = tokens.iter().filter_map(|(hash, token)| {
             let remaining = token.ends.load(Relaxed).saturating_sub(now);
             (remaining > 0).then(|| SavedToken {
@@ -125,6 +133,7 @@ impl SimpleTokens {
                 ends_ms: unix_now + remaining,
             })
         });
+
         SavedTokens {
             auth_revision: auth.revision(),
             tokens: saved.collect(),
@@ -144,12 +153,13 @@ impl SimpleTokens {
         }
     }
 
-    /// Adds a token with the index 0, which is not in the log. Only this process accepts it.
+    /// Adds a token that is not in the log, with the index 0. Only this process accepts it.
     pub fn insert_local(&self, auth: &Auth, user: &str, hash: &TokenHash) {
         self.insert_applied(auth, user, hash, 0, self.ttl_millis());
     }
 
-    /// Adds a token that expires in `remaining` milliseconds.
+    /// Adds a token that expires in `remaining` milliseconds. Nothing is added if the user does not
+    /// exist or the hash is invalid.
     fn insert_applied(
         &self,
         auth: &Auth,
@@ -158,12 +168,16 @@ impl SimpleTokens {
         index: u64,
         remaining: u64,
     ) {
-        let (Ok(hash), Some(account)) = (TokenHash::try_from(token_hash), auth.user(user)) else {
+        let Ok(hash) = TokenHash::try_from(token_hash) else {
+            return;
+        };
+        let Some(account) = auth.user(user) else {
             return;
         };
         if remaining == 0 {
             return;
         }
+
         let now = Instant::now();
         let token = SimpleToken {
             user: user.into(),
@@ -219,12 +233,14 @@ impl SimpleTokens {
     }
 }
 
-/// Removes the expired tokens, or else the quarter that expires first.
+/// Makes room for new tokens. It removes the expired ones, and if that frees no place, the quarter
+/// that expires first.
 fn evict(tokens: &mut HashMap<TokenHash, SimpleToken>, now: u64) {
     tokens.retain(|_, token| token.ends.load(Relaxed) > now);
     if tokens.len() < MAX_TOKENS {
         return;
     }
+
     let mut ends: Vec<_> = tokens
         .values()
         .map(|token| token.ends.load(Relaxed))
@@ -234,13 +250,15 @@ fn evict(tokens: &mut HashMap<TokenHash, SimpleToken>, now: u64) {
     tokens.retain(|_, token| token.ends.load(Relaxed) > *last);
 }
 
-/// Reads the wall clock of this member. Those of other members may differ.
+/// Returns the Unix time in milliseconds, by this member's wall clock. The clocks of other members
+/// may differ.
 fn unix_millis() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0))
 }
 
-/// Follows the log: adds each token when its entry is applied.
+/// Updates the tokens for each command that the state machine applies: it adds issued tokens, and
+/// removes those that the command invalidates.
 pub(crate) struct TokenApplyObserver {
     pub(crate) tokens: Arc<SimpleTokens>,
     pub(crate) view: StateView,
@@ -250,9 +268,13 @@ impl Observer for TokenApplyObserver {
     fn entry_started(&mut self) {}
 
     fn applied(&mut self, command: &Command, outcome: &Outcome) {
-        let (Some(request), Ok(applied)) = (&command.request, outcome) else {
+        let Some(request) = &command.request else {
             return;
         };
+        let Ok(applied) = outcome else {
+            return;
+        };
+
         let tokens = &self.tokens;
         match request {
             Request::Authentication(request) => {
@@ -275,6 +297,7 @@ impl Observer for TokenApplyObserver {
             | Request::RoleRevokePermission(_) => {}
             _ => return,
         }
+
         tokens.notify_auth_change();
     }
 

@@ -1,4 +1,6 @@
-//! Starts a member: engine, store, state machine, raft and background tasks, in this order.
+//! Starts a member. [`Node::start`] opens the engine, the store and the state machine, and then
+//! starts raft and the background tasks. [`Node::wait_ready`] then waits until the member can serve
+//! clients. The binary calls both, after it has prepared the data directory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -43,7 +45,7 @@ pub enum StartError {
     StateMachine(#[from] metastore_state_machine::FatalError),
     #[error(transparent)]
     Raft(#[from] metastore_raft::StartError),
-    /// Other members have different data at the same revision.
+    /// Other members have different data at the same revision. The value is the ID of this member.
     #[error("{0:x} found data inconsistency with peers")]
     Inconsistent(u64),
     /// The cluster version is newer than this member.
@@ -61,6 +63,7 @@ impl StartError {
         matches!(self, Self::Raft(error) if error.is_rejected_by_cluster())
     }
 
+    /// Returns what this error says about the member's data: whether that may be replaced.
     pub fn data_state(&self) -> DataState {
         match self {
             Self::State(error) => error.data_state(),
@@ -74,7 +77,7 @@ impl StartError {
     }
 }
 
-/// The information about this member for its peers.
+/// The facts about this member that raft tells other members.
 struct LocalInfo {
     engine: &'static str,
     version: String,
@@ -96,7 +99,7 @@ impl LocalMemberInfo for LocalInfo {
 }
 
 impl Node {
-    /// Opens the data and joins the raft group. The peer port must be served from now on, the
+    /// Opens the data and starts raft. The caller must serve the peer port from now on, and the
     /// client ports only after [`Node::wait_ready`].
     pub async fn start(options: Options) -> Result<Self, StartError> {
         let (directory, store, mut machine) = open(&options).await?;
@@ -104,8 +107,10 @@ impl Node {
         let events = machine.events();
         let token_file = TokenFile::of(&options.state_directory);
         let (metrics, tokens) = observe(&mut machine, &options, &token_file);
+
         let peer_query = peer_query(&options);
         initial_consistency_check(&options, &store, &view, &peer_query).await?;
+
         let watchable = WatchableStore::new(store.clone());
         let lessor = Arc::new(Lessor::default());
         let local_lessor = LocalLessor {
@@ -115,6 +120,7 @@ impl Node {
         };
         let raft_options = raft_options(&options, view.clone(), local_lessor);
         let (raft, runtime) = start_raft(raft_options, machine, store.clone(), directory).await?;
+
         let (status, receiver) = watch::channel(Status::default());
         let node = Self {
             inner: Arc::new(NodeInner {
@@ -158,26 +164,32 @@ impl Node {
                 raft_runtime: parking_lot::Mutex::new(Some(runtime)),
             }),
         };
+
         tokio::spawn(follow_status(node.clone(), status));
         spawn_background_tasks(&node, &options, events);
         Ok(node)
     }
 
     /// Waits until clients can be served: there is a leader, everything that was committed before
-    /// is applied on this member, and the cluster knows this member's client URLs. A halted member
-    /// only tells its clients about the damage.
+    /// is applied on this member, and the cluster knows this member's client URLs.
+    ///
+    /// The call also returns for a member that is halted by damage. Such a member only tells its
+    /// clients about the damage.
     pub async fn wait_ready(&self, name: &str, client_urls: &[String]) {
         self.catch_up_and_publish(name, client_urls).await;
         self.inner.was_ready.store(true, Ordering::Relaxed);
     }
 
-    /// Returns false for a member that is stopped, or halted and rejects requests. A halted sole
-    /// voter is stopped soon.
+    /// Returns whether it makes sense to go on waiting for the cluster. It does not for a member
+    /// that is stopped, or that is halted and rejects requests. A halted sole voter goes on
+    /// waiting, because it is stopped soon.
     fn can_catch_up(&self) -> bool {
         let is_halted = self.has_damage(Severity::Halted) && !self.status().has_leader();
         !self.is_stopped() && (!is_halted || self.is_sole_voter())
     }
 
+    /// Waits until this member has applied the log of its leader, and then publishes its name and
+    /// client URLs through raft, unless the cluster already has them.
     async fn catch_up_and_publish(&self, name: &str, client_urls: &[String]) {
         while self.can_catch_up() {
             match self.read_barrier().await {
@@ -186,11 +198,13 @@ impl Node {
                 Err(_) => {}
             }
         }
+
         self.simple_tokens().caught_up();
         // Determine soon which members are reachable, so that members can be added as early as in
         // etcd.
         let raft = self.inner.raft.clone();
         tokio::spawn(async move { raft.probe_members().await });
+
         let attributes = MemberAttributes {
             member_id: self.inner.member_id,
             name: name.to_owned(),
@@ -201,7 +215,9 @@ impl Node {
             let member = members.get(self.inner.member_id);
             let is_current = member
                 .is_some_and(|member| member.name == name && member.client_urls == client_urls);
-            // After an import the attributes are those that etcd has published.
+            // After an import, the attributes are those that etcd has published. The member
+            // publishes them once more, because its proposal proves that it has switched to
+            // MetaStore.
             if is_current && !self.inner.raft.lacks_own_switch() {
                 tracing::info!(
                     local_member_id = format_args!("{:x}", self.inner.member_id),
@@ -220,7 +236,8 @@ impl Node {
     }
 }
 
-/// Creates the metrics and the tokens, which follow the applied commands.
+/// Creates the metrics and the simple tokens, and lets the state machine update both for each
+/// command that it applies.
 fn observe(
     machine: &mut StateMachine,
     options: &Options,
@@ -229,6 +246,7 @@ fn observe(
     let metrics = Arc::new(NodeMetrics::default());
     let timer = ApplyTimer::new(metrics.clone(), options.raft.slow_apply);
     machine.add_observer(Box::new(timer));
+
     let tokens = Arc::new(SimpleTokens::new(options.token_ttl));
     let view = machine.view();
     tokens.restore(&token_file.read(), &view.auth());
@@ -239,14 +257,15 @@ fn observe(
     (metrics, tokens)
 }
 
+/// Starts raft on a thread of its own, and returns that thread too.
 async fn start_raft(
     options: metastore_raft::Options,
     machine: StateMachine,
     store: Store,
     directory: StateDirectory,
 ) -> Result<(RaftHandle, TaskThread), StartError> {
-    // One thread is enough: the tasks wake each other with every message, which is cheapest on the
-    // same thread.
+    // One thread is enough. The tasks of raft wake each other with every message, which is cheapest
+    // on the same thread.
     let runtime = TaskThread::start("raft")?;
     match RaftHandle::start(options, machine, store, directory, runtime.handle().clone()).await {
         Ok(raft) => Ok((raft, runtime)),
@@ -292,6 +311,7 @@ fn spawn_background_tasks(node: &Node, options: &Options, events: ApplyEvents) {
     }
 }
 
+/// Returns the client with which this member asks others for their versions and hashes.
 fn peer_query(options: &Options) -> PeerQuery {
     let request_timeout = Duration::from_secs(5) + 2 * options.raft.election;
     PeerQuery {
@@ -319,6 +339,7 @@ async fn initial_consistency_check(
     {
         return Err(StartError::DataNewerThanServer { server, cluster });
     }
+
     // Members that start at the same time wait for each other until this timeout.
     let peer_query = PeerQuery {
         hello_timeout: options.raft.election.max(Duration::from_secs(1)),
@@ -330,6 +351,7 @@ async fn initial_consistency_check(
     Ok(())
 }
 
+/// Opens the engine, the store and the state machine, on a thread that may block.
 async fn open(options: &Options) -> Result<(StateDirectory, Store, StateMachine), StartError> {
     let path = options.state_directory.clone();
     let log = options.log_directory.clone();
@@ -344,6 +366,7 @@ async fn open(options: &Options) -> Result<(StateDirectory, Store, StateMachine)
         member_id: options.member_id,
         cluster_id: options.cluster_id,
     };
+
     let task = metastore_blocking::spawn_blocking(move || {
         let (directory, engine) = StateDirectory::open(&path, &log, kind, engine_options)?;
         let (store, writer) = Store::open(engine, store_options)?;
@@ -364,6 +387,7 @@ fn raft_options(
         (member.id, PeerNode { name, peer_urls })
     });
     let version = options.versions.server.clone();
+
     metastore_raft::Options {
         cluster_id: options.cluster_id,
         member_id: options.member_id,
@@ -397,8 +421,9 @@ pub fn min_lease_ttl(heartbeat: Duration, election: Duration) -> i64 {
     i64::try_from(millis.div_ceil(1000)).unwrap_or(i64::MAX)
 }
 
-/// Returns the first id of a sequence that is unique over members and restarts, like etcd's
-/// generator (pkg/idutil): two bytes of the member id, then the time.
+/// Returns the first ID of a sequence that is unique over members and restarts. The member takes
+/// its lease IDs from that sequence. As in etcd's generator (pkg/idutil), an ID has two bytes of
+/// the member ID, and then the time.
 fn first_request_id(member_id: u64) -> i64 {
     let since_epoch = std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)
@@ -407,7 +432,7 @@ fn first_request_id(member_id: u64) -> i64 {
     ((member_id << 48) | ((millis << 8) & 0x0000_ffff_ffff_ffff)) as i64
 }
 
-/// Updates the member's status when raft reports a change of the leader.
+/// Copies each change of the leader that raft reports into the member's status, and logs it.
 async fn follow_status(node: Node, status: watch::Sender<Status>) {
     let mut leadership = node.inner.raft.watch_leadership();
     let mut previous = 0;
@@ -421,6 +446,7 @@ async fn follow_status(node: Node, status: watch::Sender<Status>) {
             log_leader_change(node.inner.member_id, previous, leader, term);
         }
         previous = leader;
+
         status.send_replace(Status {
             member_id: node.inner.member_id,
             cluster_id: node.inner.cluster_id,
@@ -429,13 +455,15 @@ async fn follow_status(node: Node, status: watch::Sender<Status>) {
             is_learner,
             ..Status::default()
         });
+
         if (node.is_stopped() && leader == 0) || leadership.changed().await.is_err() {
             return;
         }
     }
 }
 
-/// Logs a change of the leader with the messages of etcd's raft (`node.go`).
+/// Logs a change of the leader with the messages of etcd's raft (`node.go`). The ID 0 stands for no
+/// leader.
 fn log_leader_change(local_id: u64, previous: u64, leader: u64, term: u64) {
     match (previous, leader) {
         (previous, leader) if previous == leader => {}

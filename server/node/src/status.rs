@@ -1,4 +1,5 @@
-//! The status of a member.
+//! The status of a member: its leader, its term and its positions in the log. The client API
+//! reports it, and the background tasks use it to find out whether this member is the leader.
 
 /// The status of a member in its cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -16,13 +17,14 @@ pub struct Status {
     pub is_learner: bool,
 }
 
-/// The raft indexes under etcd's names, in `Status` responses, metrics and `/debug/vars`. They are
-/// not positions in the log.
+/// The raft indexes that a member reports under etcd's names, in `Status` responses, metrics and
+/// `/debug/vars`. They are not positions in the log: `Node::reported_indexes` adds the revision,
+/// because tools expect an index for each write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReportedIndexes {
-    /// `raftIndex`.
+    /// The value of `raftIndex`.
     pub committed: u64,
-    /// `raftAppliedIndex`.
+    /// The value of `raftAppliedIndex`.
     pub applied: u64,
     /// The revision of the store that belongs to these indexes.
     pub revision: i64,
@@ -33,8 +35,8 @@ impl Status {
         self.leader != 0 && self.leader == self.member_id
     }
 
-    /// Returns the term in which this member is the leader. Its decisions are valid only in that
-    /// term.
+    /// Returns the current term if this member is the leader. A decision that it makes as the
+    /// leader is valid only in that term.
     pub fn leading_term(&self) -> Option<u64> {
         self.is_leader().then_some(self.term)
     }

@@ -1,4 +1,5 @@
-//! Saves the simple tokens when a member stops, and loads them at its next start.
+//! The file in which a member saves the simple tokens of authenticated clients when it stops. The
+//! member loads them at its next start, so that these clients need not authenticate again.
 //!
 //! Guarantees: a loaded token is valid only if it would also be valid without the restart. The file
 //! is ignored if users or roles have changed since, and each token expires at its previous time
@@ -15,6 +16,7 @@ const NAME: &str = "SESSIONS";
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct SavedTokens {
+    /// The revision of users and roles at the time when the tokens were saved.
     #[prost(uint64, tag = "1")]
     pub(crate) auth_revision: u64,
     #[prost(message, repeated, tag = "2")]
@@ -27,10 +29,10 @@ pub(crate) struct SavedToken {
     pub(crate) token_hash: Vec<u8>,
     #[prost(string, tag = "2")]
     pub(crate) user: String,
-    /// The index of its log entry.
+    /// The index of the log entry that has issued the token.
     #[prost(uint64, tag = "3")]
     pub(crate) index: u64,
-    /// The time at which it expires if it is not used, in milliseconds since the Unix epoch.
+    /// The time at which the token expires if it is not used, as Unix time in milliseconds.
     #[prost(uint64, tag = "4")]
     pub(crate) ends_ms: u64,
 }
@@ -42,13 +44,15 @@ impl TokenFile {
         Self(state_directory.join(NAME))
     }
 
-    /// Loads the tokens of the last run. If the file is missing or corrupt, the clients must
-    /// authenticate again.
+    /// Loads the tokens of the previous run. If the file is missing or corrupt, there are none, and
+    /// the clients must authenticate again.
     pub(crate) fn read(&self) -> SavedTokens {
         let bytes = metastore_files::read(&self.0).unwrap_or_default();
         SavedTokens::decode(&bytes[..]).unwrap_or_default()
     }
 
+    /// Replaces the file by a rename. It is not synced, because its loss only makes clients
+    /// authenticate again.
     pub(crate) fn write(&self, tokens: &SavedTokens) -> io::Result<()> {
         let new = self.0.with_extension("new");
         fs::write(&new, tokens.encode_to_vec())?;

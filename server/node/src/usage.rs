@@ -1,4 +1,9 @@
-//! Reports what fills the store: to root with the names of keys, and as metrics without them.
+//! Reports what fills the store, in two forms. [`describe`] answers the request of `metastore top`,
+//! which only root may send, and includes the names of keys. [`report_groups`] adds metrics for the
+//! groups of keys, without the names of single keys.
+//!
+//! A group without a prefix is the row "other", which sums up the groups that are not listed
+//! separately.
 
 mod labels;
 
@@ -18,11 +23,13 @@ pub(crate) use labels::LabelPolicy;
 
 /// Maximum number of keys in each list of a response.
 const MAX_KEYS: usize = 100;
-/// Number of groups that are listed only because they are watched.
+/// The maximum number of groups that have no keys, and are listed only because they are watched.
 const MAX_EMPTY_GROUPS: usize = 1024;
-/// Number of groups that have metrics of their own.
+/// The maximum number of groups that have metrics of their own.
 const MAX_GROUPS_IN_METRICS: usize = 100;
 
+/// Returns the usage of the groups, the largest and the most rewritten keys, and the quotas. The
+/// depth 0 selects the store's own grouping; any other depth needs a scan of the keys.
 pub(crate) fn describe(
     request: &UsageRequest,
     store: &Store,
@@ -36,6 +43,7 @@ pub(crate) fn describe(
             store.scan_groups(Grouping::Segments(depth)),
         ),
     };
+
     let key_usage = |key: metastore_mvcc::KeyUsage| KeyUsage {
         key: key.key.into(),
         bytes: key.usage.bytes,
@@ -45,6 +53,7 @@ pub(crate) fn describe(
     let top_keys = store.top_keys((request.keys as usize).min(MAX_KEYS));
     let [largest_keys, most_rewritten_keys] =
         top_keys.map(|keys| keys.into_iter().map(key_usage).collect());
+
     UsageResponse {
         size: store.logical_bytes(),
         groups: with_watchers(groups, grouping, store, watchable),
@@ -54,8 +63,9 @@ pub(crate) fn describe(
     }
 }
 
-/// Returns the groups that the store counts. If it has too many, it counts the first ones, and only
-/// a scan finds the largest.
+/// Returns the largest groups of the store's own grouping. The store counts their usage all the
+/// time. But if there are too many groups, it counts only the first ones separately, and only a
+/// scan finds the largest.
 fn largest_groups(store: &Store) -> Vec<Group> {
     let counted = store.groups();
     if counted.iter().all(|group| group.prefix.is_some()) {
@@ -64,7 +74,8 @@ fn largest_groups(store: &Store) -> Vec<Group> {
     store.scan_groups(store.grouping())
 }
 
-/// Reports the groups anew for each scrape, so no series outlasts the permission to name its group.
+/// Adds the metrics of the groups to a scrape. They are computed anew each time, so a series
+/// disappears as soon as `policy` no longer allows the name of its group.
 pub(crate) fn report_groups(
     store: &Store,
     watchable: &WatchableStore,
@@ -76,6 +87,7 @@ pub(crate) fn report_groups(
         let is_stored = group.bytes + group.history_bytes > 0;
         (is_stored && policy.allows_all(may_have_auth)) || policy.is_public(&group.prefix, store)
     };
+
     let mut groups = Vec::new();
     let mut other = None;
     for group in with_watchers(store.groups(), store.grouping(), store, watchable) {
@@ -90,6 +102,7 @@ pub(crate) fn report_groups(
         }
     }
     groups.extend(other);
+
     let each = |value: fn(&GroupUsage) -> Option<u64>| {
         groups
             .iter()
@@ -100,12 +113,14 @@ pub(crate) fn report_groups(
         Gauge "metastore_group_bytes" ["group"] = each(|group| Some(group.bytes)), "Bytes of the current revisions in a group.";
         Gauge "metastore_group_history_bytes" ["group"] = each(|group| Some(group.history_bytes)), "Bytes of old revisions and deletions in a group.";
         Gauge "metastore_group_watchers" ["group"] = each(|group| Some(group.watchers)), "Watched ranges that start in a group, once for each stream.";
-        // The sum of the other groups would fall whenever one of them becomes large.
+        // The row "other" has no such counter, because its sum would fall whenever one of its
+        // groups becomes large and gets a row of its own.
         Counter "metastore_group_writes_total" ["group"] = each(|group| (!group.is_other).then_some(group.writes)), "Puts and deleted keys in a group.";
     }
 }
 
-/// Returns the label of a group. Unlike the two names here, prefixes end with a slash.
+/// Returns the label of a group. Prefixes end with a slash, so none can be mistaken for "other" or
+/// "none".
 fn label(group: &GroupUsage) -> String {
     match &group.prefix[..] {
         _ if group.is_other => "other".to_owned(),
@@ -114,8 +129,8 @@ fn label(group: &GroupUsage) -> String {
     }
 }
 
-/// Returns the groups, followed by the empty ones that are watched. Each watcher is counted in
-/// exactly one row.
+/// Returns a row for each of `groups` with the number of its watchers, followed by rows for the
+/// empty groups that are watched. Each watcher is counted in exactly one row.
 fn with_watchers(
     groups: Vec<Group>,
     grouping: Grouping,
@@ -127,6 +142,7 @@ fn with_watchers(
     for (key, streams) in &watched {
         *watchers.entry(grouping.prefix(key)).or_default() += *streams as u64;
     }
+
     let describe = |Group { prefix, usage }| GroupUsage {
         watchers: prefix
             .as_deref()
@@ -140,6 +156,9 @@ fn with_watchers(
         writes: usage.writes,
     };
     let mut groups: Vec<_> = groups.into_iter().map(describe).collect();
+
+    // The remaining watchers watch groups that have no row. Such a group gets one if it is empty.
+    // Otherwise its keys are part of "other", and so are its watchers.
     let other = groups.iter().position(|group| group.is_other);
     let is_empty =
         |prefix: &[u8]| other.is_none() || store.count_keys(prefix, &prefix_end(prefix)) == 0;
@@ -153,6 +172,7 @@ fn with_watchers(
             other_watchers += watchers;
         }
     }
+
     match other {
         Some(at) => groups[at].watchers = other_watchers,
         None if other_watchers > 0 => groups.push(empty_group(None, other_watchers)),

@@ -1,4 +1,5 @@
-//! The versions that a member reports to clients and peers.
+//! The versions that a member reports to clients and to other members, and the type with which it
+//! compares them for the cluster version and for downgrades.
 
 use std::fmt;
 
@@ -14,14 +15,15 @@ pub struct Versions {
 }
 
 impl Versions {
-    /// Returns the cluster version of a cluster with only such members: major and minor of the
-    /// server version.
+    /// Returns the version that a cluster has if all its members run this binary: major and minor
+    /// of the server version.
     pub fn cluster_version(&self) -> String {
         Version::read(&self.server).unwrap_or_default().to_string()
     }
 }
 
-/// The part of a version that members must agree on. It is written with patch number 0.
+/// The part of a version that members must agree on: major and minor. It is displayed with the
+/// patch number 0.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version {
     major: u32,
@@ -41,6 +43,7 @@ impl Version {
         numbers.next().is_none().then_some(version)
     }
 
+    /// Returns the cluster version, or `None` if none is set yet.
     pub(crate) fn of_cluster(view: &StateView) -> Option<Self> {
         Self::read(view.members().cluster_version()?)
     }

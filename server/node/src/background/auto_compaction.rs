@@ -1,4 +1,5 @@
-//! Automatic compaction by the leader, if it is configured. Follows
+//! The background tasks for automatic compaction, one for each `--auto-compaction-mode`. The
+//! configured task runs on every member, but only the leader proposes compactions. Follows etcd's
 //! `server/etcdserver/api/v3compactor`.
 
 use std::collections::VecDeque;
@@ -16,9 +17,9 @@ use crate::options::AutoCompaction;
 
 /// Maximum time between two compactions, also for longer retention periods.
 const MAX_COMPACTION_INTERVAL: Duration = Duration::from_secs(3600);
-/// Number of times that the revision is recorded per interval.
+/// How often the current revision is noted during one interval between compactions.
 const SAMPLES_PER_PERIOD: u32 = 10;
-/// Interval of the checks in the mode `revision`.
+/// The interval at which the mode `revision` checks whether a compaction is due.
 const REVISION_POLL_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Compacts revisions that are older than `period`, until the member stops.
@@ -54,15 +55,16 @@ pub(crate) async fn run_revision_compactor(node: Node, retention: i64) {
     }
 }
 
-/// Returns the revision to compact, so that `retention` revisions remain. Returns None if that was
-/// already done at `last` or there are no older revisions
+/// Returns the revision to compact, so that `retention` revisions remain. Returns `None` if there
+/// are no older revisions, or if the result equals `last`, the revision of the previous compaction
 /// (`server/etcdserver/api/v3compactor/revision.go`).
 fn due_revision(newest: i64, retention: i64, last: i64) -> Option<i64> {
     let revision = newest - retention;
     (revision > 0 && revision != last).then_some(revision)
 }
 
-/// Compacts up to `revision`. Returns whether it is compacted now.
+/// Proposes a compaction at `revision` as the leader of `term`. Returns whether that revision is
+/// compacted now. `retention` is only needed for the log lines.
 async fn compact(node: &Node, term: u64, retention: AutoCompaction, revision: i64) -> bool {
     let (mode, compact_period, revision_compaction_retention) = match retention {
         AutoCompaction::Periodic(period) => ("periodic", Some(debug(period)), None),
@@ -74,11 +76,13 @@ async fn compact(node: &Node, term: u64, retention: AutoCompaction, revision: i6
         revision_compaction_retention,
         "starting auto {mode} compaction"
     );
+
     let since = Instant::now();
     let request = Request::Compaction(CompactionRequest {
         revision,
         physical: false,
     });
+
     match node.propose_as_leader(term, command(request)).await {
         Ok(_) | Err(Error::Apply(ApplyError::Compacted)) => {
             tracing::info!(
@@ -103,17 +107,20 @@ async fn compact(node: &Node, term: u64, retention: AutoCompaction, revision: i6
     }
 }
 
-/// The revisions of the last period, recorded at regular intervals.
+/// The revisions that the store had during the last retention period, noted at regular intervals.
+/// The oldest of them is the target of the next compaction.
 struct RevisionWindow {
     /// Time between two recorded revisions.
     step: Duration,
     /// Time between two compactions.
     interval: Duration,
-    /// Oldest first.
+    /// The noted revisions, oldest first.
     revisions: VecDeque<i64>,
+    /// The number of noted revisions that cover one period.
     length: usize,
-    /// The first compaction happens after a full period.
+    /// The earliest time for the next compaction. The first one happens after a full period.
     not_before: Instant,
+    /// The revision of the previous compaction.
     last: i64,
 }
 

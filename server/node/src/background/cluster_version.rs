@@ -1,5 +1,6 @@
-//! The leader sets the cluster version: the lowest version of all members, or the target of a
-//! downgrade. Follows `server/etcdserver/version/monitor.go`.
+//! The background tasks with which the leader maintains the cluster version. That is the lowest
+//! version of all members, or the target of a downgrade. Follows etcd's
+//! `server/etcdserver/version/monitor.go`.
 
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ pub(crate) async fn run_version_monitor(node: Node) {
     while !node.is_stopped() {
         let term = status.borrow_and_update().leading_term();
         if let Some(term) = term
-            && let Some(version) = next(&node).await
+            && let Some(version) = next_cluster_version(&node).await
         {
             let version = version.to_string();
             tracing::info!(cluster_version = version, "updating cluster version");
@@ -27,6 +28,7 @@ pub(crate) async fn run_version_monitor(node: Node) {
                 tracing::debug!(error = %error, "failed to set the cluster version; retrying");
             }
         }
+
         tokio::select! {
             changed = status.changed() => if changed.is_err() { return },
             () = node.downgrade().changed.notified() => {}
@@ -54,22 +56,26 @@ pub(crate) async fn run_downgrade_monitor(node: Node, interval: Duration) {
 }
 
 /// Returns the new cluster version if it must change.
-async fn next(node: &Node) -> Option<Version> {
+async fn next_cluster_version(node: &Node) -> Option<Version> {
     let local = local_version(node)?;
     let Some(cluster) = Version::of_cluster(node.view()) else {
         // A new cluster needs a version before all members have started.
         return versions(node).await.into_iter().flatten().min();
     };
+
     let target = node.view().members().downgrade_target().map(Version::read);
     if target.is_none() && cluster >= local {
         // The minimum over all members cannot be higher than this member's version, so no request
         // is necessary.
         return None;
     }
+
     let (lowest, _) = lowest_and_highest(node).await?;
     decide_cluster_version(cluster, lowest, target.flatten())
 }
 
+/// Returns the new cluster version, or `None` if `cluster` stays. `lowest` is the lowest version of
+/// all members, and `target` that of an enabled downgrade.
 fn decide_cluster_version(
     cluster: Version,
     lowest: Version,
@@ -98,7 +104,7 @@ async fn lowest_and_highest(node: &Node) -> Option<(Version, Version)> {
     Some((*versions.iter().min()?, *versions.iter().max()?))
 }
 
-/// Returns the version of each member, or None for those that are unreachable.
+/// Returns the version of each member, including this one. It is `None` for an unreachable member.
 async fn versions(node: &Node) -> Vec<Option<Version>> {
     let members = node.view().members();
     let peers = node.inner.peer_query.versions(members.iter()).await;

@@ -1,6 +1,10 @@
-//! The leader regularly compares the data of all members and raises the alarm CORRUPT if they
-//! differ. A starting member can also compare its own data. Follows `server/etcdserver/corrupt.go`;
-//! [`crate::data_consistency`] evaluates the hashes.
+//! The checks that compare the data of the members by hashes. They follow etcd's
+//! `server/etcdserver/corrupt.go`.
+//!
+//! In two background tasks, the leader regularly compares the data of all members, and raises the
+//! alarm CORRUPT if it differs. A starting member can also compare its own data with that of the
+//! others. This file fetches the hashes and acts on the result; [`crate::data_consistency`]
+//! evaluates them.
 
 use std::time::Duration;
 
@@ -30,11 +34,14 @@ pub(crate) async fn run_periodic_check(node: Node, interval: Duration) {
     }
 }
 
+/// Runs one check of the newest data. The leader hashes its own data before and after it asks the
+/// others. The revision 0 stands for the newest one.
 async fn periodic_check(node: &Node, term: u64) -> Result<(), Error> {
     let before = node.hash_kv(0).await?;
     let peer_hashes = fetch_hashes(node, before.hash_revision).await;
     node.read_barrier().await?;
     let after = node.hash_kv(0).await?;
+
     let local_id = node.inner.member_id;
     if let Some((suspect, mismatch)) =
         data_consistency::find_corrupt_member(local_id, &before, &after, &peer_hashes)
@@ -42,6 +49,7 @@ async fn periodic_check(node: &Node, term: u64) -> Result<(), Error> {
         log_mismatch(suspect, mismatch, &before, &after);
         raise_corrupt_alarm(node, term, suspect).await;
     }
+
     let checked = peer_hashes.len();
     tracing::info!(
         number_of_peers_checked = checked,
@@ -50,6 +58,7 @@ async fn periodic_check(node: &Node, term: u64) -> Result<(), Error> {
     Ok(())
 }
 
+/// Logs a mismatch with etcd's message. `before` and `after` are the leader's own hashes.
 fn log_mismatch(suspect: u64, mismatch: Mismatch<'_>, before: &HashKv, after: &HashKv) {
     let follower_peer_id = format!("{suspect:x}");
     match mismatch {
@@ -105,16 +114,17 @@ async fn compact_hash_check(node: &Node, term: u64, checked: i64) -> i64 {
         .into_iter()
         .take_while(|&revision| revision > checked)
     {
-        let count = node.view().members().len().saturating_sub(1);
+        let peer_count = node.view().members().len().saturating_sub(1);
         let Ok(local_hash) = node.hash_kv(revision).await else {
             continue;
         };
         let peer_hashes = fetch_hashes(node, revision).await;
+
         match data_consistency::check_compaction_hashes(
             node.inner.member_id,
             &local_hash,
             &peer_hashes,
-            count,
+            peer_count,
         ) {
             CompactionHashCheck::Match => {
                 tracing::info!(revision, "successfully checked hash on whole cluster");
@@ -133,13 +143,14 @@ async fn compact_hash_check(node: &Node, term: u64, checked: i64) -> i64 {
     checked
 }
 
-/// Logs each member that differs from the majority; without a majority, each one that differs from
-/// the leader.
+/// Logs each member in `corrupt`, whose hash differs from that of the majority. If there is no
+/// majority, `corrupt` is `[0]`, and each member that differs from the leader is logged.
 fn log_compaction_mismatch(leader: u64, local: &HashKv, peers: &MemberHashes, corrupt: &[u64]) {
     let quorum_exist = corrupt != [0];
     let is_reported = |member: &u64, hash: &HashKv| {
         corrupt.contains(member) || (!quorum_exist && hash.hash != local.hash)
     };
+
     let peers = peers.iter().map(|(member, hash)| (member, hash));
     for (member, hash) in peers.chain([(&leader, local)]) {
         if is_reported(member, hash) {
@@ -157,7 +168,7 @@ fn log_compaction_mismatch(leader: u64, local: &HashKv, peers: &MemberHashes, co
     }
 }
 
-/// Returns the hashes of the members that have one.
+/// Asks the other members for their hashes at `revision`. Members that return none are omitted.
 async fn fetch_hashes(node: &Node, revision: i64) -> Vec<(u64, HashKv)> {
     let members = node.view().members();
     successful_hashes(node.inner.peer_query.hashes(members.iter(), revision).await)
@@ -186,7 +197,7 @@ async fn raise_corrupt_alarm(node: &Node, term: u64, member_id: u64) {
     }
 }
 
-/// Compares this member's data with that of the others before it joins the group (etcd: the feature
+/// Compares this member's data with that of the others before it starts raft (etcd: the feature
 /// gate InitialCorruptCheck). Returns false if another member has different data at the same
 /// revision.
 pub(crate) async fn initial_check(
@@ -195,27 +206,32 @@ pub(crate) async fn initial_check(
     peer_query: &PeerQuery,
 ) -> Result<bool, metastore_mvcc::Error> {
     tracing::info!(timeout = ?peer_query.hash_timeout, "starting initial corruption check");
+
     let store = store.clone();
     let result = metastore_blocking::spawn_blocking(move || store.hash_kv(0)).await;
     let local_hash = match result
         .map_err(|error| metastore_mvcc::Error::Thread(error.to_string()))?
     {
-        // The running member reports the bad block, and the quorum may need its vote.
+        // The start continues: the running member will report the damaged block, and the quorum may
+        // need its vote.
         Err(metastore_mvcc::Error::Engine(error)) if error.is_corruption() => {
             tracing::warn!(%error, "skipped the initial corruption check; a data file is damaged");
             return Ok(true);
         }
         result => result?,
     };
+
     let peer_hashes = peer_query
         .hashes(members.iter(), local_hash.hash_revision)
         .await;
     let peer_hashes = successful_hashes(peer_hashes);
+
     let mismatching = data_consistency::mismatching_members(&local_hash, &peer_hashes);
     if mismatching.is_empty() {
         tracing::info!("initial corruption checking passed; no corruption");
         return Ok(true);
     }
+
     let members = mismatching.iter().map(|member| format!("{member:x}"));
     let members: Vec<String> = members.collect();
     tracing::warn!(?members, local = ?local_hash, others = ?peer_hashes, "found different hash values from remote peer");

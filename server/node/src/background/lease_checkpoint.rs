@@ -1,6 +1,7 @@
-//! If the feature gate LeaseCheckpoint is enabled, the leader regularly stores the remaining TTL of
-//! long leases, so that a new leader does not restart their full TTL (etcd:
-//! lessor.checkpointScheduledLeases, server/lease/lessor.go).
+//! The background task that writes checkpoints of leases, if the feature gate LeaseCheckpoint is
+//! enabled. The leader regularly stores the remaining TTL of long leases in the log, so that a new
+//! leader does not restart their full TTL (etcd: lessor.checkpointScheduledLeases,
+//! server/lease/lessor.go).
 
 use std::time::{Duration, Instant};
 
@@ -15,11 +16,14 @@ use crate::node::Node;
 /// Maximum number of leases in a log entry (etcd: maxLeaseCheckpointBatchSize).
 const MAX_CHECKPOINTS_PER_ENTRY: usize = 1000;
 
-/// Runs until the member stops.
+/// Writes checkpoints for the leases whose TTL is longer than `interval`, until the member stops.
+/// On a follower the lessor has no leases, so nothing is written.
 pub(crate) async fn run_lease_checkpointer(node: Node, interval: Duration) {
     let mut tick = tokio::time::interval(interval);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    // The first tick completes immediately.
     tick.tick().await;
+
     while !node.is_stopped() {
         tick.tick().await;
         let long_leases = node.lessor().long_leases(interval);
@@ -34,10 +38,12 @@ pub(crate) async fn run_lease_checkpointer(node: Node, interval: Duration) {
     }
 }
 
+/// Proposes one checkpoint. `remainders` has the ID and the remaining seconds of each lease.
 async fn write(node: &Node, remainders: InTerm<(i64, i64)>) -> Result<(), Error> {
     if remainders.leases.is_empty() {
         return Ok(());
     }
+
     let checkpoint = |(id, remaining_ttl)| LeaseCheckpoint { id, remaining_ttl };
     let checkpoints = remainders.leases.into_iter().map(checkpoint).collect();
     let request = Request::LeaseCheckpoint(LeaseCheckpointRequest { checkpoints });

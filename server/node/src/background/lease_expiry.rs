@@ -1,4 +1,5 @@
-//! The leader revokes expired leases.
+//! The background task that revokes expired leases. It runs on every member, but only the lessor of
+//! the leader has deadlines, so only the leader proposes revocations.
 
 use std::time::{Duration, Instant};
 
@@ -9,20 +10,23 @@ use metastore_proto::etcdserverpb::LeaseRevokeRequest;
 
 use crate::node::Node;
 
-/// Interval of the checks, as in etcd.
+/// The interval at which the task looks for expired leases, as in etcd.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Maximum number of revocations per check. Many share a log entry, so a hundred thousand leases
-/// are revoked within seconds.
+/// The maximum number of revocations in flight, and so also per check. Many share a log entry, so a
+/// hundred thousand leases are revoked within seconds.
 const MAX_REVOCATIONS_PER_POLL: usize = 10_000;
 /// Delay before a failed revocation is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Runs until the member stops. The clock is read regularly even while revocations wait for a
-/// quorum.
+/// Revokes expired leases until the member stops.
+///
+/// The loop asks the lessor at each tick, even while revocations wait for a quorum. The clock for
+/// leases must be read regularly, because it takes a long gap for a suspension of the process.
 pub(crate) async fn run_lease_expiry(node: Node) {
     let mut tick = tokio::time::interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut revocations = FuturesUnordered::new();
+
     while !node.is_stopped() {
         tokio::select! {
             _ = tick.tick() => {
@@ -36,6 +40,7 @@ pub(crate) async fn run_lease_expiry(node: Node) {
     }
 }
 
+/// Proposes the revocation of a lease as the leader of `term`, with the permissions of root.
 async fn revoke(node: &Node, term: u64, id: i64) {
     let request = Request::LeaseRevoke(LeaseRevokeRequest { id });
     let command = Command {

@@ -1,4 +1,6 @@
-//! Updates the lessor after changes of leases and of the leader.
+//! The background task that keeps the lessor up to date, which holds the deadlines of the leases on
+//! the leader. The task promotes the lessor when this member becomes the leader, demotes it
+//! afterwards, and tells it about each lease that is granted or revoked.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,17 +14,17 @@ use crate::node::Node;
 /// Delay before a new leader repeats a failed promotion.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Runs until the member stops. After a change of the leader, all leases are extended by
-/// `extension`.
+/// Updates the lessor until the member stops. After a change of the leader, all leases are extended
+/// by `extension`.
 pub(crate) async fn run_lessor(node: Node, events: ApplyEvents, extension: Duration) {
     let notify = Arc::new(Notify::new());
     let waker = notify.clone();
     events.set_waker(Arc::new(move || waker.notify_one()));
+
     let mut status = node.watch_status();
     let mut promoted_term = None;
     while !node.is_stopped() {
-        let now = status.borrow_and_update().clone();
-        let term = now.leading_term();
+        let term = status.borrow_and_update().leading_term();
         if term != promoted_term {
             // The deadlines of the previous term are invalid.
             node.lessor().demote();
@@ -35,11 +37,15 @@ pub(crate) async fn run_lessor(node: Node, events: ApplyEvents, extension: Durat
             }
             promoted_term = term;
         }
+
         tokio::select! {
             () = notify.notified() => {}
             changed = status.changed() => if changed.is_err() { return },
         }
+
         let drained = events.drain();
+        // If the queue of events has lost some, the lessor starts again with the leases of the
+        // state.
         if let Some(term) = promoted_term
             && drained.lost
         {
@@ -56,12 +62,12 @@ pub(crate) async fn run_lessor(node: Node, events: ApplyEvents, extension: Durat
     }
 }
 
-/// Makes this member the primary lessor after it has applied everything that its predecessors
-/// committed. Returns false if that cannot be confirmed.
+/// Promotes the lessor of this new leader, after the member has applied everything that earlier
+/// leaders have committed. Returns false if that cannot be confirmed.
 ///
-/// A read barrier is not sufficient. The predecessor may have committed the revocation of an
-/// expired lease, which this member has not applied. A client that could still renew the lease
-/// would rely on its new TTL.
+/// A read barrier is not sufficient. The previous leader may have committed the revocation of an
+/// expired lease, which this member has not applied yet. A client could then still renew the lease
+/// here, and would rely on its new TTL.
 async fn promote_lessor(node: &Node, term: u64, extension: Duration) -> bool {
     let applied = node.wait_all_applied().await.is_ok();
     if applied {
@@ -70,6 +76,7 @@ async fn promote_lessor(node: &Node, term: u64, extension: Duration) -> bool {
     applied
 }
 
+/// Promotes the lessor with all leases of the applied state, which restarts their TTLs.
 fn renew_all(node: &Node, term: u64, extension: Duration) {
     let leases = node.view().leases();
     let states = leases.into_iter().map(|lease| LeaseState {

@@ -1,4 +1,6 @@
-//! Determines how much a command adds to the current data, and whether that may exceed a limit.
+//! Determines the *growth* of a command for the admission of writes: the keys and bytes that it
+//! adds to the current data of each scope. The file also has the reserve, with which small updates
+//! may exceed a limit.
 
 use std::collections::BTreeMap;
 
@@ -8,27 +10,29 @@ use metastore_proto::etcdserverpb::PutRequest;
 
 use crate::command_cost::{Measure, Operation, measure};
 
-/// The key that kube-apiserver writes before each compaction. No quota applies to it while it is
-/// small.
+/// The key that kube-apiserver writes before each compaction. No quota applies to a put of this key
+/// with a small value.
 pub(super) const COMPACTOR_KEY: &[u8] = b"compact_rev_key";
-/// Maximum growth of an update that may use a reserve. The deletion of an object with a finalizer
-/// starts with such an update.
+/// The maximum growth of an update that may use a reserve. In Kubernetes, the deletion of an object
+/// with a finalizer starts with such an update.
 const MAX_SMALL_GROWTH_BYTES: u64 = 1 << 10;
-/// A reserve has this fraction of its limit, and at least [`MIN_RESERVE_BYTES`].
+/// The size of a reserve is its limit divided by this number, and at least [`MIN_RESERVE_BYTES`].
 const RESERVE_SHARE: u64 = 20;
 const MIN_RESERVE_BYTES: u64 = 16 << 10;
 
 /// The keys to which one limit applies.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Scope {
-    /// All current data of a store that recovers.
+    /// All current data of the store. This scope is used only if the store recovers at its quota by
+    /// compacting.
     Store,
-    /// The index of a configured prefix.
+    /// The keys with a configured prefix. The value is the prefix's index in the configuration.
     Prefix(usize),
+    /// The keys of the group with this prefix.
     Group(Box<[u8]>),
 }
 
-/// The scopes to which a command adds something.
+/// The growth of each scope to which a command adds something.
 pub(super) type Growths = BTreeMap<Scope, Growth>;
 
 impl Measure for Growths {
@@ -41,6 +45,7 @@ impl Measure for Growths {
     }
 }
 
+/// Combines the growths of two parts of a command, scope by scope.
 fn merge(mut growths: Growths, others: Growths, combine: fn(u64, u64) -> u64) -> Growths {
     if growths.is_empty() {
         return others;
@@ -53,7 +58,7 @@ fn merge(mut growths: Growths, others: Growths, combine: fn(u64, u64) -> u64) ->
     growths
 }
 
-/// Measures the puts of a command to which quotas apply.
+/// Measures the puts of a command with the function `of`. It skips a put to which no quota applies.
 pub(super) fn measure_puts<M: Measure>(command: &Command, of: impl Fn(&PutRequest) -> M) -> M {
     let is_exempt = |put: &PutRequest| {
         put.key == COMPACTOR_KEY && put.value.len() as u64 <= MAX_SMALL_GROWTH_BYTES
@@ -71,24 +76,30 @@ pub(super) fn growth_of(put: &PutRequest, store: &Store) -> Growth {
     store.growth(&put.key, put.value.len(), put.lease)
 }
 
-/// Lets small updates exceed a limit, by a bounded amount in total. It does not depend on how far
-/// other writes have exceeded the limit, which may also have been lowered.
+/// An allowance with which small updates can exceed a limit, by a bounded amount in total. The
+/// allowance does not depend on how far other writes have exceeded the limit, which may also have
+/// been lowered.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Reserve {
+    /// The bytes that small updates have added beyond the limit.
     spent: u64,
+    /// The bytes that the scope used at the previous call of [`Self::spend`].
     last_used: u64,
 }
 
 impl Reserve {
-    /// Returns whether the reserve covers a growth beyond `limit`, of which `used` bytes are used,
-    /// and spends it.
+    /// Returns whether the reserve covers a growth beyond `limit`, and if so, deducts the growth
+    /// from the reserve. `used` is the current usage of the scope in bytes.
     pub(super) fn spend(&mut self, limit: u64, used: u64, growth: Growth) -> bool {
+        // Space that was freed since the previous call refills the reserve. No more counts as spent
+        // than the scope exceeds its limit.
         let freed = self.last_used.saturating_sub(used);
         self.spent = self
             .spent
             .saturating_sub(freed)
             .min(used.saturating_sub(limit));
         self.last_used = used;
+
         let is_small = growth.keys == 0 && growth.bytes <= MAX_SMALL_GROWTH_BYTES;
         let is_covered =
             is_small && self.spent + growth.bytes <= (limit / RESERVE_SHARE).max(MIN_RESERVE_BYTES);

@@ -1,7 +1,10 @@
-//! Decides whether a write fits into the limits of its scopes, beside the writes in flight.
+//! Decides whether a write fits into the limits of its scopes, together with the writes *in
+//! flight*: those that this member has admitted and not yet applied. The admission calls the ledger
+//! for each write that is near a limit. A write's *growth* is what it adds to a scope.
 //!
-//! Guarantees: only applied data rejects a write. The writes in flight may add nothing, so they can
-//! only make it wait. Those of other members are not known.
+//! Guarantees: a write is rejected only because of applied data. The writes in flight may turn out
+//! to add nothing, so they can only make a write wait. The writes in flight of other members are
+//! not known.
 
 use std::collections::BTreeMap;
 
@@ -27,11 +30,11 @@ impl Level {
     }
 }
 
-/// The state of one scope.
+/// The limits of one scope, and their usage.
 pub(super) struct Levels {
     pub(super) keys: Level,
     pub(super) bytes: Level,
-    /// Whether small updates can exceed the limit of bytes.
+    /// Whether small updates may exceed the limit of bytes, by using the scope's reserve.
     pub(super) has_reserve: bool,
 }
 
@@ -43,21 +46,27 @@ pub(super) struct Excess {
 }
 
 pub(super) enum Verdict {
-    /// With the reserves that the write uses, as they are afterwards.
+    /// The write can be admitted. The value has the reserves that the write uses, in their state
+    /// after the write.
     Fits(BTreeMap<Scope, Reserve>),
+    /// The write fits only if writes in flight add nothing, or earlier writes wait for this scope.
     Waits(Scope),
+    /// The write does not fit beside the applied data.
     Exceeds(Excess),
 }
 
 #[derive(Default)]
 pub(super) struct Ledger {
+    /// The sum of the growths of the writes in flight, for each scope.
     in_flight: BTreeMap<Scope, Growth>,
     /// The reserves of the scopes that have reached their limit.
     reserves: BTreeMap<Scope, Reserve>,
 }
 
 impl Ledger {
-    /// `is_behind` returns whether earlier writes wait for the room in a scope.
+    /// Checks a write with these `growths`, without changing the ledger. `levels` returns the
+    /// limits and the usage of a scope, and `is_behind` returns whether earlier writes wait for
+    /// room in a scope.
     pub(super) fn check(
         &self,
         growths: &Growths,
@@ -79,11 +88,13 @@ impl Ledger {
             {
                 continue;
             }
+
             let mut reserve = self.reserves.get(scope).copied().unwrap_or_default();
             if has_reserve && reserve.spend(bytes.limit, bytes.used, *growth) {
                 reserves.insert(scope.clone(), reserve);
                 continue;
             }
+
             for (unit, level, added) in
                 [("keys", keys, growth.keys), ("bytes", bytes, growth.bytes)]
             {
@@ -92,14 +103,19 @@ impl Ledger {
                     return Verdict::Exceeds(Excess { scope, unit, level });
                 }
             }
+
+            // The write has to wait, unless it exceeds the limit of a later scope.
             contended.get_or_insert(scope);
         }
-        contended
-            .cloned()
-            .map_or(Verdict::Fits(reserves), Verdict::Waits)
+
+        match contended {
+            Some(scope) => Verdict::Waits(scope.clone()),
+            None => Verdict::Fits(reserves),
+        }
     }
 
-    /// Counts a write that fits as in flight.
+    /// Counts a write that fits as in flight, and stores the `reserves` of its verdict. In the
+    /// other scopes of the write, it fits without a reserve, so these start again with a full one.
     pub(super) fn add(&mut self, growths: &Growths, reserves: BTreeMap<Scope, Reserve>) {
         for (scope, growth) in growths {
             *self.in_flight.entry(scope.clone()).or_default() += *growth;
@@ -108,6 +124,7 @@ impl Ledger {
         self.reserves.extend(reserves);
     }
 
+    /// Stops counting a write as in flight.
     pub(super) fn remove(&mut self, growths: &Growths) {
         for (scope, growth) in growths {
             if let Some(sum) = self.in_flight.get_mut(scope) {

@@ -1,5 +1,6 @@
-//! The limits of prefixes, of groups and of the current data: which apply to a key, and how much of
-//! them is used.
+//! The configured limits of prefixes, of groups and of the store's current data. For the admission
+//! of a write, this file says which limits apply to a key, and how much of each is used. It also
+//! reports the limits in metrics and to `metastore top`.
 
 use metastore_metrics::{Scrape, report};
 use metastore_mvcc::{Group, Grouping, Growth, Store, Usage, revision_bytes};
@@ -13,13 +14,16 @@ use super::ledger::{Excess, Level, Levels};
 use crate::error::{Error, QuotaExceeded};
 use crate::options::{PrefixQuota, QuotaRules};
 
-/// If the store `recovers` from too much history, only current revisions count towards these
-/// limits, and small updates can use a reserve. Otherwise the history counts, because it could fill
-/// the store.
+/// The limits of all scopes.
+///
+/// Several methods take `recovers`, which says whether the store compacts old revisions by itself
+/// at its quota. If it does, only current revisions count towards the limits, and small updates can
+/// use a reserve. Otherwise old revisions count too, because they could fill the store.
 pub(super) struct ScopeLimits {
     store_quota: u64,
     prefixes: Vec<PrefixQuota>,
     grouping: Grouping,
+    /// The bytes that any one group may use, if there is such a limit.
     group_share: Option<u64>,
     is_group_share_enforced: bool,
     store: Store,
@@ -43,8 +47,8 @@ impl ScopeLimits {
         self.group_share
     }
 
-    /// Returns false for the keys that a depth of 0 leaves ungrouped. Their share would only be a
-    /// smaller store.
+    /// Returns whether the share applies to a group. It does not apply to the keys that a grouping
+    /// with the depth 0 leaves ungrouped, because a share for them would only be a smaller store.
     fn has_share(&self, group: &[u8]) -> bool {
         !group.is_empty() || self.grouping != Grouping::Resources(0)
     }
@@ -59,10 +63,13 @@ impl ScopeLimits {
         })
     }
 
-    /// Returns the share for metrics and `top`; 0 if it applies to no key.
+    /// Returns the share for metrics and `metastore top`, or 0 if it applies to no key.
     fn reported_share(&self) -> u64 {
         let applies = self.has_share(b"") || self.largest_group_with_share().is_some();
-        self.group_share.filter(|_| applies).unwrap_or(0)
+        match self.group_share {
+            Some(share) if applies => share,
+            _ => 0,
+        }
     }
 
     /// Returns whether a command puts a key whose prefix or group has a limit.
@@ -72,6 +79,7 @@ impl ScopeLimits {
             && measure_puts(command, |put| self.scopes(&put.key).next().is_some())
     }
 
+    /// Returns the prefixes and the group whose limits apply to a key.
     fn scopes(&self, key: &[u8]) -> impl Iterator<Item = Scope> {
         let prefixes =
             (0..self.prefixes.len()).filter(|index| key.starts_with(&self.prefixes[*index].prefix));
@@ -84,13 +92,16 @@ impl ScopeLimits {
             .chain(group.map(|group| Scope::Group(group.into())))
     }
 
+    /// Returns how many keys and bytes a command adds to each scope.
     pub(super) fn growths(&self, command: &Command, recovers: bool) -> Growths {
         measure_puts(command, |put| {
             let mut growth = growth_of(put, &self.store);
+            // If old revisions count, even an update adds its whole size.
             if !recovers {
                 let written = revision_bytes((put.key.len() + put.value.len()) as u32);
                 growth.bytes = growth.bytes.max(written);
             }
+
             let scopes = self
                 .scopes(&put.key)
                 .chain(recovers.then_some(Scope::Store));
@@ -99,6 +110,8 @@ impl ScopeLimits {
         })
     }
 
+    /// Returns whether a growth matters to a scope. A prefix without a limit of bytes counts only
+    /// keys.
     fn is_counted(&self, scope: &Scope, growth: Growth) -> bool {
         match scope {
             Scope::Prefix(index) if self.prefixes[*index].max_bytes.is_none() => growth.keys > 0,
@@ -106,6 +119,7 @@ impl ScopeLimits {
         }
     }
 
+    /// Returns the limits of a scope, and how much of them the applied data uses.
     pub(super) fn levels(&self, scope: &Scope, recovers: bool) -> Levels {
         let (usage, max_keys, max_bytes) = match scope {
             Scope::Store => {
@@ -121,6 +135,7 @@ impl ScopeLimits {
             }
             Scope::Group(prefix) => (self.store.group_usage(prefix), None, self.group_share),
         };
+
         Levels {
             keys: Level::new(usage.keys, max_keys),
             bytes: Level::new(counted_bytes(usage, recovers), max_bytes),
@@ -128,6 +143,7 @@ impl ScopeLimits {
         }
     }
 
+    /// Returns the error for a write that would exceed a limit.
     pub(super) fn error(&self, excess: &Excess) -> Error {
         let prefix = match &excess.scope {
             Scope::Store => return ApplyError::NoSpace.into(),
@@ -146,7 +162,8 @@ impl ScopeLimits {
         self.store.prefix_usage(&quota.prefix).unwrap_or_default()
     }
 
-    /// Returns a response with only these quotas.
+    /// Returns a response to a request for the usage, in which only the quotas of prefixes and
+    /// groups are filled in.
     pub(super) fn describe(&self) -> UsageResponse {
         let describe = |quota: &PrefixQuota| {
             let usage = self.usage(quota);

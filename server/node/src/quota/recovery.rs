@@ -1,9 +1,12 @@
-//! Keeps a store usable at its quota, without the alarm NOSPACE, under which kube-apiserver can
-//! neither compact nor delete objects with finalizers.
+//! Keeps a store usable when it reaches its quota. The admission of writes uses this instead of the
+//! alarm NOSPACE, under which kube-apiserver can neither compact nor delete objects with
+//! finalizers. By default, only a store of Kubernetes recovers in this way.
 //!
-//! The member compacts the oldest history. Meanwhile the store may exceed its quota by a margin,
-//! and then writes wait. If current data fills the quota, only writes that add little or nothing
-//! are accepted.
+//! The member compacts the oldest revisions. Meanwhile the store may exceed its quota by a margin,
+//! and beyond that margin writes wait. If current data fills the quota, only writes that add little
+//! or nothing are accepted.
+//!
+//! In the names of this file, `history` is the size of the old revisions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,17 +27,20 @@ use crate::error::Error;
 use crate::kubernetes::is_kubernetes_store;
 use crate::options::QuotaRecovery;
 
-/// The margin is this fraction of the quota. A compaction aims at the quota less one margin.
+/// The margin is the quota divided by this number. A compaction aims at the quota less one margin.
 const MARGIN_SHARE: u64 = 10;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The sizes from which the decisions follow.
+/// The sizes in bytes that decide whether to compact, and whether a write waits.
 #[derive(Debug, Clone, Copy)]
 struct Space {
+    /// The quota of the store.
     limit: u64,
+    /// The size of the current revisions.
     current: u64,
+    /// The size of the old revisions, which a compaction can remove.
     history: u64,
-    /// The writes that this member has admitted and not applied.
+    /// The size of the writes that this member has admitted and not applied.
     admitted: u64,
 }
 
@@ -47,20 +53,22 @@ impl Space {
         self.current + self.history
     }
 
-    /// Returns the bytes that a compaction should free; `None` if it would free too little to be
-    /// worth it. The newest history always stays, for watchers and paginated lists.
+    /// Returns the bytes that a compaction should free, or `None` if it would free too little to be
+    /// worth it. The newest of the old revisions always stay, for watchers and paginated lists.
     fn excess(self) -> Option<u64> {
         let room = (self.limit - self.margin()).saturating_sub(self.current);
         let excess = self.history.saturating_sub(room.max(self.margin() / 4));
         (excess > self.margin() / 8).then_some(excess)
     }
 
+    /// Returns whether a group whose old revisions have this size holds a large part of all of
+    /// them.
     fn is_much_history(self, group_history: u64) -> bool {
         group_history >= self.history / 4
     }
 
-    /// Returns whether a write must wait for a compaction. The groups that have much of the history
-    /// get only half of the margin, so that the others can go on.
+    /// Returns whether a write must wait for a compaction. A group that holds much of the old
+    /// revisions gets only half of the margin, so that writes to other groups can go on.
     fn must_wait(self, has_much_history: bool) -> bool {
         let margin = if has_much_history {
             self.margin() / 2
@@ -79,7 +87,7 @@ pub(super) struct Recovery {
     view: StateView,
     metrics: Arc<QuotaMetrics>,
     waiting: Arc<WaitingWrites>,
-    /// Locked while a task compacts and disarms.
+    /// This lock is held while a task compacts and disarms the alarms.
     running: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -105,6 +113,7 @@ impl Recovery {
         }
     }
 
+    /// Returns whether this store recovers at its quota.
     pub(super) fn is_active(&self) -> bool {
         match self.mode {
             _ if self.limit == 0 => false,
@@ -114,8 +123,8 @@ impl Recovery {
         }
     }
 
-    /// Returns whether a command makes this a store that recovers: it is a write of the compactor
-    /// of a kube-apiserver.
+    /// Returns whether a command shows that this store recovers, although the store itself does not
+    /// show it yet. That is a write of kube-apiserver's compactor.
     pub(super) fn is_activated_by(&self, command: &Command) -> bool {
         self.limit > 0
             && self.mode == QuotaRecovery::Kubernetes
@@ -125,12 +134,12 @@ impl Recovery {
             )
     }
 
-    /// Starts the recovery if a command of `bytes` needs it, and returns what the command must wait
-    /// for while `admitted` bytes are in flight. `is_behind` returns whether earlier writes wait
-    /// for a reason.
+    /// Starts the recovery if a command that adds `bytes` needs it. Returns what the command must
+    /// wait for, or `None` if it can go on. `admitted` is the size of the writes in flight, and
+    /// `is_behind` returns whether earlier writes already wait for a given reason.
     ///
-    /// Both follow from the same sizes, so no write waits for a compaction that has not been
-    /// started.
+    /// The start and the wait are decided from the same sizes, so no write waits for a compaction
+    /// that has not been started.
     pub(super) fn make_room(
         self: &Arc<Self>,
         command: &Command,
@@ -142,6 +151,7 @@ impl Recovery {
             self.start();
             return Some(Reason::Alarm);
         }
+
         let is_compacting = self.is_compacting();
         // Deletions at the newest revision are freed only after another write.
         let can_compact = !is_compacting && self.store.compact_revision() < self.store.revision();
@@ -149,6 +159,7 @@ impl Recovery {
         if can_compact && space.size() + bytes >= self.limit && space.excess().is_some() {
             self.start();
         }
+
         let has_puts = measure_puts(command, |_| true);
         let has_much_history = measure_puts(command, |put| {
             let group = self.store.grouping().prefix(&put.key);
@@ -158,9 +169,15 @@ impl Recovery {
             has_much_history,
             is_large: bytes >= LARGE_WRITE_BYTES,
         };
+
+        // Waiting only helps if a compaction or the end of a write in flight can change the sizes.
         let can_change = can_compact || is_compacting || admitted > 0;
         let must_wait = can_change && space.must_wait(has_much_history) || is_behind(&reason);
-        (has_puts && must_wait).then_some(reason)
+        if has_puts && must_wait {
+            Some(reason)
+        } else {
+            None
+        }
     }
 
     fn space(&self, admitted: u64) -> Space {
@@ -177,8 +194,8 @@ impl Recovery {
         !self.store.compaction_done(self.store.compact_revision())
     }
 
-    /// Starts a task that compacts and disarms, unless there is one. It does not end with the
-    /// request that needs it.
+    /// Starts a task that compacts and disarms the alarms, unless such a task is running. The task
+    /// continues even if the request that needs it ends.
     fn start(self: &Arc<Self>) {
         let Ok(running) = self.running.clone().try_lock_owned() else {
             return;
@@ -194,10 +211,15 @@ impl Recovery {
         });
     }
 
+    /// Proposes a compaction that frees the excess of old revisions, if one is needed.
     async fn compact(&self) -> Result<(), Error> {
-        let Some(excess) = self.space(0).excess().filter(|_| !self.is_compacting()) else {
+        let Some(excess) = self.space(0).excess() else {
             return Ok(());
         };
+        if self.is_compacting() {
+            return Ok(());
+        }
+
         let store = self.store.clone();
         let revision =
             metastore_blocking::spawn_blocking(move || store.revision_that_frees(excess));
@@ -205,6 +227,7 @@ impl Recovery {
         if revision <= self.store.compact_revision() {
             return Ok(());
         }
+
         let (largest_group, usage) = largest_group(&self.store).unzip();
         let request = CompactionRequest {
             revision,
@@ -215,10 +238,11 @@ impl Recovery {
             .propose(command(Request::Compaction(request)))
             .await?
         {
-            // Another member was faster.
+            // Another member has compacted this revision first.
             Err(ApplyError::Compacted) => return Ok(()),
             outcome => outcome?,
         };
+
         self.metrics.compactions.inc();
         tracing::warn!(
             revision,
@@ -231,8 +255,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Disarms the alarms NOSPACE of all members: older ones raise it, and so do those with other
-    /// flags.
+    /// Disarms the alarms NOSPACE of all members. Members of an older version raise that alarm, and
+    /// so do members with other flags.
     async fn disarm(&self) -> Result<(), Error> {
         for alarm in self.view.alarms(AlarmType::Nospace) {
             let request = AlarmRequest {

@@ -1,8 +1,10 @@
-//! The writes that wait for their admission.
+//! The queues in which writes wait for their admission, when a quota has no room for them now but
+//! may have room soon. `quota.rs` puts a write here, and wakes the queues whenever space may have
+//! become free.
 //!
 //! Guarantees: writes that wait for the same reason form a queue, and leave it in the order of
-//! their arrival. An event wakes only the first write of each queue. The size of all waiting writes
-//! is limited.
+//! their arrival. An event wakes only the first write of each queue. The total size of the waiting
+//! writes is limited.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -16,39 +18,45 @@ use super::growth::Scope;
 
 /// Maximum time for which a write waits. Slow readers can delay a compaction by ten seconds.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum size of the waiting writes. Large ones get only half of it, so that they cannot take the
-/// place of small ones.
+/// The maximum total size of the waiting writes. Large writes get only half of it, so that they
+/// cannot take the place of small ones.
 const MAX_WAITING_BYTES: u64 = 128 << 20;
-/// Size from which a write is large. The call of a smaller one needs about as much memory.
+/// The size from which a write is large. A smaller write that waits counts with this size, because
+/// its call needs about as much memory.
 pub(super) const LARGE_WRITE_BYTES: u64 = 4 << 10;
 
 /// What a write waits for.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reason {
-    /// The end of the alarm NOSPACE.
+    /// The write waits for the end of the alarm NOSPACE.
     Alarm,
-    /// A compaction. No write waits behind those of a group with much more history, or behind much
-    /// larger ones.
+    /// The write waits for a compaction of old revisions. The fields split these writes into four
+    /// queues. So no write waits behind those of a group with many more old revisions, or behind
+    /// much larger writes.
     History {
         has_much_history: bool,
         is_large: bool,
     },
-    /// The outcome of the writes in flight, which may use the rest of a limit.
+    /// The write waits for the outcome of the admitted writes in this scope, which may use the rest
+    /// of its limit.
     InFlight(Scope),
 }
 
-/// The first write of a queue holds this lock, which is fair.
+/// A queue is a lock that is granted in the order of arrival. The first write of the queue holds
+/// it.
 type Queue = tokio::sync::Mutex<()>;
 
 #[derive(Default)]
 pub(super) struct WaitingWrites {
     queues: Mutex<BTreeMap<Reason, Weak<Queue>>>,
+    /// The total size of the waiting writes.
     bytes: AtomicU64,
     changed: Notify,
 }
 
 impl WaitingWrites {
-    /// Lets the first write of each queue try again. Must follow every change that can end a wait.
+    /// Lets the first write of each queue try again. The caller must call this after every change
+    /// that can end a wait.
     pub(super) fn wake(&self) {
         if self.bytes.load(SeqCst) > 0 {
             self.changed.notify_waiters();
@@ -60,9 +68,11 @@ impl WaitingWrites {
         self.bytes.load(SeqCst) > 0 && self.queues.lock().get(reason).is_some_and(is_used)
     }
 
-    /// Waits with a write of `bytes` until `attempt` succeeds, which is called only while the write
-    /// is the first of its queue. Returns the last reason if there is no room to wait, or after the
-    /// timeout.
+    /// Lets a write of `bytes` wait in the queue for `reason` until `attempt` succeeds. `attempt`
+    /// is called only while the write is the first of its queue; if it returns another reason, the
+    /// write moves to that queue.
+    ///
+    /// Fails with the last reason after the timeout, or if too many writes are waiting.
     pub(super) async fn wait<T>(
         &self,
         mut reason: Reason,
@@ -72,6 +82,7 @@ impl WaitingWrites {
         let Some(_room) = self.take_room(bytes) else {
             return Err(reason);
         };
+
         let outcome = tokio::time::timeout(WAIT_TIMEOUT, async {
             loop {
                 let _first = self.queue(&reason).lock_owned().await;
@@ -89,6 +100,7 @@ impl WaitingWrites {
         outcome.or(Err(reason))
     }
 
+    /// Counts a write as waiting, unless the waiting writes have reached their maximum size.
     fn take_room(&self, bytes: u64) -> Option<Room<'_>> {
         let limit = if bytes < LARGE_WRITE_BYTES {
             MAX_WAITING_BYTES
@@ -107,6 +119,7 @@ impl WaitingWrites {
         if let Some(queue) = queues.get(reason).and_then(Weak::upgrade) {
             return queue;
         }
+
         queues.retain(|_, queue| queue.strong_count() > 0);
         let queue = Arc::default();
         queues.insert(reason.clone(), Arc::downgrade(&queue));

@@ -1,14 +1,16 @@
-//! Decides which groups `/metrics` names. It needs no authentication, and clients choose the first
-//! segments of their keys.
+//! Decides which groups of keys `/metrics` may name in its labels. That endpoint needs no
+//! authentication, and the name of a group consists of the first segments of keys, which clients
+//! choose. So a name could reveal private data.
 
 use metastore_mvcc::Store;
 
 use crate::options::{GroupLabels, Options};
 
 const REGISTRY: &str = "/registry/";
+/// The prefix under which kube-apiserver stores the CustomResourceDefinitions.
 const DEFINITIONS: &str = "/registry/apiextensions.k8s.io/customresourcedefinitions/";
-/// Where kube-apiserver 1.34 stores its own resources. The form of a name proves nothing: service
-/// registries also use `/registry/`.
+/// The paths below `/registry/` where kube-apiserver 1.34 stores its own resources. A list is
+/// needed because the form of a name proves nothing: service registries also use `/registry/`.
 const BUILT_IN_RESOURCES: &str = "\
     apiextensions.k8s.io/customresourcedefinitions apiregistration.k8s.io/apiservices certificatesigningrequests \
     clusterrolebindings clusterroles clustertrustbundles configmaps controllerrevisions controllers cronjobs csidrivers \
@@ -36,6 +38,8 @@ impl LabelPolicy {
         }
     }
 
+    /// Returns whether all groups may be named. `may_have_auth` says that authentication is
+    /// enabled, or that the member cannot know yet.
     pub(super) fn allows_all(&self, may_have_auth: bool) -> bool {
         match self.labels {
             GroupLabels::All => true,
@@ -44,7 +48,8 @@ impl LabelPolicy {
         }
     }
 
-    /// Returns whether a group's prefix has only text of Kubernetes or of the administrator.
+    /// Returns whether a group's prefix may always be named, because it contains only text that
+    /// Kubernetes or the administrator has chosen.
     pub(super) fn is_public(&self, prefix: &[u8], store: &Store) -> bool {
         let Some(name) = prefix.strip_suffix(b"/") else {
             return prefix.is_empty();
@@ -56,6 +61,8 @@ impl LabelPolicy {
     }
 }
 
+/// Returns whether a path is that of a built-in resource of Kubernetes, or of a custom resource
+/// whose definition is in the store.
 fn is_resource(path: &str, store: &Store) -> bool {
     let is_defined = |(group, plural)| {
         let definition = format!("{DEFINITIONS}{plural}.{group}");
