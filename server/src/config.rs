@@ -1,9 +1,11 @@
-//! The configuration of a member, typed and validated once.
+//! The typed configuration of a member. At the start of the process, [`load()`] builds it from the
+//! flags and validates it once. The module `serve` then starts the member with it.
 //!
-//! Guarantees that etcd 3.7 would have started with the same configuration, and that what etcd
-//! rejects is rejected with its message ([`ConfigError`]). [`Config::members_of_new_cluster`]
-//! checks what only matters for an empty data directory (the initial cluster), because etcd ignores
-//! it otherwise. Opens no files except for the configuration file and those with the memory limit.
+//! This module guarantees that etcd 3.7 would have started with the same configuration, and that a
+//! configuration which etcd rejects is rejected with etcd's message ([`ConfigError`]). The initial
+//! cluster matters only for an empty data directory, and etcd ignores it otherwise. So it is
+//! checked separately, by [`Config::members_of_new_cluster`]. The module opens no files except for
+//! the configuration file and the files that state the memory limit.
 
 mod advertise;
 mod auth;
@@ -44,16 +46,16 @@ pub use load::{LoadError, load};
 pub struct Config {
     pub name: String,
     pub data: DataStorage,
-    /// If --backup-dir is set.
+    /// The options of the member's own backups, if --backup-dir is set.
     pub backups: Option<metastore_backup::Options>,
     pub raft: RaftSettings,
     pub peer_dial: PeerDial,
     pub listen: Listen,
     pub advertise: Advertise,
     pub cluster: Cluster,
-    /// TLS of the client port, and of metrics listeners.
+    /// The TLS options of the client ports and of the metrics ports.
     pub client_tls: TlsOptions,
-    /// TLS of the peer port, in both directions.
+    /// The TLS options for connections from other members and to them.
     pub peer_tls: TlsOptions,
     pub limits: Limits,
     pub quota_rules: QuotaRules,
@@ -73,44 +75,47 @@ pub struct Config {
     /// Whether clients can request profiles of the process (--enable-pprof).
     pub profiles: bool,
     pub features: FeatureGates,
-    /// Lock all memory into RAM (--memory-mlock).
+    /// Whether all memory of the process is locked into RAM (--memory-mlock).
     pub lock_memory: bool,
-    /// --transparent-huge-pages.
+    /// Whether the process may get transparent huge pages (--transparent-huge-pages).
     pub huge_pages: bool,
-    /// With the limit at the start.
+    /// The division of the memory. It contains the memory limit that applied at the start.
     pub memory: MemoryBudget,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataStorage {
-    /// --data-dir, or `<name>.etcd`; --wal-dir and --storage-engine.
+    /// The directories and the engine: --data-dir (`<name>.etcd` by default), --wal-dir and
+    /// --storage-engine.
     pub location: Location,
-    /// --group-depth.
+    /// The number of path segments by which keys are grouped (--group-depth).
     pub group_depth: usize,
 }
 
-/// Outgoing connections to other members.
+/// The options for connections that this member opens to other members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerDial {
     /// --raft-write-timeout, at least 5s.
     pub write_timeout: Duration,
-    /// The local address of connections to other members (gate SetMemberLocalAddr).
+    /// The local address of these connections, if the feature gate SetMemberLocalAddr is enabled.
     pub local_address: Option<IpAddr>,
 }
 
+/// The URLs on which the member listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listen {
     /// --listen-peer-urls; not empty.
     pub peer: Vec<Url>,
     /// --listen-client-urls; not empty.
     pub client: Vec<Url>,
-    /// --listen-client-http-urls: if it is not empty, HTTP is served here and not on `client`.
+    /// --listen-client-http-urls. If there are any, HTTP is served on them and not on `client`.
     pub client_http: Vec<Url>,
     /// --listen-metrics-urls.
     pub metrics: Vec<Url>,
     pub reuse_port: bool,
 }
 
+/// The URLs at which other members and clients are told to reach this member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advertise {
     /// --initial-advertise-peer-urls.
@@ -119,13 +124,14 @@ pub struct Advertise {
     pub client: Vec<Url>,
 }
 
+/// The settings with which the member founds, joins or changes its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cluster {
     /// --initial-cluster as given or discovered; [`Config::members_of_new_cluster`] parses it.
     pub initial: String,
     /// How the members are discovered if --initial-cluster does not name them.
     pub discovery: Option<Discovery>,
-    /// --initial-cluster-token, or that of the registry.
+    /// --initial-cluster-token, or --discovery-token if the members are discovered in a registry.
     pub token: String,
     pub state: ClusterState,
     pub force_new: bool,
@@ -142,7 +148,7 @@ pub enum ClusterState {
     Existing,
 }
 
-/// Name and peer URLs of each member of a new cluster.
+/// The name and the peer URLs of each member of a new cluster.
 pub type Members = BTreeMap<String, Vec<Url>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,7 +160,7 @@ pub struct Limits {
     pub quota_backend_bytes: Option<u64>,
 }
 
-/// gRPC on the client port.
+/// The options of gRPC on the client ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Grpc {
     /// --grpc-keepalive-interval and --grpc-keepalive-timeout, if the server sends pings.
@@ -163,20 +169,20 @@ pub struct Grpc {
     pub gateway: bool,
 }
 
-/// The server's pings.
+/// The pings with which the server checks a client's connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keepalive {
-    /// Idle time before a ping.
+    /// How long a connection is idle before the server sends a ping.
     pub interval: Duration,
     pub timeout: Duration,
 }
 
-/// HTTP on the client port.
+/// The options of HTTP on the client ports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Http {
-    /// --cors; only `*` if all are allowed.
+    /// The allowed origins (--cors). If all are allowed, the set contains only `*`.
     pub origins: BTreeSet<String>,
-    /// --host-whitelist; only `*` if all are allowed.
+    /// The allowed host names (--host-whitelist). If all are allowed, the set contains only `*`.
     pub hosts: BTreeSet<String>,
     /// --metrics=extensive.
     pub extensive_metrics: bool,
@@ -190,21 +196,22 @@ pub struct Auth {
     pub bcrypt_cost: u32,
     /// --auth-token-ttl.
     pub token_ttl: Duration,
-    /// --client-cert-auth: the common name of a client's certificate is its user.
+    /// Whether the common name of a client's certificate is its user (--client-cert-auth).
     pub client_cert: bool,
 }
 
+/// The kind of token that a user gets after logging in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuthToken {
     /// Random tokens, which only this member knows.
     Simple,
     /// JSON web tokens, with the given options: `sign-method`, `pub-key`, `priv-key`, `ttl`.
     Jwt(BTreeMap<String, String>),
-    /// No tokens: users cannot log in.
+    /// The member issues no tokens, so users cannot log in.
     None,
 }
 
-/// Export of spans to an OpenTelemetry collector.
+/// The options for exporting spans to an OpenTelemetry collector.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tracing {
     /// --distributed-tracing-address: host and port of the collector.

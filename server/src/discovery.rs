@@ -1,8 +1,9 @@
-//! Discovers the other members of a new cluster if `--initial-cluster` does not name them: by the
-//! SRV records of a domain, or in a registry that another cluster provides.
+//! Discovers the other members of a new cluster if `--initial-cluster` does not name them. They are
+//! found in the SRV records of a domain, or in a registry, which is a set of keys in another
+//! cluster. The module `serve` calls this when a member starts without data.
 //!
-//! Guarantees the same result as etcd 3.7 for the same records or keys. Afterwards the
-//! configuration names the members as if they had been given.
+//! This module guarantees the same result as etcd 3.7 for the same records or keys. Afterwards the
+//! configuration names the members as if the flag had listed them.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
@@ -48,8 +49,9 @@ impl Error {
     }
 }
 
-/// Discovers the members if that is requested, and adds them to the configuration. Waits, possibly
-/// forever, until all of them have registered. Nothing has been changed if the future is dropped.
+/// Discovers the members if the flags request that, and adds them to the configuration. With a
+/// registry it waits, possibly forever, until all members have registered. If the future is
+/// dropped, the configuration is unchanged.
 ///
 /// # Errors
 /// The cluster is unknown or full.
@@ -60,6 +62,8 @@ pub async fn find_members(config: &mut Config) -> Result<(), Error> {
             let initial = srv::initial_cluster_from_dns(config, &dns)
                 .await
                 .map_err(Error::Records)?;
+            // Without a CA of its own, the member expects the certificates of the others to be
+            // valid for the domain, as in etcd.
             if initial.contains("https://") && config.peer_tls.trusted_ca_file.is_none() {
                 config.peer_tls.server_name = Some(dns.domain);
             }
@@ -67,12 +71,14 @@ pub async fn find_members(config: &mut Config) -> Result<(), Error> {
         }
         Some(Discovery::Registry(registry)) => {
             tracing::info!("Bootstrapping cluster using v3 discovery.");
-            // Only this member, from the flags.
+            // Before the discovery, the configuration lists only this member.
             let local = config.members_of_new_cluster()?;
             let urls: Vec<&str> = local.values().flatten().map(Url::as_str).collect();
             let id = member_id(&urls, &registry.token, None);
+
             let initial = registry::register_and_wait(&registry, id, &format_members(&local)).await;
             let initial = initial.map_err(|error| Error::Registry(error.to_string()))?;
+
             let members = parse_members(&initial)?;
             if has_duplicate_url(&members) {
                 return Err(Error::DuplicateUrl(format_members(&members)));

@@ -1,47 +1,50 @@
-//! Divides the file descriptors of the process.
+//! Divides the file descriptors of the process between the engine, the raft log and the ports. A
+//! member does this once, at its start.
 //!
-//! Guarantees that a member can open its own files and connect to the other members, whatever its
-//! clients do.
+//! The division guarantees that a member can open its own files and connect to the other members,
+//! whatever its clients do.
 
 use std::sync::Arc;
 
 use metastore_transport::connection_limit::ConnectionLimit;
 use tokio::sync::Semaphore;
 
-/// etcd does not start with fewer either (`reservedInternalFDNum` in `server/embed/etcd.go`).
+/// A member needs more descriptors than this. etcd has the same minimum (`reservedInternalFDNum` in
+/// `server/embed/etcd.go`).
 const MIN_FILE_LIMIT: u64 = 150;
-/// Descriptors for listeners, threads of the runtimes, locks, files that RocksDB always has open,
-/// and connections that the member opens itself.
+/// The descriptors that are set aside for listeners, threads of the runtimes, locks, files that
+/// RocksDB always has open, and connections that the member opens itself.
 const RESERVED_FILES: u64 = 64;
-/// Length of a file of the raft log.
+/// The length of one segment of the raft log.
 const LOG_FILE_BYTES: u64 = 64 << 20;
-/// Files of the raft log besides the filled ones: short ones at its start, the current one and the
-/// next.
+/// The number of segments besides the filled ones: short ones at the start of the log, the current
+/// one and the next one.
 const OTHER_LOG_FILES: u64 = 5;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("file descriptor limit of etcd process is too low; please set higher")]
 pub struct LimitTooLow {
     pub limit: u64,
-    /// More than this is needed.
+    /// The limit must be higher than this.
     pub minimum: u64,
 }
 
 /// The number of file descriptors for each purpose.
 #[derive(Clone)]
 pub struct FileBudget {
-    /// SST files that the engine keeps open.
+    /// The number of SST files that the engine may keep open.
     pub engine_files: u32,
+    /// The limit for connections to the peer ports.
     pub peers: Arc<ConnectionLimit>,
-    /// Connections to ports that only serve metrics.
+    /// The limit for connections to the ports that only serve metrics.
     pub metrics: Arc<ConnectionLimit>,
-    /// Connections to all client ports together.
+    /// The limit for connections to all client ports together.
     pub clients: Arc<ConnectionLimit>,
 }
 
 impl FileBudget {
-    /// Divides `limit`, which is none if there is no limit, for a member that retains
-    /// `log_retention_bytes` of the raft log.
+    /// Divides `limit` descriptors for a member that retains `log_retention_bytes` of the raft log.
+    /// `limit` is none if the process has no limit.
     ///
     /// # Errors
     /// The limit is too low for a member.
@@ -53,14 +56,16 @@ impl FileBudget {
                 minimum: MIN_FILE_LIMIT,
             });
         }
+
         let log_files = log_retention_bytes / LOG_FILE_BYTES + OTHER_LOG_FILES;
         let log_files = log_files.min(limit / 4);
         let engine_files = (limit / 8).clamp(24, 512);
         let peers = (limit / 12).clamp(16, 128);
         let metrics = (limit / 50).clamp(4, 64);
         let clients = limit - (RESERVED_FILES + log_files + engine_files + peers + metrics);
-        // Most descriptors can be used by every port, so that no port rejects connections while
-        // others have unused ones.
+
+        // Five eighths of the clients' descriptors form a pool that every port can use, so that no
+        // port rejects connections while the others have unused descriptors.
         let spare = clients.saturating_sub(8) / 8 * 5;
         let number = |max| {
             let max = usize::try_from(max).unwrap_or(usize::MAX);
@@ -68,6 +73,7 @@ impl FileBudget {
         };
         let pool = Arc::new(Semaphore::new(number(spare)));
         let connections = |kind, max| ConnectionLimit::with_spare(kind, number(max), pool.clone());
+
         Ok(Self {
             engine_files: u32::try_from(engine_files).unwrap_or(u32::MAX),
             peers: connections("peer", peers),
@@ -77,7 +83,8 @@ impl FileBudget {
     }
 }
 
-/// Returns the limit for the clients of a proxy. Each client also needs a connection to a member.
+/// Returns the connection limit for the clients of a proxy. They get half of the descriptors,
+/// because each client also needs a connection to a member.
 pub fn proxy_clients(limit: Option<u64>) -> Arc<ConnectionLimit> {
     let clients = limit.unwrap_or(u64::MAX).saturating_sub(RESERVED_FILES) / 2;
     ConnectionLimit::new("client", usize::try_from(clients).unwrap_or(usize::MAX))

@@ -1,9 +1,12 @@
-//! etcd's flags: one table, Go's command line, the environment and the configuration file.
+//! The flags of a member, and the three ways to set them: the command line, the environment and the
+//! configuration file. This module only reads the values. The module `config` interprets their
+//! combination.
 //!
-//! Guarantees that what etcd 3.7 accepts is accepted, and that what it rejects is rejected with its
-//! message and exit code, except for the flags of [`experimental`]. Everything about a flag (name,
-//! kind, default, effect) is defined once, in [`table::FLAGS`]. Usage, environment, file and
-//! documentation are derived from it. `config` interprets the combination of values.
+//! It guarantees that what etcd 3.7 accepts is accepted, and that what etcd rejects is rejected
+//! with the same message and exit code. The flags of [`experimental`] are the only exception.
+//! Everything about a flag (name, kind, default, effect) is defined once, in [`table::FLAGS`]. The
+//! help, the environment variables, the keys of the file and the documentation are derived from
+//! that table.
 
 pub mod command_line;
 pub mod environment;
@@ -24,16 +27,17 @@ mod yaml_value;
 
 use value::Kind;
 
+/// One row of the table of flags.
 #[derive(Clone, Copy, Debug)]
 pub struct Flag {
-    /// Its name without dashes.
+    /// The name, without the leading dashes.
     pub name: &'static str,
-    /// Its heading in usage and documentation.
+    /// The heading under which the help and the documentation list the flag.
     pub section: Section,
     pub kind: Kind,
     /// The default, as a user would type it.
     pub default: &'static str,
-    /// Its purpose in one English sentence.
+    /// The description of the flag in the help and the documentation.
     pub doc: &'static str,
     pub effect: Effect,
     pub file: FileKey,
@@ -41,9 +45,10 @@ pub struct Flag {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// As documented by etcd.
+    /// The flag has the documented effect.
     Effective,
-    /// Accepted without effect, for this reason. One warning names all such flags that were set.
+    /// The flag is accepted but has no effect, for the given reason. One warning names all such
+    /// flags that were set.
     NoEffect(&'static str),
 }
 
@@ -60,13 +65,15 @@ pub enum Section {
     Tracing,
     Features,
     Unsafe,
-    /// Accepted for compatibility with old command lines, never shown.
+    /// These flags are accepted for compatibility with old command lines, and are never shown.
     Ignored,
 }
 
-/// The key of a flag in the configuration file (`server/embed/config.go`).
+/// The key of a flag in the configuration file. The variants name the Go structs of etcd's
+/// `server/embed/config.go`, because the messages about a wrong type contain these names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKey {
+    /// The file cannot set the flag.
     None,
     /// A field of etcd's `Config`, under the flag's name.
     Config,
@@ -83,7 +90,7 @@ pub enum FileKey {
 }
 
 impl Flag {
-    /// Returns the environment variable that sets it: `ETCD_` and the name in capitals.
+    /// Returns the environment variable that sets the flag: `ETCD_` and the name in capitals.
     pub fn environment_variable(&self) -> String {
         format!("ETCD_{}", self.name.to_ascii_uppercase().replace('-', "_"))
     }

@@ -1,5 +1,8 @@
-//! Replaces the default advertised addresses; follows `UpdateDefaultClusterFromName` and
-//! `InferLocalAddr` in `server/embed/config.go`.
+//! Replaces the defaults of the advertised URLs and of `--initial-cluster` with values that suit
+//! this machine. The module `build` calls this while it builds the configuration.
+//!
+//! It follows `UpdateDefaultClusterFromName` and `InferLocalAddr` in etcd's
+//! `server/embed/config.go`.
 
 use std::io;
 use std::net::{IpAddr, UdpSocket};
@@ -20,12 +23,14 @@ pub(super) struct Addresses {
     pub(super) initial_cluster: String,
 }
 
-/// Resolves the defaults. A member that listens on 0.0.0.0 advertises the address of its default
-/// route instead. A member with only a name is the single member of its cluster.
+/// Returns the advertised URLs and the initial cluster. A member that listens on 0.0.0.0 advertises
+/// the address of its default route instead of the default URL. A member with a name but with the
+/// default `--initial-cluster` is the single member of its cluster.
 pub(super) fn resolve(values: &Values, events: &mut Vec<DeferredEvent>) -> Addresses {
     resolve_with(values, events, default_address)
 }
 
+/// Does the work of [`resolve`]. Tests pass their own `default_address`.
 fn resolve_with(
     values: &Values,
     events: &mut Vec<DeferredEvent>,
@@ -33,17 +38,21 @@ fn resolve_with(
 ) -> Addresses {
     let mut peer = values.urls("initial-advertise-peer-urls").urls.clone();
     let mut client = values.urls("advertise-client-urls").urls.clone();
-    let everywhere = |flag: &str| {
-        values
-            .urls(flag)
-            .urls
-            .first()
-            .filter(|url| url.host() == "0.0.0.0")
-            .cloned()
+    let wildcard_listener = |flag: &str| {
+        let first = values.urls(flag).urls.first();
+        first.filter(|url| url.host() == "0.0.0.0").cloned()
     };
-    let peer_listener = everywhere("listen-peer-urls").filter(|_| is_only(&peer, DEFAULT_PEER));
-    let client_listener =
-        everywhere("listen-client-urls").filter(|_| is_only(&client, DEFAULT_CLIENT));
+
+    // Only an advertised URL that still has its default is replaced.
+    let mut peer_listener = None;
+    if is_only(&peer, DEFAULT_PEER) {
+        peer_listener = wildcard_listener("listen-peer-urls");
+    }
+    let mut client_listener = None;
+    if is_only(&client, DEFAULT_CLIENT) {
+        client_listener = wildcard_listener("listen-client-urls");
+    }
+
     if peer_listener.is_some() || client_listener.is_some() {
         match default_address() {
             Ok(host) => {
@@ -63,6 +72,7 @@ fn resolve_with(
             }
         }
     }
+
     let name = values.text("name");
     let mut initial_cluster = values.text("initial-cluster").to_owned();
     if name != DEFAULT_NAME && initial_cluster == DEFAULT_CLUSTER {
@@ -70,6 +80,7 @@ fn resolve_with(
         let pairs: Vec<_> = peer.iter().map(|url| format!("{name}={url}")).collect();
         initial_cluster = pairs.join(",");
     }
+
     Addresses {
         advertise: Advertise { peer, client },
         initial_cluster,
@@ -83,7 +94,8 @@ fn is_only(urls: &[Url], text: &str) -> bool {
 /// Returns the local address of the default route. Connecting a datagram socket sends nothing.
 fn default_address() -> io::Result<IpAddr> {
     let socket = UdpSocket::bind("0.0.0.0:0")?;
-    // An address reserved for documentation: it is routed by default and never responds.
+    // This address is reserved for documentation. So it takes the default route, and never
+    // responds.
     socket.connect("192.0.2.1:9")?;
     Ok(socket.local_addr()?.ip())
 }
@@ -98,6 +110,7 @@ pub(super) fn local_address(
         .iter()
         .filter_map(|url| url.host().parse::<IpAddr>().ok())
         .find(|address| !address.is_loopback() && !address.is_unspecified());
+
     let urls: Vec<_> = advertise.peer.iter().map(Url::as_str).collect();
     events.push(match address {
         Some(address) => DeferredEvent::info("setting member local address")

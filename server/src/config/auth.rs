@@ -1,5 +1,5 @@
-//! `--auth-token` and `--bcrypt-cost`; follows `decomposeOpts` and `NewTokenProvider` in
-//! `server/auth/store.go`.
+//! Interprets `--auth-token`, `--auth-token-ttl` and `--bcrypt-cost` while the configuration is
+//! built. It follows `decomposeOpts` and `NewTokenProvider` in etcd's `server/auth/store.go`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,11 +12,14 @@ const MAX_BCRYPT_COST: u64 = 31;
 const BCRYPT_DEFAULT: u32 = 10;
 const TOKEN_TTL_DEFAULT: u64 = 300;
 
+/// Parses the value of `--auth-token`: a type, followed by options, all separated by commas.
+///
 /// # Errors
 /// The type is unknown, an option is not `name=value`, or an option is given twice.
 pub(super) fn token(text: &str) -> Result<AuthToken, ConfigError> {
     let mut parts = text.split(',');
     let kind = parts.next().unwrap_or_default();
+
     let mut options = BTreeMap::new();
     for option in parts {
         let key_value: Vec<_> = option.split('=').collect();
@@ -27,6 +30,7 @@ pub(super) fn token(text: &str) -> Result<AuthToken, ConfigError> {
             return Err(ConfigError::AuthOptions);
         }
     }
+
     match kind {
         "simple" => Ok(AuthToken::Simple),
         "jwt" if options.contains_key("sign-method") => Ok(AuthToken::Jwt(options)),
@@ -35,11 +39,12 @@ pub(super) fn token(text: &str) -> Result<AuthToken, ConfigError> {
     }
 }
 
-/// Returns the cost; if it is invalid, logs a warning and returns etcd's default.
+/// Returns `cost` if it is valid. Otherwise adds a warning to `events` and returns etcd's default.
 pub(super) fn bcrypt_cost(cost: u64, events: &mut Vec<DeferredEvent>) -> u32 {
     if (MIN_BCRYPT_COST..=MAX_BCRYPT_COST).contains(&cost) {
         return cost as u32;
     }
+
     events.push(
         DeferredEvent::warn("use default bcrypt cost instead of the invalid given cost")
             .with("min-cost", MIN_BCRYPT_COST)
@@ -50,7 +55,7 @@ pub(super) fn bcrypt_cost(cost: u64, events: &mut Vec<DeferredEvent>) -> u32 {
     BCRYPT_DEFAULT
 }
 
-/// Returns how long an unused token is valid. As in etcd, it is never zero.
+/// Returns how long an unused token stays valid. As in etcd, 0 selects the default.
 pub(super) fn token_ttl(seconds: u64) -> Duration {
     Duration::from_secs(match seconds {
         0 => TOKEN_TTL_DEFAULT,

@@ -1,4 +1,5 @@
-//! The flags of a member's own backups.
+//! Interprets the `--backup-` flags, with which a member keeps backups of its own. The command
+//! `metastore backup` has the same limits, and uses this module for them too.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,13 +11,17 @@ use super::ConfigError;
 use crate::duration::GoDuration;
 use crate::flag::values::Values;
 
-/// The default size holds this many full stores, because one snapshot may have half of it.
+/// By default the backups may be this many times as large as the store's quota, because a single
+/// snapshot may use only half of their size.
 const STORES_BY_DEFAULT: u64 = 4;
 const MIN_DEFAULT_BYTES: u64 = 8 << 30;
 const MIN_BYTES: u64 = 1 << 20;
-/// A number in a configuration file means nanoseconds.
+/// A shorter retention is rejected, because a number without a unit in a configuration file means
+/// nanoseconds.
 const MIN_RETENTION: Duration = Duration::from_secs(1);
 
+/// Returns the options of the backups, or none if `--backup-dir` is not set. `quota` is the store's
+/// quota in bytes.
 pub(super) fn options(
     values: &Values,
     data: &Location,
@@ -27,6 +32,7 @@ pub(super) fn options(
     };
     check_place(&directory, data)
         .map_err(|reason| invalid("backup-dir", &directory.display(), reason))?;
+
     let flags = LimitFlags {
         retention: values.duration("backup-retention"),
         max_bytes: values.unsigned("backup-max-bytes"),
@@ -73,7 +79,7 @@ fn invalid(flag: &'static str, value: &dyn ToString, reason: &'static str) -> Co
     }
 }
 
-/// Returns the value of a flag for which 0 means the default.
+/// Returns the value of a flag for a size, or none if the value is 0, which selects the default.
 fn size(flag: &'static str, bytes: u64) -> Result<Option<u64>, ConfigError> {
     match bytes {
         0 => Ok(None),
@@ -86,6 +92,7 @@ fn size(flag: &'static str, bytes: u64) -> Result<Option<u64>, ConfigError> {
     }
 }
 
+/// Rejects a path that looks like a URL, or that starts with a `~` which no shell has expanded.
 pub(crate) fn check_local(backups: &Path) -> Result<(), &'static str> {
     let text = backups.to_string_lossy();
     if text.contains("://") || text.starts_with('~') {
@@ -94,6 +101,7 @@ pub(crate) fn check_local(backups: &Path) -> Result<(), &'static str> {
     Ok(())
 }
 
+/// Also rejects a path that conflicts with the member's own directories.
 fn check_place(backups: &Path, data: &Location) -> Result<(), &'static str> {
     check_local(backups)?;
     data.check_backup_path(backups)

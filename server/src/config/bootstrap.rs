@@ -1,5 +1,8 @@
-//! The members of a new cluster; follows `client/pkg/types/urlsmap.go` and `VerifyBootstrap` and
-//! `VerifyJoinExisting` in `server/config/config.go`.
+//! Parses and checks `--initial-cluster`, which lists the members of a new cluster, and derives a
+//! founder's identity from it. A member needs this when it starts without data.
+//!
+//! It follows etcd's `client/pkg/types/urlsmap.go`, and `VerifyBootstrap` and `VerifyJoinExisting`
+//! in `server/config/config.go`.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -18,12 +21,12 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
 const RESOLVE_RETRY: Duration = Duration::from_secs(1);
 
 impl Config {
-    /// Returns the members from `--initial-cluster` or discovery, checked against this member's
-    /// name and, for a new cluster, against its advertised URLs. Only to be called without existing
-    /// data. Blocks for up to 30 s while names do not resolve.
+    /// Returns the members from `--initial-cluster` or from discovery. They must include this
+    /// member's name and, in a new cluster, its advertised URLs. Only a member without data may
+    /// call this. The call blocks for up to 30 s while host names do not resolve.
     ///
     /// # Errors
-    /// With etcd's message.
+    /// The list is invalid or does not fit this member. The error has etcd's message.
     pub fn members_of_new_cluster(&self) -> Result<Members, ConfigError> {
         let members = parse_members(&self.cluster.initial)?;
         let Some(local) = members.get(&self.name) else {
@@ -32,18 +35,21 @@ impl Config {
         if self.cluster.state == ClusterState::New {
             compare(&self.name, &self.advertise.peer, local, &resolve)?;
         }
+
         if has_duplicate_url(&members) {
             return Err(ConfigError::DuplicateUrl(format_members(&members)));
         }
+
         let registers = matches!(self.cluster.discovery, Some(Discovery::Registry(_)));
         if registers && self.cluster.state == ClusterState::Existing {
             return Err(ConfigError::DiscoveryOfExisting);
         }
+
         Ok(members)
     }
 
-    /// Derives this member's identity in a new cluster, as in etcd, from the same flags on all
-    /// members.
+    /// Derives this member's identity in a new cluster. As in etcd, the IDs are computed from flags
+    /// that are the same on all members.
     ///
     /// # Errors
     /// As for [`Self::members_of_new_cluster`].
@@ -61,9 +67,11 @@ impl Config {
                 }
             })
             .collect();
+
         let ids: Vec<u64> = members.iter().map(|member| member.id).collect();
         let local = members.iter().find(|member| member.name == self.name);
         let local = local.ok_or_else(|| ConfigError::NameNotInCluster(self.name.clone()))?;
+
         Ok(Identity {
             cluster_id: cluster_id(&ids),
             member_id: local.id,
@@ -76,8 +84,9 @@ impl Config {
     }
 }
 
-/// Removes the names of other members. SRV records contain none, so each member knows only its own,
-/// but all must write the same first log entry. A member publishes its name when it serves clients.
+/// Returns the members with empty names. SRV records contain no names, so each member knows only
+/// its own, but all members must write the same first log entry. A member publishes its name later,
+/// when it serves clients.
 fn without_names(members: &[InitialMember]) -> Vec<InitialMember> {
     let nameless = |member: &InitialMember| InitialMember {
         name: String::new(),
@@ -89,16 +98,18 @@ fn without_names(members: &[InitialMember]) -> Vec<InitialMember> {
 /// Parses `name=url,name=url`. A name may have several URLs, which are sorted.
 ///
 /// # Errors
-/// With etcd's message for the first invalid URL.
+/// A URL is invalid. The error has etcd's message for the first such URL.
 pub fn parse_members(text: &str) -> Result<Members, ConfigError> {
     let mut members = Members::new();
     for pair in text.split(',').filter(|pair| !pair.is_empty()) {
         let (name, url) = pair.split_once('=').unwrap_or((pair, ""));
-        // A password can contain a comma.
+        // A password can contain a comma, so that `url` has only a part of it. Therefore the whole
+        // text is checked for passwords before the error of this URL is returned.
         let url = Url::parse(url).or_else(|error| reject_passwords(text).and(Err(error)));
         let url = url.map_err(ConfigError::InitialCluster)?;
         members.entry(name.to_owned()).or_default().push(url);
     }
+
     for urls in members.values_mut() {
         urls.sort();
     }
@@ -114,7 +125,7 @@ pub fn has_duplicate_url(members: &Members) -> bool {
         .all(|url| seen.insert(url.as_str()))
 }
 
-/// Formats members as etcd does: sorted pairs.
+/// Formats the members as etcd does, as sorted `name=url` pairs with commas between them.
 pub fn format_members(members: &Members) -> String {
     let mut pairs: Vec<_> = members
         .iter()
@@ -124,7 +135,8 @@ pub fn format_members(members: &Members) -> String {
     pairs.join(",")
 }
 
-/// Fails if the advertised URLs do not match those of the cluster, even when names are resolved.
+/// Fails if the `advertised` URLs of this member differ from its URLs in the `initial` cluster,
+/// even after their host names have been resolved. The error says which side lacks a URL.
 fn compare(
     name: &str,
     advertised: &[Url],
@@ -135,6 +147,7 @@ fn compare(
         Ok(()) => return Ok(()),
         Err(reason) => reason,
     };
+
     let missing_from = |urls: &[Url], others: &[Url]| -> Vec<Url> {
         let missing = urls.iter().filter(|url| !others.contains(url));
         missing.cloned().collect()
@@ -145,7 +158,9 @@ fn compare(
     };
     let prefix = format!("{name}=");
     let cluster = join(advertised, &prefix);
+
     let missing = join(&missing_from(initial, advertised), &prefix);
+
     if !missing.is_empty() {
         return Err(ConfigError::NotAdvertised {
             missing,
@@ -153,10 +168,12 @@ fn compare(
             reason,
         });
     }
+
     let missing = join(&missing_from(advertised, initial), "");
     if !missing.is_empty() {
         return Err(ConfigError::NotInCluster { missing, cluster });
     }
+
     Err(ConfigError::NotResolved {
         advertised: join(advertised, ""),
         cluster,
@@ -170,7 +187,9 @@ pub fn resolve_to_same_addresses(a: &[Url], b: &[Url]) -> bool {
     url_lists_equal(a, b, &resolve).is_ok()
 }
 
-/// Follows `URLStringsEqual` in `pkg/netutil/netutil.go`.
+/// Compares two sorted lists of URLs, first as they are written and then with resolved host names.
+/// The error describes the difference. This follows `URLStringsEqual` in etcd's
+/// `pkg/netutil/netutil.go`.
 fn url_lists_equal(
     a: &[Url],
     b: &[Url],
@@ -189,6 +208,7 @@ fn url_lists_equal(
     if a.iter().zip(b).all(|(a, b)| urls_equal(a, b)) {
         return Ok(());
     }
+
     let resolve_url = |url: &Url| match resolve(url) {
         Ok(Some(address)) => {
             let host = address.ip().to_string();
@@ -205,6 +225,7 @@ fn url_lists_equal(
     };
     let a = resolved(a)?;
     let b = resolved(b)?;
+
     match a.iter().zip(&b).find(|(a, b)| !urls_equal(a, b)) {
         Some((a, b)) => Err(format!(
             "resolved urls: {:?} != {:?}",
@@ -226,12 +247,13 @@ fn urls_equal(a: &Url, b: &Url) -> bool {
         || (!a.is_unix() && a.scheme() == b.scheme() && host(a) == host(b) && a.port() == b.port())
 }
 
-/// Returns the address of a URL; `None` for a Unix socket and for localhost. Retries for a while,
-/// because the name of a pod may appear after the pod has started.
+/// Returns the address of a URL, or `None` for a Unix socket and for localhost. A failed lookup is
+/// retried for a while, because the DNS name of a pod may appear after the pod has started.
 fn resolve(url: &Url) -> Result<Option<SocketAddr>, String> {
     if url.is_unix() || url.host() == "localhost" {
         return Ok(None);
     }
+
     let start = Instant::now();
     let port = url
         .port()
@@ -245,6 +267,7 @@ fn resolve(url: &Url) -> Result<Option<SocketAddr>, String> {
             },
             Err(error) => go_errors::os_error(&error),
         };
+
         DeferredEvent::warn("failed to resolve URL Host")
             .with("url", url.as_str())
             .with("retry-interval", "1s")

@@ -1,4 +1,6 @@
-//! Builds the typed configuration from validated values.
+//! Builds the typed [`Config`] from the values of the flags. The module `load` calls this after the
+//! module `check` has validated the values. Most functions here build one field of the
+//! configuration.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -24,6 +26,8 @@ const DEFAULT_WARNING_UNARY: Duration = Duration::from_millis(300);
 /// etcd raises shorter connection timeouts to this value.
 const MIN_RAFT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Builds the configuration, and appends warnings to `events`.
+///
 /// # Errors
 /// The options of tokens, quotas or backups are invalid, which no earlier check detects.
 pub(super) fn build(
@@ -39,6 +43,7 @@ pub(super) fn build(
     let memory = memory(values);
     let data = data(values, &name, events);
     let limits = limits(values);
+
     Ok(Config {
         backups: backup::options(values, &data.location, limits.quota_backend_bytes)?,
         data,
@@ -70,10 +75,11 @@ pub(super) fn build(
         },
         checks: ConsistencyChecks {
             data: values.duration("corrupt-check-time").positive(),
-            compactions: values
-                .duration("compact-hash-check-time")
-                .positive()
-                .filter(|_| gates.enabled("CompactHashCheck")),
+            compactions: if gates.enabled("CompactHashCheck") {
+                values.duration("compact-hash-check-time").positive()
+            } else {
+                None
+            },
             on_start: gates.enabled("InitialCorruptCheck"),
             downgrade: values.duration("downgrade-check-time").positive(),
         },
@@ -107,7 +113,8 @@ fn memory(values: &Values) -> MemoryBudget {
         default => CacheSize::Proportional(default),
     };
     MemoryBudget {
-        // A running member reads it again.
+        // A running member reads the limit again every few seconds, so a failure does no lasting
+        // harm.
         limit: MemoryLimit::detect().unwrap_or_default(),
         value_cache: cache_size("value-cache-bytes"),
         engine: cache_size("engine-memory-bytes"),
@@ -137,6 +144,7 @@ fn data(values: &Values, name: &str, events: &mut Vec<DeferredEvent>) -> DataSto
     }
 }
 
+/// Returns the value of a flag for a timeout between members, raised to etcd's minimum.
 fn raft_timeout(values: &Values, flag: &str, events: &mut Vec<DeferredEvent>) -> Duration {
     let duration = values.duration(flag).to_std().unwrap_or_default();
     if duration < MIN_RAFT_TIMEOUT {
@@ -151,6 +159,7 @@ fn raft(values: &Values, memory: &MemoryBudget, events: &mut Vec<DeferredEvent>)
     let heartbeat = values.unsigned("heartbeat-interval");
     // As in etcd, the election timeout is a whole number of heartbeats.
     let ticks = values.unsigned("election-timeout") / heartbeat;
+
     RaftSettings {
         heartbeat: Duration::from_millis(heartbeat),
         election: Duration::from_millis(heartbeat * ticks),
@@ -168,13 +177,15 @@ fn raft(values: &Values, memory: &MemoryBudget, events: &mut Vec<DeferredEvent>)
 }
 
 fn peer_dial(values: &Values, advertise: &Advertise, events: &mut Vec<DeferredEvent>) -> PeerDial {
+    let write_timeout = raft_timeout(values, "raft-write-timeout", events);
+    let local_address = if values.gates("feature-gates").enabled("SetMemberLocalAddr") {
+        advertise::local_address(advertise, events)
+    } else {
+        None
+    };
     PeerDial {
-        write_timeout: raft_timeout(values, "raft-write-timeout", events),
-        local_address: values
-            .gates("feature-gates")
-            .enabled("SetMemberLocalAddr")
-            .then(|| advertise::local_address(advertise, events))
-            .flatten(),
+        write_timeout,
+        local_address,
     }
 }
 
@@ -191,27 +202,21 @@ fn listen(values: &Values) -> Listen {
 
 fn cluster(values: &Values, source: Source, addresses: &advertise::Addresses) -> Cluster {
     let discovery = discovery::read(values);
-    let (initial, token) = match &discovery {
-        // Only this member's own URLs; the others are discovered later.
-        Some(Discovery::Registry(registry)) => {
-            let local = (
-                values.text("name").to_owned(),
-                addresses.advertise.peer.clone(),
-            );
-            (
-                bootstrap::format_members(&Members::from([local])),
-                registry.token.clone(),
-            )
+    let initial = match &discovery {
+        // The list has only this member's own URLs. The others are discovered later.
+        Some(Discovery::Registry(_)) => {
+            let name = values.text("name").to_owned();
+            let urls = addresses.advertise.peer.clone();
+            bootstrap::format_members(&Members::from([(name, urls)]))
         }
-        Some(Discovery::Dns(_)) | None => {
-            let has_members = discovery::has_initial_cluster(values, source);
-            let initial = has_members.then(|| addresses.initial_cluster.clone());
-            (
-                initial.unwrap_or_default(),
-                values.text("initial-cluster-token").to_owned(),
-            )
-        }
+        _ if discovery::has_initial_cluster(values, source) => addresses.initial_cluster.clone(),
+        _ => String::new(),
     };
+    let token = match &discovery {
+        Some(Discovery::Registry(registry)) => registry.token.clone(),
+        Some(Discovery::Dns(_)) | None => values.text("initial-cluster-token").to_owned(),
+    };
+
     Cluster {
         initial,
         discovery,
@@ -265,6 +270,7 @@ fn peer_tls(values: &Values, source: Source) -> TlsOptions {
     }
 }
 
+/// Returns the TLS options that are the same for clients and for other members.
 fn shared_tls(values: &Values) -> TlsOptions {
     TlsOptions {
         auto_validity_years: values.unsigned("self-signed-cert-validity"),
@@ -275,8 +281,8 @@ fn shared_tls(values: &Values) -> TlsOptions {
     }
 }
 
-/// `--flag=` on the command line yields one empty name, which no certificate has. It means that no
-/// names are given.
+/// Returns the names of which a certificate must have one. `--flag=` on the command line yields one
+/// empty name, which no certificate has. That value means that no names are given.
 fn allowed(names: &[String], source: Source) -> Vec<String> {
     if source == Source::CommandLine && names == [""] {
         Vec::new()

@@ -1,5 +1,5 @@
-//! `--auto-compaction-mode` and `--auto-compaction-retention`; follows `parseCompactionRetention`
-//! in `server/embed/etcd.go`.
+//! Interprets `--auto-compaction-mode` and `--auto-compaction-retention` while the configuration is
+//! checked and built. It follows `parseCompactionRetention` in etcd's `server/embed/etcd.go`.
 
 use std::time::Duration;
 
@@ -8,10 +8,12 @@ use metastore_node::AutoCompaction;
 use super::ConfigError;
 use crate::duration::GoDuration;
 
+/// An hour in nanoseconds.
 const HOUR: i64 = 3_600_000_000_000;
 
-/// Returns what automatic compaction retains; `None` if it is disabled. As in etcd, a duration in
-/// mode `revision` is interpreted as its number of nanoseconds.
+/// Returns what automatic compaction retains, or `None` if it is disabled. A plain number means
+/// revisions in mode `revision`, and hours otherwise. As in etcd, a duration in mode `revision` is
+/// interpreted as its number of nanoseconds.
 ///
 /// # Errors
 /// The retention is neither a number nor a duration.
@@ -23,6 +25,7 @@ pub(super) fn parse(mode: &str, retention: &str) -> Result<Option<AutoCompaction
         Some(hours) => hours.saturating_mul(HOUR),
         None => GoDuration::parse(retention)?.0,
     };
+
     Ok(match u64::try_from(amount) {
         Err(_) | Ok(0) => None,
         Ok(_) if by_revision => Some(AutoCompaction::Revision(amount)),

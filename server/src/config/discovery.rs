@@ -1,4 +1,6 @@
-//! The discovery of a new cluster's members if `--initial-cluster` does not name them.
+//! Interprets the `--discovery-` flags. They say where a founder finds the other members of its
+//! cluster if `--initial-cluster` does not name them. The crate's module `discovery` performs the
+//! search.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,10 +11,11 @@ use metastore_transport::tls::TlsOptions;
 use super::load::Source;
 use crate::flag::values::Values;
 
-/// gRPC for Go never sends pings more often, and an etcd server closes connections that do.
+/// gRPC for Go never sends pings more often than this, and an etcd server closes the connections of
+/// clients that do.
 const MIN_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// Replaces an unlimited timeout. It is longer than any member runs, and still fits in a gRPC
-/// header.
+/// This timeout stands for an unlimited one. It is longer than any member runs, and still fits in a
+/// gRPC header.
 const UNLIMITED: Duration = Duration::from_secs(u32::MAX as u64);
 /// The default timeout of gRPC for Go.
 const DEFAULT_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -20,9 +23,9 @@ const DEFAULT_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The source of the member list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Discovery {
-    /// SRV records.
+    /// The SRV records of a domain list the members.
     Dns(Dns),
-    /// A registry in another etcd or MetaStore cluster.
+    /// The members register in another etcd or MetaStore cluster.
     Registry(Registry),
 }
 
@@ -41,35 +44,36 @@ impl Discovery {
 pub struct Dns {
     /// --discovery-srv.
     pub domain: String,
-    /// --discovery-srv-name; may be empty.
+    /// --discovery-srv-name, a suffix for the names of the services. It may be empty.
     pub service: String,
 }
 
-/// Keys under which members register.
+/// A cluster in which the members register, each with one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Registry {
     /// --discovery-token.
     pub token: String,
-    /// The other --discovery- flags.
+    /// How to connect to that cluster, according to the other --discovery- flags.
     pub access: ClusterAccess,
 }
 
-/// Returns whether `--initial-cluster` names the members. Its default is ignored if discovery is
-/// requested.
+/// Returns whether `--initial-cluster` names the members. The default of that flag is ignored if
+/// discovery is requested.
 pub(super) fn has_initial_cluster(values: &Values, source: Source) -> bool {
-    let is_set = |flag: &str| values.some_text(flag).is_some();
-    let discovers = is_set("discovery-srv") || !values.texts("discovery-endpoints").is_empty();
-    let is_discovered = match source {
+    let has_text = |flag: &str| values.some_text(flag).is_some();
+    let discovers = has_text("discovery-srv") || !values.texts("discovery-endpoints").is_empty();
+    let is_default_ignored = match source {
         Source::CommandLine => {
-            (discovers || is_set("discovery-srv-name")) && !values.is_set("initial-cluster")
+            (discovers || has_text("discovery-srv-name")) && !values.is_set("initial-cluster")
         }
         Source::File => {
             discovers && values.text("initial-cluster") == "default=http://localhost:2380"
         }
     };
-    is_set("initial-cluster") && !is_discovered
+    has_text("initial-cluster") && !is_default_ignored
 }
 
+/// Returns the kind of discovery that the flags request, if any.
 pub(super) fn read(values: &Values) -> Option<Discovery> {
     let text = |flag: &str| values.text(flag).to_owned();
     if !values.texts("discovery-endpoints").is_empty() {
@@ -86,7 +90,8 @@ pub(super) fn read(values: &Values) -> Option<Discovery> {
     })
 }
 
-/// Follows `NewClientConfig` in `client/v3/config.go`.
+/// Returns the options for connecting to the registry. This follows `NewClientConfig` in etcd's
+/// `client/v3/config.go`.
 fn access(values: &Values) -> ClusterAccess {
     let path = |flag: &str| values.some_text(flag).map(PathBuf::from);
     let tls = TlsOptions {
@@ -97,6 +102,7 @@ fn access(values: &Values) -> ClusterAccess {
         ..TlsOptions::default()
     };
     let secure = !values.bool("discovery-insecure-transport") || tls != TlsOptions::default();
+
     let endpoints = values.texts("discovery-endpoints").iter();
     let limit = |flag: &str| values.duration(flag).positive();
     ClusterAccess {
@@ -117,21 +123,22 @@ fn access(values: &Values) -> ClusterAccess {
     }
 }
 
-/// Returns the URL of an endpoint. Of a URL only scheme, host and port are used; for an address,
-/// `secure` selects the scheme.
+/// Returns the URL of an endpoint. If the endpoint is a URL, only its scheme, host and port are
+/// used. If it is a bare address, `secure` selects the scheme.
 fn url_of(endpoint: &str, secure: bool) -> String {
     let endpoint = endpoint.trim();
     if endpoint.starts_with("unix:") || endpoint.starts_with("unixs:") {
         return endpoint.to_owned();
     }
+
     let scheme = if secure { "https" } else { "http" };
     let (scheme, rest) = endpoint.split_once("://").unwrap_or((scheme, endpoint));
     let address = rest.split('/').next().unwrap_or(rest);
     format!("{scheme}://{address}")
 }
 
-/// Returns the user. As in etcd, there is none without a name and a password. Both may be given in
-/// one string, as etcd's help describes.
+/// Returns the name and the password of the user, or none if one of them is missing, as in etcd.
+/// `name` may contain both as `name:password`, as etcd's help describes.
 fn user(name: &str, password: &str) -> Option<(String, String)> {
     let (name, password) = match password {
         "" => name.split_once(':')?,

@@ -1,4 +1,6 @@
-//! Errors of the configuration with etcd's messages (`server/embed/config.go`,
+//! The reasons for which a configuration is rejected. `main` reports them, together with a hint.
+//!
+//! The messages are etcd's, including their spelling (`server/embed/config.go`,
 //! `server/embed/etcd.go`, `server/config/config.go`).
 
 use metastore_transport::url::{self, Url};

@@ -1,5 +1,6 @@
-//! Loads a [`Config`] from arguments, environment and file, in etcd's order
-//! (`server/etcdmain/config.go`).
+//! Loads a [`Config`] from the arguments, the environment or the configuration file. `main` calls
+//! this before it opens the log. The steps have the same order as in etcd's
+//! `server/etcdmain/config.go`.
 
 use std::path::Path;
 
@@ -9,7 +10,7 @@ use crate::flag::values::Values;
 use crate::flag::{environment, experimental, file};
 use crate::logging::{DeferredEvent, LogOptions};
 
-/// An invalid configuration, and the options for logging it.
+/// The reason why a configuration is invalid, with the options of the log in which to report it.
 #[derive(Debug)]
 pub struct LoadError {
     pub invalid: Box<ConfigError>,
@@ -17,18 +18,19 @@ pub struct LoadError {
     pub log: LogOptions,
 }
 
-/// The source of the values. A file is handled slightly differently.
+/// Where the values of the flags come from. As in etcd, a few values mean something else in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
+    /// The values come from the arguments and the environment.
     CommandLine,
     File,
 }
 
-/// Loads and validates everything. Warnings are appended to `events`, because the log is not open
-/// yet.
+/// Loads and validates the configuration of the member and the options of its log. Warnings are
+/// appended to `events`, because the log is not open yet.
 ///
 /// # Errors
-/// The first reason to reject the configuration, in etcd's order of checks.
+/// The error is the first reason to reject the configuration, in etcd's order of checks.
 pub fn load(
     line: CommandLine,
     environment: &[(String, String)],
@@ -45,14 +47,17 @@ pub fn load(
     if source == Source::CommandLine && values.text("discovery-fallback") == "proxy" {
         return Err(without_log(ConfigError::DiscoveryProxy));
     }
+
     let log = LogOptions::from_values(&values).map_err(|error| without_log(error.into()))?;
     let with_log = |invalid| LoadError {
         invalid: Box::new(invalid),
         log: log.clone(),
     };
+
     warnings::warn_ineffective_flags(&values, events);
     warnings::warn_replaced_lists(&values, events);
     warnings::warn_name_with_separator(&values, events);
+
     check::check(&values, source).map_err(with_log)?;
     let config = build::build(&values, source, events).map_err(with_log)?;
     warnings::warn_config(&config, events);
@@ -67,6 +72,7 @@ fn collect_values(
     events: &mut Vec<DeferredEvent>,
 ) -> Result<(Values, Source), ConfigError> {
     environment::warn_of_misnamed(environment, events);
+
     let variable = environment
         .iter()
         .find(|(key, _)| key == "ETCD_CONFIG_FILE")
@@ -74,6 +80,7 @@ fn collect_values(
     if let Some(path) = variable {
         environment::warn_of_mistakes("ETCD_CONFIG_FILE", path, events);
     }
+
     let path = values
         .some_text("config-file")
         .or(variable.filter(|path| !path.is_empty()));
@@ -89,6 +96,7 @@ fn collect_values(
         );
         return Ok((values, Source::File));
     }
+
     environment::apply(&mut values, environment, events)?;
     experimental::apply(&mut values);
     Ok((values, Source::CommandLine))

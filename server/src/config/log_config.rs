@@ -1,4 +1,5 @@
-//! Logs the configuration at the start, as etcd's `print` in `server/embed/etcd.go`.
+//! Writes the configuration to the log as one line when a member starts, like `print` in etcd's
+//! `server/embed/etcd.go`.
 
 use metastore_transport::url::{redact_passwords, to_strings};
 
@@ -8,7 +9,8 @@ use crate::logging::DeferredEvent;
 use crate::version;
 
 impl Config {
-    /// Logs the configuration. `member_initialized`: whether the data directory contains a member.
+    /// Logs the configuration. `member_initialized` says whether the data directory already
+    /// contains a member.
     pub fn log_start(&self, member_initialized: bool) {
         let Listen {
             peer,
@@ -24,6 +26,7 @@ impl Config {
             .limits
             .quota_backend_bytes
             .map_or(-1, |quota| i64::try_from(quota).unwrap_or(i64::MAX));
+
         DeferredEvent::info("starting a MetaStore member")
             .with("metastore-version", version::METASTORE)
             .with("etcd-version", version::ETCD)
@@ -58,6 +61,7 @@ impl Config {
     }
 }
 
+/// Formats a duration as Go does.
 fn text(duration: std::time::Duration) -> String {
     GoDuration(i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)).to_string()
 }

@@ -1,4 +1,6 @@
-//! The log options from the flags; follows `setupLogging` in `server/embed/config_logging.go`.
+//! Builds the options of the log from the flags. The module `load` does this before it checks the
+//! other flags, so that their errors can be logged. It follows `setupLogging` in etcd's
+//! `server/embed/config_logging.go`.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +9,8 @@ use serde::Deserialize;
 use crate::flag::values::Values;
 use crate::logging::{Error, Format, Level, LogOptions, OutputOption, RotationOptions};
 
-/// The options of Go's lumberjack that have an effect.
+/// The content of `--log-rotation-config-json`. etcd passes it to the Go library lumberjack. Only
+/// the options that have an effect here are read.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "lowercase", default)]
 struct RotationJson {
@@ -21,13 +24,14 @@ impl LogOptions {
     /// Returns the options that the flags specify.
     ///
     /// # Errors
-    /// With etcd's message, in the order of etcd's checks.
+    /// A flag is invalid. The error has etcd's message, and the checks have etcd's order.
     pub fn from_values(values: &Values) -> Result<Self, Error> {
         match values.text("logger") {
             "capnslog" => return Err(Error::Capnslog),
             "zap" => {}
             other => return Err(Error::UnknownLogger(other.to_owned())),
         }
+
         let names = values.texts("log-outputs");
         if names.len() > 1 && names.contains("default") {
             return Err(Error::DefaultWithOthers);
@@ -37,6 +41,7 @@ impl LogOptions {
         } else {
             None
         };
+
         let level = parse_level(values.text("log-level"))?;
         let format = match values.text("log-format") {
             "json" | "" => Format::Json,
@@ -46,6 +51,7 @@ impl LogOptions {
         if names.contains("systemd/journal") && names.len() > 1 {
             return Err(Error::JournalWithOthers(go_list(names)));
         }
+
         Ok(Self {
             level,
             format,
@@ -73,7 +79,7 @@ fn outputs(names: &BTreeSet<String>) -> Vec<OutputOption> {
         .collect()
 }
 
-/// Formats the names as Go's `%q`.
+/// Formats the names as Go's `%q` formats the elements of a list.
 fn go_list(names: &BTreeSet<String>) -> String {
     names
         .iter()
@@ -82,6 +88,8 @@ fn go_list(names: &BTreeSet<String>) -> String {
         .join(" ")
 }
 
+/// Returns the options of the rotation. `names` are the values of `--log-outputs`, of which at most
+/// one may be a file.
 fn rotation(names: &BTreeSet<String>, json: &str) -> Result<RotationOptions, Error> {
     let files = names
         .iter()
@@ -90,6 +98,7 @@ fn rotation(names: &BTreeSet<String>, json: &str) -> Result<RotationOptions, Err
     if files > 1 || (names.len() <= 1 && files == 0) {
         return Err(Error::RotationWithoutFile);
     }
+
     let parsed: RotationJson = serde_json::from_str(json).map_err(|error| {
         if error.is_data() {
             Error::RotationShape(error.to_string())
@@ -97,6 +106,7 @@ fn rotation(names: &BTreeSet<String>, json: &str) -> Result<RotationOptions, Err
             Error::RotationSyntax(error.to_string())
         }
     })?;
+
     let megabytes = if parsed.maxsize == 0 {
         100
     } else {

@@ -1,6 +1,8 @@
-//! Reads the quotas of groups and prefixes, and the recovery at the store's quota.
+//! Interprets the flags for the quotas of groups and prefixes, and `--quota-recovery`, which says
+//! what happens when the store reaches its own quota. The module `build` calls this.
 //!
-//! Guarantees: each limit that is given is enforced, rejected, or named in a warning.
+//! This module guarantees that each limit in the flags is enforced, rejected, or named in a
+//! warning.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +13,12 @@ use crate::flag::limits::parse_size;
 use crate::flag::values::Values;
 use crate::logging::DeferredEvent;
 
-/// Maximum number of prefixes with a quota. Each write is compared with all of them.
+/// The maximum number of prefixes with a quota. It is limited because each write is compared with
+/// all of these prefixes.
 const MAX_PREFIXES: usize = 1024;
 
+/// Returns which groups of keys the metrics may name. Their names are parts of keys. While
+/// authentication is enabled, all of them are shown only if `--group-depth` is set explicitly.
 pub(super) fn group_labels(values: &Values) -> GroupLabels {
     match values.unsigned("group-depth") {
         0 => GroupLabels::Public,
@@ -34,12 +39,14 @@ pub(super) fn rules(
             "the maximum is 100",
         ));
     }
+
     let has_share = group_percent > 0 && values.signed("quota-backend-bytes") >= 0;
     if values.bool("group-quota-enforce") && !has_share {
         events.push(DeferredEvent::warn(
             "--group-quota-enforce has no share to enforce: --group-quota-percent is 0, or the store has no quota",
         ));
     }
+
     let bytes = limits(values, "prefix-quota-bytes", parse_bytes, events)?;
     let keys = limits(values, "prefix-quota-keys", parse_count, events)?;
     let mut prefixes: Vec<&str> = bytes.keys().chain(keys.keys()).copied().collect();
@@ -50,6 +57,7 @@ pub(super) fn rules(
         max_bytes: bytes.get(prefix).copied(),
         max_keys: keys.get(prefix).copied(),
     };
+
     Ok(QuotaRules {
         recovery: match values.text("quota-recovery") {
             "always" => QuotaRecovery::Always,
@@ -76,8 +84,9 @@ fn parse_bytes(text: &str) -> Result<u64, &'static str> {
         .ok_or("the limit must be a positive number, or a size such as 512Mi, 1.5Gi or 100MB")
 }
 
-/// Combines all occurrences of a flag. As with other flags, a later one can override a limit, and
-/// an empty one all limits.
+/// Returns the limit of each prefix, from all occurrences of a flag. A later occurrence can
+/// override the limit of a prefix, and an empty one removes all earlier limits. Both cause a
+/// warning.
 fn limits<'v>(
     values: &'v Values,
     flag: &'static str,
@@ -88,6 +97,7 @@ fn limits<'v>(
         let event = DeferredEvent::warn(message).with("flag", flag);
         events.push(event.with("prefix", prefix));
     };
+
     let mut limits = BTreeMap::new();
     for items in values.limits(flag) {
         if items.is_empty() {
@@ -104,6 +114,7 @@ fn limits<'v>(
             }
         }
     }
+
     for prefix in limits
         .keys()
         .filter(|prefix| prefix.contains(is_suspicious) || prefix.starts_with('-'))
@@ -116,6 +127,7 @@ fn limits<'v>(
     Ok(limits)
 }
 
+/// Parses the items of one occurrence of a flag, each of the form `prefix=limit`.
 fn parse_items<'v>(
     items: &'v [String],
     flag: &'static str,
@@ -131,6 +143,7 @@ fn parse_items<'v>(
         if prefix.trim() != prefix {
             return Err(invalid("the prefix starts or ends with a space"));
         }
+
         if limits
             .insert(prefix, parse(limit).map_err(invalid)?)
             .is_some()

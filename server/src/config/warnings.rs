@@ -1,4 +1,6 @@
-//! Warnings about a valid configuration: one for all settings without effect, and etcd's own.
+//! Collects warnings about settings that are valid but probably not meant: flags without effect,
+//! flags that are ignored, and the settings about which etcd warns. The module `load` calls these
+//! functions before the log is open, so they append the warnings to `events`.
 
 use metastore_raft::MAX_COMMAND_BYTES;
 use metastore_transport::url::Scheme;
@@ -21,14 +23,16 @@ pub(super) fn warn_ineffective_flags(values: &Values, events: &mut Vec<DeferredE
     }
 }
 
+/// Adds a warning for each flag with a list that was given several times with different values.
 pub(super) fn warn_replaced_lists(values: &Values, events: &mut Vec<DeferredEvent>) {
     let message = "a flag is repeated, and only its last list applies; give it once, with commas";
     let warning = |flag| DeferredEvent::warn(message).with("flag", flag);
     events.extend(values.replaced_lists().map(warning));
 }
 
-/// Adds a warning for each of MetaStore's own flags that is set beside a configuration file, which
-/// another tool may have written for etcd.
+/// Adds a warning for each of MetaStore's own flags that is set, as an argument or as a variable,
+/// although a configuration file is used. Such flags are ignored, and another tool may have written
+/// the file for etcd.
 pub(super) fn warn_flags_beside_file(
     values: &Values,
     environment: &[(String, String)],
@@ -40,6 +44,7 @@ pub(super) fn warn_flags_beside_file(
         values.is_set(flag.name)
             || variables.any(|(key, value)| *key == variable && !value.is_empty())
     };
+
     let message =
         "a flag or its variable is ignored because of the configuration file; set it in that file";
     let warning = |flag: &Flag| DeferredEvent::warn(message).with("flag", flag.name);
@@ -50,8 +55,8 @@ pub(super) fn warn_flags_beside_file(
     );
 }
 
-/// Adds a warning if the name cannot be written in `--initial-cluster`. The error that follows is
-/// about a URL.
+/// Adds a warning if the member's name cannot be written in `--initial-cluster`. The error that
+/// such a name causes later is about a URL, and does not show the cause.
 pub(super) fn warn_name_with_separator(values: &Values, events: &mut Vec<DeferredEvent>) {
     let name = values.text("name");
     for (separator, called) in [(',', "a comma"), ('=', "an equals sign")] {
@@ -75,6 +80,7 @@ pub(super) fn warn_config(config: &Config, events: &mut Vec<DeferredEvent>) {
             .with("name", config.name.as_str()),
         );
     }
+
     if config.limits.max_request_bytes > RECOMMENDED_REQUEST_BYTES {
         events.push(
             DeferredEvent::warn("exceeded recommended request limit")
@@ -89,6 +95,7 @@ pub(super) fn warn_config(config: &Config, events: &mut Vec<DeferredEvent>) {
                 .with("largest-request-bytes", MAX_COMMAND_BYTES),
         );
     }
+
     if !config.cluster.force_new
         && config
             .cluster
@@ -98,14 +105,17 @@ pub(super) fn warn_config(config: &Config, events: &mut Vec<DeferredEvent>) {
         let message = "--force-new-cluster-bump-amount has no effect; the revision is not raised";
         events.push(DeferredEvent::warn(message).with("reason", "--force-new-cluster is not set"));
     }
+
     if !config.raft.fsync {
         events.push(DeferredEvent::warn(
             "--unsafe-no-fsync is set: a power cut loses acknowledged writes",
         ));
     }
+
     warn_ignored_tls(config, events);
 }
 
+/// Returns a text for each flag and each feature gate that was set and has no effect.
 fn without_effect(values: &Values) -> Vec<String> {
     let flags = values.set_flags().filter_map(|flag| match flag.effect {
         Effect::NoEffect(reason) if flag.section != Section::Ignored => {
@@ -117,6 +127,7 @@ fn without_effect(values: &Values) -> Vec<String> {
         )),
         Effect::Effective => None,
     });
+
     let gates = values.gates("feature-gates");
     let gates = gates
         .without_effect()
@@ -124,13 +135,11 @@ fn without_effect(values: &Values) -> Vec<String> {
     flags.chain(gates).collect()
 }
 
+/// Adds etcd's warnings about TLS options that do not apply: to a URL without TLS, and automatic
+/// TLS beside a certificate.
 fn warn_ignored_tls(config: &Config, events: &mut Vec<DeferredEvent>) {
-    for url in config
-        .listen
-        .peer
-        .iter()
-        .filter(|url| url.scheme() == Scheme::Http)
-    {
+    let peer_urls = config.listen.peer.iter();
+    for url in peer_urls.filter(|url| url.scheme() == Scheme::Http) {
         if config.peer_tls.has_files() {
             events.push(
                 DeferredEvent::warn("scheme is HTTP while key and cert files are present; ignoring key and cert files")
@@ -146,13 +155,13 @@ fn warn_ignored_tls(config: &Config, events: &mut Vec<DeferredEvent>) {
             );
         }
     }
-    for url in config
+
+    let client_urls = config
         .listen
         .client
         .iter()
-        .chain(&config.listen.client_http)
-        .filter(|url| !url.is_secure())
-    {
+        .chain(&config.listen.client_http);
+    for url in client_urls.filter(|url| !url.is_secure()) {
         if config.client_tls.has_files() {
             events.push(
                 DeferredEvent::warn("scheme is http or unix while key and cert files are present; ignoring key and cert files")
@@ -168,6 +177,7 @@ fn warn_ignored_tls(config: &Config, events: &mut Vec<DeferredEvent>) {
             );
         }
     }
+
     for (tls, flag) in [(&config.client_tls, "client"), (&config.peer_tls, "peer")] {
         if tls.auto && tls.has_files() {
             events.push(DeferredEvent::warn(format!(

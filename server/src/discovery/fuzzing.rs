@@ -1,4 +1,5 @@
-//! The decoder of the registry that another cluster provides, for mutated input.
+//! Lets the fuzzer and the tests feed mutated keys to the code that reads a discovery registry.
+//! These keys come from another cluster, so they can contain anything.
 
 use metastore_fuzzing::{Decoder, join_parts, split_parts};
 use metastore_proto::etcdserverpb::RangeResponse;
@@ -6,8 +7,8 @@ use metastore_proto::mvccpb::KeyValue;
 
 use super::registered_members::{RegisteredMembers, RegistryKeys};
 
-/// Reads the registered members. The first part of the input is the size of the cluster; keys and
-/// values follow in turn.
+/// Reads the registered members. The first part of the input is the size of the cluster. The other
+/// parts are alternately a key and its value.
 pub const REGISTRY: Decoder = Decoder {
     name: "discovery-registry",
     generate: || vec![join_parts(&REGISTERED)],
@@ -15,6 +16,7 @@ pub const REGISTRY: Decoder = Decoder {
     memory_factor: 200,
 };
 
+/// The parts of a valid input, from which the mutations start.
 const REGISTERED: [&str; 5] = [
     "2",
     "/_etcd/registry/token/members/7",

@@ -1,4 +1,6 @@
-//! Interprets the keys of a registry: the size of the cluster and its registered members.
+//! Interprets the keys of a discovery registry, without I/O. The module `registry` fetches these
+//! keys from another cluster. One key holds the size of the new cluster, and each member that has
+//! registered has a key with its peer URLs.
 
 use metastore_proto::etcdserverpb::RangeResponse;
 
@@ -22,7 +24,9 @@ pub(super) enum DiscoveryError {
     Client(String),
 }
 
+/// The keys that belong to one discovery token.
 pub(super) struct RegistryKeys {
+    /// The key whose value is the size of the cluster.
     pub(super) size: String,
     /// The prefix of all members' keys.
     pub(super) members: String,
@@ -42,7 +46,7 @@ impl RegistryKeys {
     }
 }
 
-/// Joins paths as Go does: without empty parts, `.` and `..`.
+/// Joins paths as Go's `path.Join` does, which removes empty parts and resolves `.` and `..`.
 fn join(paths: &[&str]) -> String {
     let mut joined: Vec<&str> = Vec::new();
     for part in paths.iter().flat_map(|path| path.split('/')) {
@@ -58,25 +62,26 @@ fn join(paths: &[&str]) -> String {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct RegisteredMember {
     key: String,
-    /// `name=url,name=url`.
+    /// The name and the peer URLs of the member, as `name=url,name=url`.
     urls: String,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct RegisteredMembers {
+    /// The number of members that the new cluster is to have.
     pub(super) size: usize,
-    /// In the order of their registration. There may be more than the cluster's size if several
-    /// registered at the same time.
+    /// The members in the order of their registration. There may be more than `size` if several
+    /// have registered at the same time.
     pub(super) members: Vec<RegisteredMember>,
-    /// The revision of the registry.
+    /// The revision of the registry at which the members were read.
     pub(super) revision: i64,
 }
 
 impl RegisteredMembers {
-    /// Interprets the registry's response about the size and the members.
+    /// Interprets the registry's responses about the size and about the members.
     ///
     /// # Errors
-    /// The size is missing, or the cluster is full.
+    /// The size is missing or invalid, or the cluster is full without this member.
     pub(super) fn read(
         keys: &RegistryKeys,
         size: &RangeResponse,
@@ -87,6 +92,7 @@ impl RegisteredMembers {
         let size = size
             .filter(|size| *size > 0)
             .ok_or(DiscoveryError::BadSize)?;
+
         let mut by_revision: Vec<_> = members.kvs.iter().collect();
         by_revision.sort_by_key(|kv| kv.create_revision);
         let mut registered = Vec::new();
@@ -100,10 +106,13 @@ impl RegisteredMembers {
                 tracing::warn!(key, "invalid peer info returned from discovery service");
             }
         }
+
+        // A member that has not registered yet would get the next position.
         let position = registered.iter().position(|entry| entry.key == keys.local);
         if position.unwrap_or(registered.len()) >= size {
             return Err(DiscoveryError::Full);
         }
+
         let revision = members.header.as_ref().map_or(0, |header| header.revision);
         Ok(Self {
             size,
@@ -116,7 +125,7 @@ impl RegisteredMembers {
         self.members.len() >= self.size
     }
 
-    /// Returns the members within the cluster's size, in the format of `--initial-cluster`.
+    /// Returns the first `size` members, in the format of `--initial-cluster`.
     ///
     /// # Errors
     /// A member has registered an invalid URL.

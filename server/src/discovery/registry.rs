@@ -1,8 +1,9 @@
-//! Discovers members in a registry: each registers, then waits until all have registered. Follows
-//! `server/etcdserver/api/v3discovery/discovery.go`.
+//! Discovers the members of a new cluster in a registry, which is a set of keys in another cluster.
+//! Each member writes its own key, and then waits until all members have done so. This follows
+//! etcd's `server/etcdserver/api/v3discovery/discovery.go`.
 //!
-//! Uses etcd's keys and values, so that members of etcd and of MetaStore can share a registry.
-//! Retries forever if the registry does not respond.
+//! The keys and values are etcd's, so that members of etcd and of MetaStore can share a registry.
+//! If the registry does not respond, the member retries forever.
 
 use std::time::Duration;
 
@@ -17,31 +18,34 @@ use crate::config::Registry;
 
 const NEXT_ENDPOINT_DELAY: Duration = Duration::from_millis(100);
 const WATCH_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Number of failures after which the pauses stop growing, at 256 seconds.
+/// The pause after a failure doubles this many times, up to 256 seconds.
 const MAX_BACKOFF_DOUBLINGS: u32 = 8;
 
 struct RegistryClient {
     remote: ClusterClient,
     request_timeout: Duration,
     keys: RegistryKeys,
+    /// The number of failures since the last success. It determines the next pause.
     failures: u32,
 }
 
-/// Registers `local`, which is `name=url` for each URL of this member, and waits for the others.
-/// Returns all members in the format of `--initial-cluster`.
+/// Registers this member under its `id`, and waits for the others. `local` has `name=url` for each
+/// peer URL of this member. Returns all members in the format of `--initial-cluster`.
 ///
 /// # Errors
-/// The token is unknown or was already used, or the user is rejected. Never because the registry
-/// does not respond.
+/// The token is unknown or was already used, or the user is rejected. A registry that does not
+/// respond causes no error.
 pub(super) async fn register_and_wait(
     registry: &Registry,
     id: u64,
     local: &str,
 ) -> Result<String, DiscoveryError> {
     let mut client = RegistryClient::open(registry, id).await?;
+
     // A member does not register if the cluster is already full.
     client.registered_members().await?;
     client.register(local).await;
+
     loop {
         let registered = client.registered_members().await?;
         if registered.is_complete() {
@@ -51,6 +55,7 @@ pub(super) async fn register_and_wait(
             );
             return registered.initial_cluster();
         }
+
         tracing::info!(
             cluster_size = registered.size,
             found_peers = registered.members.len(),
@@ -74,6 +79,7 @@ impl RegistryClient {
         })
     }
 
+    /// Reads the members that have registered so far. It retries until the registry responds.
     async fn registered_members(&mut self) -> Result<RegisteredMembers, DiscoveryError> {
         loop {
             match self.fetch().await {
@@ -86,6 +92,7 @@ impl RegistryClient {
         }
     }
 
+    /// Returns the responses for the key with the size, and for the keys of the members.
     async fn fetch(&mut self) -> anyhow::Result<(RangeResponse, RangeResponse)> {
         let size = RangeRequest {
             key: self.keys.size.clone().into(),
@@ -96,6 +103,7 @@ impl RegistryClient {
             range_end: prefix_end(self.keys.members.as_bytes()),
             ..RangeRequest::default()
         };
+
         let size = self.call_any_member(async |remote| range(remote, size.clone()).await);
         let size = size.await?;
         let members = self.call_any_member(async |remote| range(remote, members.clone()).await);
@@ -108,12 +116,14 @@ impl RegistryClient {
             value: local.to_owned().into(),
             ..PutRequest::default()
         };
+
         while let Err(error) = self
             .call_any_member(async |remote| put(remote, request.clone()).await)
             .await
         {
             self.pause("register member itself", &error).await;
         }
+
         self.failures = 0;
         tracing::info!(
             member_key = self.keys.local,
@@ -129,6 +139,7 @@ impl RegistryClient {
     ) -> anyhow::Result<T> {
         let mut last_error = Status::deadline_exceeded(DEADLINE_MESSAGE).into();
         let remote = &mut self.remote;
+
         let calls = async {
             loop {
                 match call(remote).await {
@@ -139,12 +150,15 @@ impl RegistryClient {
                 tokio::time::sleep(NEXT_ENDPOINT_DELAY).await;
             }
         };
+
         match tokio::time::timeout(self.request_timeout, calls).await {
             Ok(result) => result,
             Err(_) => Err(last_error),
         }
     }
 
+    /// Logs that `step` has failed, switches to the next endpoint, and waits before the next
+    /// attempt.
     async fn pause(&mut self, step: &str, error: &anyhow::Error) {
         self.failures += 1;
         let pause = Duration::from_secs(1 << self.failures.min(MAX_BACKOFF_DOUBLINGS));
@@ -158,7 +172,8 @@ impl RegistryClient {
         tokio::time::sleep(pause).await;
     }
 
-    /// Resolves when a member has registered after `revision`, or when that is unknown.
+    /// Waits until the key of a member changes after `revision`. It also returns if the watch
+    /// fails, because a change may then have been missed.
     async fn wait_for_change(&mut self, revision: i64) {
         let request = WatchCreateRequest {
             key: self.keys.members.clone().into(),
@@ -166,6 +181,7 @@ impl RegistryClient {
             start_revision: revision + 1,
             ..WatchCreateRequest::default()
         };
+
         let change = async {
             let mut stream = self.remote.watch(request).await?;
             loop {
@@ -176,6 +192,7 @@ impl RegistryClient {
                 }
             }
         };
+
         if let Err(error) = change.await {
             let error = text_of(&error);
             tracing::warn!(error, "the watch on the discovery service has failed");
@@ -191,9 +208,11 @@ const DEADLINE_MESSAGE: &str = "context deadline exceeded";
 /// the whole check.
 async fn check_credentials(mut access: ClusterAccess) -> Result<(), DiscoveryError> {
     let limit = access.timeouts.connect;
+    // The client's own timeouts are longer, so that `limit` expires first.
     access.timeouts.connect = limit * 2;
     access.timeouts.request = limit * 2;
     let remote = client(access)?;
+
     let Ok(result) = tokio::time::timeout(limit, remote.authenticate()).await else {
         return Err(DiscoveryError::Client(DEADLINE_MESSAGE.to_owned()));
     };

@@ -1,5 +1,8 @@
-//! Builds the initial cluster from SRV records; follows `GetCluster` in `client/pkg/srv/srv.go` and
-//! `GetDNSClusterNames` and `PeerURLsMapAndToken` in `server/embed/config.go`.
+//! Builds the initial cluster from the SRV records of a domain, for a founder that starts with
+//! `--discovery-srv`.
+//!
+//! It follows `GetCluster` in etcd's `client/pkg/srv/srv.go`, and `GetDNSClusterNames` and
+//! `PeerURLsMapAndToken` in `server/embed/config.go`.
 
 use std::net::SocketAddr;
 
@@ -11,20 +14,20 @@ use tokio::net::lookup_host;
 use crate::config::{Config, Dns};
 use crate::logging::DeferredEvent;
 
-/// The queried services, those with TLS first.
+/// The services whose records are queried. The one with TLS comes first.
 const SERVICES: [(Scheme, &str); 2] = [
     (Scheme::Https, "etcd-server-ssl"),
     (Scheme::Http, "etcd-server"),
 ];
 
-/// An SRV record with the address of its host, if that is known.
+/// An SRV record with the address of its host, or with the reason why the host does not resolve.
 struct ResolvedRecord {
     record: Srv,
     address: Result<SocketAddr, String>,
 }
 
-/// Returns the members in the format of `--initial-cluster`. Only this member has its name; the
-/// others get numbers.
+/// Returns the members in the format of `--initial-cluster`. The records contain no names, so only
+/// this member has its name, and the others get numbers.
 pub(super) async fn initial_cluster_from_dns(config: &Config, dns: &Dns) -> Result<String, String> {
     let resolver = Resolver::from_system_config();
     let mut members = Vec::new();
@@ -35,6 +38,7 @@ pub(super) async fn initial_cluster_from_dns(config: &Config, dns: &Dns) -> Resu
             suffix => format!("{kind}-{suffix}"),
         };
         let result = of_service(config, &resolver, scheme, &service, &dns.domain).await;
+
         let event = DeferredEvent::info(format!("get cluster for {kind} SRV"))
             .with("service-scheme", scheme.as_str())
             .with("service-name", service)
@@ -51,6 +55,7 @@ pub(super) async fn initial_cluster_from_dns(config: &Config, dns: &Dns) -> Resu
             }
         }
     }
+
     let failures = failures.join("\n");
     if !failures.is_empty() {
         let message = "failed to resolve during SRV discovery";
@@ -59,6 +64,7 @@ pub(super) async fn initial_cluster_from_dns(config: &Config, dns: &Dns) -> Resu
     if members.is_empty() {
         return Err(failures);
     }
+
     let local_prefix = format!("{}=", config.name);
     if !members
         .iter()
@@ -72,6 +78,7 @@ pub(super) async fn initial_cluster_from_dns(config: &Config, dns: &Dns) -> Resu
     Ok(members.join(","))
 }
 
+/// Queries the records of one service, and returns `name=url` for each member in them.
 async fn of_service(
     config: &Config,
     resolver: &Resolver,
@@ -83,6 +90,7 @@ async fn of_service(
     for url in &config.advertise.peer {
         local.push((locate(url.host(), url.port()).await?, url.clone()));
     }
+
     let fail = |error| format!("error querying DNS SRV records for _{service} {error}");
     let records = resolver.srv(service, domain).await;
     let mut members = Vec::new();
@@ -93,12 +101,13 @@ async fn of_service(
     members_of_service(scheme, service, &config.name, &local, &members).map_err(fail)
 }
 
-/// Returns the address that Go would use: the first IPv4 address, if there is one.
+/// Resolves a host to the address that Go would use: the first IPv4 address, if there is one.
 async fn locate(host: &str, port: &str) -> Result<SocketAddr, String> {
     let fail = |reason: &str| format!("lookup {host}: {reason}");
     let port: u16 = port
         .parse()
         .map_err(|_| format!("lookup tcp/{port}: unknown port"))?;
+
     let addresses = lookup_host((host, port)).await;
     let mut addresses: Vec<_> = addresses
         .map_err(|error| fail(&go_errors::os_error(&error)))?
@@ -110,8 +119,9 @@ async fn locate(host: &str, port: &str) -> Result<SocketAddr, String> {
         .ok_or_else(|| fail("no such host"))
 }
 
-/// Returns the members of one service. The record that resolves to one of `local`, the advertised
-/// URLs of this member, gets its name.
+/// Returns `name=url` for each record of one service. `local` has the advertised URLs of this
+/// member with their addresses. A record with one of these addresses gets `name`, and the others
+/// get numbers. A record that cannot be used causes an error only if no other record can be used.
 fn members_of_service(
     scheme: Scheme,
     service: &str,
@@ -130,6 +140,7 @@ fn members_of_service(
                 continue;
             }
         };
+
         let advertised = local
             .iter()
             .rfind(|(local_address, _)| local_address == address)
@@ -141,6 +152,7 @@ fn members_of_service(
                 .map(|number: u32| number.to_string())
                 .unwrap_or_default(),
         };
+
         let url = Url::tcp(scheme, &record.host, &record.port.to_string());
         match advertised {
             Some(advertised) if advertised.scheme() != scheme => {
@@ -151,6 +163,7 @@ fn members_of_service(
             _ => members.push(format!("{name}={url}")),
         }
     }
+
     match failure {
         Some(failure) if members.is_empty() => Err(failure),
         _ => Ok(members),

@@ -1,8 +1,9 @@
-//! The command line, in the syntax of Go's `flag` package.
+//! Parses the command line of a member, in the syntax of Go's `flag` package. `main` calls this if
+//! the first argument is not a subcommand.
 //!
-//! `-f v`, `--f v`, `-f=v`, `--f=v`, `--f` and `--f=false` for booleans. The flags end at `--` or
-//! at the first argument that is not a flag. The last value of a flag wins, except that feature
-//! gates and limits add up.
+//! A flag is written as `-f v`, `--f v`, `-f=v` or `--f=v`, and a boolean one as `--f` or
+//! `--f=false`. The flags end at `--` or at the first argument that is not a flag. The last value
+//! of a flag wins, except that feature gates and limits add up.
 
 use metastore_transport::url::redact_passwords;
 
@@ -19,10 +20,10 @@ pub struct CommandLine {
 /// Why the command line is invalid. All errors except for help end with exit code 2.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// `--help` or `-h`: not an error, exit code 0.
+    /// The arguments contain `--help` or `-h`. The process prints the help and exits with code 0.
     #[error("help requested")]
     Help,
-    /// The name is missing.
+    /// An argument has dashes, but no valid name after them.
     #[error("bad flag syntax: {0}")]
     Syntax(String),
     #[error("flag provided but not defined: -{0}")]
@@ -46,7 +47,7 @@ pub enum Error {
 /// Parses the arguments after the binary's name.
 ///
 /// # Errors
-/// The first invalid argument, with Go's message.
+/// An argument is invalid. The error has Go's message for the first such argument.
 pub fn parse(arguments: &[impl AsRef<str>]) -> Result<CommandLine, Error> {
     let mut line = CommandLine::default();
     let mut arguments = arguments.iter().map(AsRef::as_ref);
@@ -58,6 +59,7 @@ pub fn parse(arguments: &[impl AsRef<str>]) -> Result<CommandLine, Error> {
             line.rest.extend(arguments.map(str::to_owned));
             break;
         };
+
         let (name, value) = match name.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (name, None),
@@ -69,6 +71,7 @@ pub fn parse(arguments: &[impl AsRef<str>]) -> Result<CommandLine, Error> {
                 Error::Unknown(name.to_owned())
             });
         };
+
         let name = name.to_owned();
         if FLAGS[position].kind.is_bool() {
             let value = value.unwrap_or_else(|| "true".to_owned());
@@ -87,7 +90,7 @@ pub fn parse(arguments: &[impl AsRef<str>]) -> Result<CommandLine, Error> {
     Ok(line)
 }
 
-/// Returns the argument without its dashes; `None` if the flags end here.
+/// Returns the argument without its dashes, or `None` if the flags end at this argument.
 fn flag_in(argument: &str) -> Result<Option<&str>, Error> {
     let Some(name) = argument.strip_prefix('-').filter(|name| !name.is_empty()) else {
         return Ok(None);
@@ -95,6 +98,7 @@ fn flag_in(argument: &str) -> Result<Option<&str>, Error> {
     if name == "-" {
         return Ok(None);
     }
+
     let name = name.strip_prefix('-').unwrap_or(name);
     if name.is_empty() || name.starts_with(['-', '=']) {
         return Err(Error::Syntax(argument.to_owned()));

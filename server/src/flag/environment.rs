@@ -1,8 +1,10 @@
-//! Flags from the environment: `ETCD_` and the name in capitals.
+//! Reads flags from the environment, where the variable of a flag is `ETCD_` and its name in
+//! capitals. The loader of the configuration calls this after the command line has been parsed,
+//! unless a configuration file is used.
 //!
-//! Follows `pkg/flags/flag.go`: an unknown variable logs a warning, an empty one counts as unset. A
-//! variable whose flag is also on the command line prevents the start, because one of the two is a
-//! mistake.
+//! As in etcd's `pkg/flags/flag.go`, an unknown variable causes a warning, and an empty one counts
+//! as unset. A variable whose flag is also on the command line prevents the start, because one of
+//! the two is a mistake.
 //!
 //! systemd removes the quotes around values in an `EnvironmentFile`, such as Debian's
 //! `/etc/default/etcd`. Docker does not, and then they are part of the value, as in etcd. Unlike in
@@ -37,7 +39,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns the valid forms of an invalid value.
+    /// Returns a hint for the user: the valid forms of an invalid value, or how to resolve a
+    /// conflict.
     pub fn hint(&self) -> Option<String> {
         match self {
             Self::Value {
@@ -55,8 +58,9 @@ impl Error {
     }
 }
 
-/// Returns the flag that a variable such as `METASTORE_BACKUP_DIR` is meant to set. Other variables
-/// with this prefix are common: Kubernetes sets some for a Service with the name `metastore`.
+/// Returns the flag that a variable such as `METASTORE_BACKUP_DIR` is meant to set, or none if no
+/// flag has that name. Other variables with this prefix are common, because Kubernetes sets some
+/// for a Service with the name `metastore`.
 fn flag_of_misnamed(variable: &str) -> Option<&'static Flag> {
     let letters = |name: &str| name.replace(['_', '-'], "").to_lowercase();
     let typed = letters(variable.strip_prefix("METASTORE_")?);
@@ -86,10 +90,12 @@ pub fn warn_of_misnamed(environment: &[(String, String)], events: &mut Vec<Defer
 
 fn unrecognized_warning(variable: &str) -> DeferredEvent {
     let similar = hint::similar_flags(variable.trim_start_matches("ETCD_"));
-    // An empty variable with a correct name is reported too, as in etcd.
+    // As in etcd, an empty variable is reported even if its name is correct. The hint must not
+    // suggest that same name.
     let others = similar
         .map(Flag::environment_variable)
         .filter(|name| name != variable);
+
     // etcd logs the value as well, but it may be the password of another program.
     DeferredEvent::warn("unrecognized environment variable")
         .with("environment-variable", variable)
@@ -100,8 +106,8 @@ fn unrecognized_warning(variable: &str) -> DeferredEvent {
 /// `events`.
 ///
 /// # Errors
-/// The last invalid value, after all variables have been read, as in etcd. A conflict is returned
-/// immediately.
+/// A value is invalid, or a variable conflicts with the command line. As in etcd, all variables are
+/// read first, and the last invalid value is reported. A conflict takes precedence.
 pub fn apply(
     values: &mut Values,
     environment: &[(String, String)],
@@ -117,27 +123,31 @@ pub fn apply(
                 .with("value", value.as_str()),
         );
     }
+
     let on_command_line: Vec<&str> = values.set_flags().map(|flag| flag.name).collect();
     let mut flags: Vec<_> = FLAGS.iter().enumerate().collect();
     flags.sort_by_key(|(_, flag)| flag.name);
     let mut failure = Ok(());
     let mut recognized = Vec::new();
+
+    // The first pass reads the variable of each flag.
     for (position, flag) in flags {
         let variable = flag.environment_variable();
         if variable == "ETCD_VERSION" {
             continue;
         }
-        let Some(value) = environment
+        let value = environment
             .iter()
             .filter(|(key, _)| *key == variable)
             .map(|(_, value)| mistakes::trim(flag, value))
-            .find(|value| !value.is_empty())
-        else {
+            .find(|value| !value.is_empty());
+        let Some(value) = value else {
             continue;
         };
         if on_command_line.contains(&flag.name) {
             continue;
         }
+
         warn_of_mistakes(&variable, value, events);
         if let Err(error) = values.read(position, value) {
             failure = Err(Error::Value {
@@ -154,14 +164,16 @@ pub fn apply(
         }
         recognized.push(variable);
     }
+
+    // The second pass reports the variables that the first one has not used.
     for (key, _) in environment {
         if !key.starts_with("ETCD_") || recognized.contains(key) || key == "ETCD_VERSION" {
             continue;
         }
-        if FLAGS
-            .iter()
-            .any(|flag| flag.environment_variable() == *key && on_command_line.contains(&flag.name))
-        {
+        let is_on_command_line = FLAGS.iter().any(|flag| {
+            flag.environment_variable() == *key && on_command_line.contains(&flag.name)
+        });
+        if is_on_command_line {
             return Err(Error::Conflict {
                 variable: key.clone(),
             });

@@ -1,13 +1,15 @@
-//! The three `--experimental-` flags of etcd 3.6 that Talos, kubeadm and kubespray set.
+//! Supports the three `--experimental-` flags of etcd 3.6 that Talos, kubeadm and kubespray set.
+//! The loader of the configuration calls this after it has read the command line and the
+//! environment.
 //!
-//! etcd 3.7 rejects them, but users of Talos cannot remove them. Each stands for the setting that
-//! has replaced it.
+//! etcd 3.7 rejects these flags, but users of Talos cannot remove them. So each flag stands for the
+//! setting that has replaced it.
 
 use super::table;
 use super::value::Value;
 use super::values::Values;
 
-/// The flags that became feature gates.
+/// The flags that became feature gates, each with the name of its gate.
 const GATES: [(&str, &str); 2] = [
     ("experimental-initial-corrupt-check", "InitialCorruptCheck"),
     (
@@ -16,8 +18,8 @@ const GATES: [(&str, &str); 2] = [
     ),
 ];
 
-/// Copies the values of the flags to the settings that have replaced them, unless those are set as
-/// well.
+/// Copies the value of each experimental flag to the setting that has replaced it, unless that
+/// setting is given as well.
 pub fn apply(values: &mut Values) {
     let position = |name| table::position(name).expect("the name is in the table");
     for (flag, gate) in GATES {
@@ -27,6 +29,7 @@ pub fn apply(values: &mut Values) {
             values.put(position("feature-gates"), Value::Gates(gates));
         }
     }
+
     let former = "experimental-watch-progress-notify-interval";
     let current = "watch-progress-notify-interval";
     if values.is_set(former) && !values.is_set(current) {

@@ -1,6 +1,7 @@
-//! `--feature-gates`: the gates of etcd 3.7 and 3.8 with their defaults, stages and syntax.
+//! Parses `--feature-gates`, and lists the gates of etcd 3.7 and 3.8 with their defaults and
+//! stages. The configuration of a member keeps the result, and is asked whether a gate is enabled.
 //!
-//! Follows `server/features/etcd_features.go` and `pkg/featuregate/feature_gate.go`.
+//! This follows etcd's `server/features/etcd_features.go` and `pkg/featuregate/feature_gate.go`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,9 +29,9 @@ impl Stage {
 pub struct Gate {
     pub name: &'static str,
     pub stage: Stage,
-    /// Whether it is enabled by default.
+    /// Whether the gate is enabled by default.
     pub default: bool,
-    /// Why it has no effect in MetaStore; `None` if it has the same effect as in etcd.
+    /// Why the gate has no effect in MetaStore, or `None` if it has the same effect as in etcd.
     pub no_effect: Option<&'static str>,
 }
 
@@ -102,6 +103,7 @@ pub const GATES: [Gate; 12] = [
     ),
 ];
 
+/// The gates that the user has set. All others have their defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FeatureGates {
     set: BTreeMap<&'static str, bool>,
@@ -110,7 +112,7 @@ pub struct FeatureGates {
 /// Errors of the flag's value, with etcd's messages.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// There is no `=`.
+    /// The name of a gate is not followed by `=`.
     #[error("missing bool value for {0}")]
     MissingValue(String),
     /// The value after `=` is not a boolean.
@@ -123,11 +125,11 @@ pub enum Error {
 }
 
 impl FeatureGates {
-    /// Sets the gates in `text`, such as `A=true,B=false`. Gates that it does not name keep their
-    /// values.
+    /// Sets the gates in `text`, such as `A=true,B=false`. Gates that the text does not name keep
+    /// their values.
     ///
     /// # Errors
-    /// With etcd's message; then nothing has changed.
+    /// The text is invalid. The error has etcd's message, and no gate has changed.
     pub fn set(&mut self, text: &str) -> Result<(), Error> {
         let mut named = BTreeMap::new();
         for setting in text.split(',').filter(|setting| !setting.is_empty()) {
@@ -142,8 +144,8 @@ impl FeatureGates {
             })?;
             named.insert(name, enabled);
         }
+
         let mut set = self.set.clone();
-        // A gate that is named explicitly overrides `AllAlpha` and `AllBeta`.
         let mut stages = Vec::new();
         for (name, enabled) in named {
             let gate = find(name).ok_or_else(|| Error::Unrecognized(name.to_owned()))?;
@@ -154,11 +156,14 @@ impl FeatureGates {
                 _ => {}
             }
         }
+
+        // `AllAlpha` and `AllBeta` apply only to the gates that are not set explicitly.
         for (stage, enabled) in stages {
             for gate in GATES.iter().filter(|gate| gate.stage == stage) {
                 set.entry(gate.name).or_insert(enabled);
             }
         }
+
         self.set = set;
         Ok(())
     }
@@ -177,16 +182,16 @@ impl FeatureGates {
         self.set.get(name).copied().unwrap_or(gate.default)
     }
 
-    /// Returns the gates that were changed from their default without effect, with the reason.
+    /// Returns the name of each gate that was changed from its default but has no effect, with the
+    /// reason.
     pub fn without_effect(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         GATES.iter().filter_map(|gate| {
-            let set = self
-                .set
-                .get(gate.name)
-                .is_some_and(|enabled| *enabled != gate.default);
-            gate.no_effect
-                .filter(|_| set)
-                .map(|reason| (gate.name, reason))
+            let reason = gate.no_effect?;
+            let enabled = *self.set.get(gate.name)?;
+            if enabled == gate.default {
+                return None;
+            }
+            Some((gate.name, reason))
         })
     }
 }

@@ -1,9 +1,10 @@
-//! `--config-file`: YAML with etcd's keys.
+//! Reads the values of the flags from `--config-file`, a YAML file with etcd's keys. If there is
+//! such a file, the loader of the configuration ignores the other flags and the environment.
 //!
-//! Follows `configFromFile` in `server/embed/config.go`: durations are integer nanoseconds, TLS has
-//! its own sections, unknown keys are ignored (with a warning in MetaStore), keys are
-//! case-insensitive, and a value of the wrong type causes the message of Go's JSON decoder. With a
-//! file, flags and environment are ignored.
+//! This follows `configFromFile` in etcd's `server/embed/config.go`, which converts the YAML to
+//! JSON and decodes that. So durations are integer nanoseconds, TLS has its own sections, keys are
+//! case-insensitive, and a value of the wrong type causes the message of Go's JSON decoder. Unknown
+//! keys are ignored, and MetaStore warns about them.
 
 mod encoding;
 mod field;
@@ -26,26 +27,28 @@ use crate::logging::DeferredEvent;
 
 type Map = BTreeMap<String, YamlValue>;
 
-/// Keys of etcd without a flag, which have no effect here.
+/// The keys that etcd knows but that belong to no flag. They have no effect here, and cause no
+/// warning.
 const KEYS_WITHOUT_FLAG: [&str; 3] = [
     "discovery-config.client.max-request-bytes",
     "discovery-config.client.max-recv-bytes",
     "client-transport-security.skip-client-san-verification",
 ];
 
-/// The parser needs up to four hundred times as much memory.
+/// The file is limited because the parser needs up to four hundred times its size in memory.
 const MAX_FILE_BYTES: u64 = 1 << 20;
-/// For each token, the parser visits all open `[` and `{`, and it checks their depth only at the
-/// end. Only the parser can tell which of them are open, so all of them count.
+/// The number of `[` and `{` is limited because the parser visits all open ones for each token, and
+/// checks their depth only at the end. Only the parser can tell which of them are open, so all of
+/// them count.
 const MAX_BRACKETS: usize = 4096;
-/// A section with a longer path is unknown, and is reported as a whole. Otherwise each of its keys
-/// would repeat that path.
+/// A section with a longer path is unknown, and the warning names it as a whole. Otherwise the
+/// warning would repeat that path for each key of the section.
 const MAX_SECTION_PATH_BYTES: usize = 128;
 /// The length up to which a warning lists the unknown keys.
 const MAX_KEY_LIST_BYTES: usize = 4096;
-/// How much larger a document may be with its aliases replaced than the file.
+/// How many times larger than the file a document may become when its aliases are replaced.
 const MAX_EXPANSION_FACTOR: usize = 4;
-/// A short document may be larger by this size.
+/// A document may grow by this size in addition, so that a short one can use aliases too.
 const EXPANSION_RESERVE: usize = 4 << 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -82,7 +85,8 @@ pub enum Error {
     },
 }
 
-/// A directory can be opened, but not read.
+/// Returns the operation that Go's message would name. For a directory it is the read that fails,
+/// because a directory can be opened.
 fn operation_of(error: &io::Error) -> &'static str {
     if error.kind() == io::ErrorKind::IsADirectory {
         "read"
@@ -95,7 +99,7 @@ fn operation_of(error: &io::Error) -> &'static str {
 /// appended to `events`.
 ///
 /// # Errors
-/// With etcd's message.
+/// The file cannot be read or is invalid. The error has etcd's message.
 pub fn load(path: &Path, events: &mut Vec<DeferredEvent>) -> Result<Values, Error> {
     let bytes =
         metastore_files::read_limited(path, MAX_FILE_BYTES).map_err(|error| Error::Read {
@@ -105,11 +109,13 @@ pub fn load(path: &Path, events: &mut Vec<DeferredEvent>) -> Result<Values, Erro
     parse(&bytes, events)
 }
 
+/// Does the work of [`load`] for the content of a file.
 pub(crate) fn parse(bytes: &[u8], events: &mut Vec<DeferredEvent>) -> Result<Values, Error> {
     let root = root(bytes, events)?;
     for section in yaml_path::SECTIONS {
         check_section(&root, section)?;
     }
+
     // Go decodes the keys in this order and reports the first invalid one.
     let mut flags: Vec<_> = FLAGS
         .iter()
@@ -117,14 +123,15 @@ pub(crate) fn parse(bytes: &[u8], events: &mut Vec<DeferredEvent>) -> Result<Val
         .filter_map(|(position, flag)| Some((yaml_path::for_flag(flag)?, position, flag)))
         .collect();
     flags.sort_by(|(a, ..), (b, ..)| a.cmp(b));
+
     let mut values = Values::default();
     let mut first_error = None;
     for (yaml_path, position, flag) in &flags {
-        let Some(node) =
-            yaml_path::node_at(&root, &yaml_path.path).filter(|node| **node != YamlValue::Null)
-        else {
-            continue;
+        let node = match yaml_path::node_at(&root, &yaml_path.path) {
+            None | Some(YamlValue::Null) => continue,
+            Some(node) => node,
         };
+
         let field = Field {
             flag,
             yaml_path,
@@ -133,7 +140,8 @@ pub(crate) fn parse(bytes: &[u8], events: &mut Vec<DeferredEvent>) -> Result<Val
         match field.read(values.get(flag.name)) {
             Ok(Some(value)) => values.put(*position, value),
             Ok(None) => {}
-            // Go checks all types before any value.
+            // Go checks all types before any value, so a wrong type takes precedence over
+            // `first_error`.
             Err(error @ Error::Type { .. }) => {
                 if let Some(line) = suggestion::line(flag, &yaml_path.path, node) {
                     let event =
@@ -149,22 +157,31 @@ pub(crate) fn parse(bytes: &[u8], events: &mut Vec<DeferredEvent>) -> Result<Val
             Err(error) => first_error = first_error.or(Some(error)),
         }
     }
+
     if let Some(error) = first_error {
         return Err(error);
     }
-    fill(&mut values);
+    set_fallbacks(&mut values);
+
     let is_known = |path: &String| {
         let same = |key: &str| key.eq_ignore_ascii_case(path);
         KEYS_WITHOUT_FLAG.iter().any(|key| same(key))
             || flags.iter().any(|(yaml_path, ..)| same(&yaml_path.path))
     };
+    warn_of_keys(&root, is_known, events);
+    Ok(values)
+}
+
+/// Adds a warning if the file sets nothing, and one that lists its unknown keys.
+fn warn_of_keys(root: &Map, is_known: impl Fn(&String) -> bool, events: &mut Vec<DeferredEvent>) {
     let mut keys = Vec::new();
-    collect_leaves("", &root, &mut keys);
+    collect_leaves("", root, &mut keys);
     if keys.is_empty() {
         events.push(DeferredEvent::warn(
             "the configuration file is empty or sets nothing; the member uses the default of every flag",
         ));
     }
+
     let unknown_keys: Vec<_> = keys.into_iter().filter(|path| !is_known(path)).collect();
     if !unknown_keys.is_empty() {
         events.push(
@@ -174,10 +191,10 @@ pub(crate) fn parse(bytes: &[u8], events: &mut Vec<DeferredEvent>) -> Result<Val
             .with("keys", list_keys(&unknown_keys)),
         );
     }
-    Ok(values)
 }
 
-/// Returns the content of the first document. etcd ignores the others.
+/// Returns the content of the first YAML document in the file. etcd ignores the other documents
+/// too.
 fn root(bytes: &[u8], events: &mut Vec<DeferredEvent>) -> Result<Map, Error> {
     let text = encoding::decode(bytes);
     if suggestion::is_environment_file(&text) {
@@ -190,6 +207,7 @@ fn root(bytes: &[u8], events: &mut Vec<DeferredEvent>) -> Result<Map, Error> {
             "the configuration file contains a no-break space; write an ordinary space instead";
         events.push(DeferredEvent::warn(message).with("line", line));
     }
+
     let brackets = text.iter().filter(|byte| matches!(byte, b'[' | b'{'));
     if brackets.count() > MAX_BRACKETS {
         return Err(Error::TooManyBrackets);
@@ -206,6 +224,7 @@ fn root(bytes: &[u8], events: &mut Vec<DeferredEvent>) -> Result<Map, Error> {
             "the configuration file has several documents; only the first one is used",
         ));
     }
+
     match root {
         YamlValue::Null => Ok(Map::new()),
         YamlValue::Map(map) => Ok(map),
@@ -217,6 +236,8 @@ fn root(bytes: &[u8], events: &mut Vec<DeferredEvent>) -> Result<Map, Error> {
     }
 }
 
+/// Checks that a section is a map, if the file has it. As in etcd, a section may be empty, except
+/// for `peer-transport-security`.
 fn check_section(root: &Map, section: &Section) -> Result<(), Error> {
     match yaml_path::entry(root, section.key) {
         None | Some(YamlValue::Map(_)) => Ok(()),
@@ -232,8 +253,8 @@ fn check_section(root: &Map, section: &Section) -> Result<(), Error> {
     }
 }
 
-/// Sets the values that etcd uses if the file contains none.
-fn fill(values: &mut Values) {
+/// Replaces a zero or empty value of two flags by the value that etcd uses then.
+fn set_fallbacks(values: &mut Values) {
     let position = |name| table::position(name).expect("the name is in the table");
     if values.unsigned("self-signed-cert-validity") == 0 {
         values.put(position("self-signed-cert-validity"), Value::Unsigned(1));
@@ -256,7 +277,8 @@ fn list_keys(keys: &[String]) -> String {
     format!("{start}… ({} in all)", keys.len())
 }
 
-/// Collects the paths of all keys that are neither sections nor empty, as in etcd's sample file.
+/// Adds the path of each key with a value to `keys`, and descends into sections. Keys without a
+/// value, which etcd's sample file has, are skipped.
 fn collect_leaves(prefix: &str, map: &Map, keys: &mut Vec<String>) {
     for (key, node) in map {
         match node {

@@ -1,5 +1,5 @@
-//! Hints that follow etcd's message about a flag: the name that was probably meant, or the valid
-//! forms of a value.
+//! Creates the hint that is printed after etcd's message about a wrong flag. A hint gives the name
+//! that was probably meant, or the valid forms of a value.
 
 use super::table::{self, FLAGS};
 use super::value::{self, Kind};
@@ -7,10 +7,11 @@ use super::{Flag, Section, command_line, feature_gates, limits};
 
 const MAX_SUGGESTIONS: usize = 3;
 const MAX_TYPING_ERRORS: usize = 3;
-/// A shorter text is a part of too many names.
+/// A shorter text is not searched for within names, because too many names contain it.
 const MIN_PART_LENGTH: usize = 4;
 
-/// Returns the names with the fewest typing errors, or otherwise those that contain `typed`.
+/// Returns the names that differ from `typed` by the fewest typing errors. If all names differ too
+/// much, returns the names that contain `typed`.
 pub fn similar_names<'a>(typed: &str, names: &[&'a str]) -> Vec<&'a str> {
     let typed = typed.to_lowercase().replace('_', "-");
     let allowed = (typed.len() / 4).clamp(1, MAX_TYPING_ERRORS);
@@ -25,7 +26,8 @@ pub fn similar_names<'a>(typed: &str, names: &[&'a str]) -> Vec<&'a str> {
     similar.take(MAX_SUGGESTIONS).collect()
 }
 
-/// Returns the question for these suggestions; none if there are none.
+/// Returns the question "did you mean …?" with these suggestions, or none if there are no
+/// suggestions.
 pub fn did_you_mean(suggestions: impl Iterator<Item = String>) -> Option<String> {
     let suggestions = Vec::from_iter(suggestions);
     (!suggestions.is_empty()).then(|| format!("did you mean {}?", suggestions.join(" or ")))
@@ -43,6 +45,7 @@ fn find(name: &str) -> Option<&'static Flag> {
     table::position(name).map(|position| &FLAGS[position])
 }
 
+/// Returns the hint for an invalid command line, if there is one.
 pub fn for_command_line(error: &command_line::Error) -> Option<String> {
     use command_line::Error;
 
@@ -57,7 +60,8 @@ pub fn for_command_line(error: &command_line::Error) -> Option<String> {
     }
 }
 
-/// Returns the valid forms for the flag `name`; none if the error already has them.
+/// Returns the valid forms of a value for the flag `name`, which has rejected `text` with `error`.
+/// Returns none if the message of the error is enough.
 pub fn for_value(name: &str, text: &str, error: &value::Error) -> Option<String> {
     let flag = find(name)?;
     Some(match flag.kind {
@@ -66,9 +70,11 @@ pub fn for_value(name: &str, text: &str, error: &value::Error) -> Option<String>
             if *error == value::Error::Range {
                 return None;
             }
-            match limits::parse_size(text).filter(|_| name.ends_with("-bytes")) {
-                Some(bytes) => format!("expected a number of bytes without a unit: write {bytes}"),
-                None => format!("expected a whole number without a unit. {}", flag.doc),
+            match limits::parse_size(text) {
+                Some(bytes) if name.ends_with("-bytes") => {
+                    format!("expected a number of bytes without a unit: write {bytes}")
+                }
+                _ => format!("expected a whole number without a unit. {}", flag.doc),
             }
         }
         Kind::Duration => {

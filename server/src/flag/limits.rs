@@ -1,4 +1,6 @@
-//! The syntax of MetaStore's own limits: sizes with units, and lists of `prefix=limit`.
+//! Parses the values of MetaStore's own flags for limits: sizes with units, and lists of
+//! `prefix=limit` items, as in `--prefix-quota-bytes`. The lists are only split here, and the
+//! module `config::quota` interprets their items.
 
 /// Parses a size such as `512Mi`, `1.5GiB` or `100MB`, with the units of Kubernetes. Rounds up to
 /// whole bytes.
@@ -16,18 +18,21 @@ pub fn parse_size(text: &str) -> Option<u64> {
         "Ti" => 1 << 40,
         _ => return None,
     };
+
+    // The calculation uses whole numbers, so that it is exact: 1.5Gi is 15 × 2³⁰ / 10.
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
     let scale = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
     digits.checked_mul(factor)?.div_ceil(scale).try_into().ok()
 }
 
-/// Returns the items of a flag's value, in which every comma is a separator.
+/// Splits the value of a flag into its items. In such a value every comma is a separator.
 pub(super) fn split_value(text: &str) -> Vec<String> {
     text.split(',').flat_map(split_element).collect()
 }
 
-/// Returns the items in an element of a YAML list, whose prefix can contain commas.
+/// Splits one element of a YAML list into its items. In such an element a prefix can contain
+/// commas.
 pub(super) fn split_element(text: &str) -> Vec<String> {
     let parts = split_if_list(text, |c| c == ',').into_iter();
     let items =
@@ -38,9 +43,9 @@ pub(super) fn split_element(text: &str) -> Vec<String> {
         .collect()
 }
 
-/// Splits a text only if a separator follows a limit; otherwise the separators belong to the
-/// prefix. Then it splits at all of them, so that the `GiB` of `/a/=1 GiB /b/=2` is an invalid
-/// item, and not the start of a prefix.
+/// Splits a text only if a separator follows a limit, because otherwise the separators belong to
+/// the prefix. A text that is split is split at all separators, so that the `GiB` of
+/// `/a/=1 GiB /b/=2` is an invalid item, and not the start of a prefix.
 fn split_if_list(text: &str, is_separator: fn(char) -> bool) -> Vec<&str> {
     let ends_with_limit = |part: &str| {
         part.trim_end().rsplit_once('=').is_some_and(|(_, limit)| {
@@ -50,6 +55,7 @@ fn split_if_list(text: &str, is_separator: fn(char) -> bool) -> Vec<&str> {
                     .all(|c| c.is_ascii_alphanumeric() || c == '.' || c == '_')
         })
     };
+
     if text.rsplit(is_separator).skip(1).any(ends_with_limit) {
         text.split(is_separator).collect()
     } else {

@@ -1,6 +1,8 @@
-//! Parses numbers and booleans as Go's `strconv` does with base 0.
+//! Parses the numbers and booleans in flags as Go's `strconv` does, so that a member accepts the
+//! same values as etcd. The prefix of a number selects its base, which Go calls base 0.
 //!
-//! Returns the same values and the same two errors, syntax and range.
+//! The functions return the same values as Go, and the same two errors: invalid syntax, and out of
+//! range.
 
 /// Why a string is not a valid value, with the messages of `strconv`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -11,7 +13,7 @@ pub enum Failure {
     Range,
 }
 
-/// `strconv.ParseBool`.
+/// Parses a boolean like `strconv.ParseBool`.
 pub fn parse_bool(text: &str) -> Result<bool, Failure> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
@@ -20,7 +22,7 @@ pub fn parse_bool(text: &str) -> Result<bool, Failure> {
     }
 }
 
-/// `strconv.ParseInt(text, 0, 64)`.
+/// Parses a number like `strconv.ParseInt(text, 0, 64)`.
 pub fn parse_signed(text: &str) -> Result<i64, Failure> {
     let (negative, digits) = match text.as_bytes().first() {
         Some(b'-') => (true, &text[1..]),
@@ -35,7 +37,8 @@ pub fn parse_signed(text: &str) -> Result<i64, Failure> {
     }
 }
 
-/// `strconv.ParseUint(text, 0, bits)`, where `maximum` is what the bits hold.
+/// Parses a number like `strconv.ParseUint(text, 0, bits)`. `maximum` is the largest number that
+/// fits into these bits.
 pub fn parse_unsigned(text: &str, maximum: u64) -> Result<u64, Failure> {
     let lower = text.to_ascii_lowercase();
     let (radix, digits, prefixed) = match lower.as_bytes() {
@@ -48,20 +51,22 @@ pub fn parse_unsigned(text: &str, maximum: u64) -> Result<u64, Failure> {
     if !underscores_fit(digits, prefixed) {
         return Err(Failure::Syntax);
     }
+
+    // The loop continues after an overflow, so that an invalid digit is still reported as a syntax
+    // error.
     let mut value: u64 = 0;
     let mut overflow = false;
     let mut has_digits = false;
     for character in digits.chars().filter(|c| *c != '_') {
         let digit = character.to_digit(radix).ok_or(Failure::Syntax)?;
         has_digits = true;
-        match value
-            .checked_mul(u64::from(radix))
-            .and_then(|v| v.checked_add(u64::from(digit)))
-        {
+        let shifted = value.checked_mul(u64::from(radix));
+        match shifted.and_then(|shifted| shifted.checked_add(u64::from(digit))) {
             Some(next) => value = next,
             None => overflow = true,
         }
     }
+
     if !has_digits {
         return Err(Failure::Syntax);
     }

@@ -1,11 +1,12 @@
-//! Redacts the values of flags that contain passwords, in the log and in HTTP responses.
+//! Hides the passwords in the values of flags. The member calls this before it shows its arguments
+//! or environment variables in the log or in an HTTP response.
 
 use metastore_transport::url::{REDACTED, redact_passwords};
 
-/// The first one may contain `name:password`.
+/// The flags whose whole value is hidden. The value of `discovery-user` may be `name:password`.
 const SECRET_FLAGS: [&str; 2] = ["discovery-user", "discovery-password"];
 
-/// Returns the value of a flag for display.
+/// Returns the value of a flag with its passwords hidden.
 pub(super) fn redact_value(flag: &str, value: &str) -> String {
     if SECRET_FLAGS.contains(&flag) {
         REDACTED.to_owned()
@@ -14,13 +15,15 @@ pub(super) fn redact_value(flag: &str, value: &str) -> String {
     }
 }
 
-/// Returns the command line for display.
+/// Returns the command line with its passwords hidden.
 pub fn redact_arguments(arguments: impl IntoIterator<Item = String>) -> Vec<String> {
+    // This is true after a secret flag without `=`, whose value is the next argument.
     let mut hides_next = false;
     let redact_next = |argument: String| {
         if std::mem::take(&mut hides_next) {
             return REDACTED.to_owned();
         }
+
         let Some(flag) = argument.strip_prefix('-') else {
             return redact_passwords(&argument);
         };
@@ -36,6 +39,7 @@ pub fn redact_arguments(arguments: impl IntoIterator<Item = String>) -> Vec<Stri
             }
         }
     };
+
     arguments.into_iter().map(redact_next).collect()
 }
 

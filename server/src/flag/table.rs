@@ -1,7 +1,9 @@
-//! The table of all flags: etcd 3.7's in the order of its help, and MetaStore's own.
+//! The table of all flags of a member: those of etcd 3.7 in the order of its help, and MetaStore's
+//! own. The parsers of the command line, the environment and the file read it, and the help and the
+//! documentation are generated from it.
 //!
-//! This is the only place to add a flag or to change its effect. Follows `AddFlags` in
-//! `server/embed/config.go` and `newConfig` in `server/etcdmain/config.go`.
+//! This is the only place to add a flag or to change its effect. The table follows `AddFlags` in
+//! etcd's `server/embed/config.go` and `newConfig` in `server/etcdmain/config.go`.
 
 use super::value::Kind;
 use super::{Effect, FileKey, Flag, Section};
@@ -30,6 +32,7 @@ const V2_STAGES: &[&str] = &[
     "gone",
 ];
 
+/// Creates a row of the table. The parameters are its columns.
 const fn flag(
     section: Section,
     name: &'static str,
@@ -63,7 +66,7 @@ const fn removed_flag(name: &'static str) -> Flag {
     )
 }
 
-/// All flags, in the order of their output.
+/// All flags, in the order in which the help lists them.
 #[rustfmt::skip]
 pub const FLAGS: &[Flag] = {
     use Section::{

@@ -1,4 +1,6 @@
-//! Generates the output of `--help` and the tables in the documentation from the table of flags.
+//! Generates the output of `--help`, and the tables of flags in the documentation, from the table
+//! of flags. `main` prints the help, and a test compares the documentation with the generated
+//! tables.
 
 use std::fmt::Write;
 
@@ -7,7 +9,7 @@ use super::table::FLAGS;
 use super::value::Kind;
 use super::{Effect, Flag, Section};
 
-/// The beginning of the output of `--help`. Also printed for a command line that is not understood.
+/// The beginning of the output of `--help`. It is also printed for an invalid command line.
 pub const USAGE: &str = "\
 Usage:
 
@@ -32,6 +34,7 @@ pub const EXAMPLE: &str = "\
 Example:
   metastore --name m1 --data-dir m1.etcd --backup-dir m1.etcd/backups";
 
+/// The sections that are shown, in their order.
 pub const SECTIONS: [Section; 10] = [
     Section::Member,
     Section::MetaStore,
@@ -80,6 +83,7 @@ pub fn flags_text() -> String {
             if let Effect::NoEffect(reason) = flag.effect {
                 let _ = writeln!(text, "    Accepted without effect: {reason}.");
             }
+
             if flag.kind == Kind::Gates {
                 for gate in GATES {
                     let stage = gate.stage.name();
@@ -92,6 +96,7 @@ pub fn flags_text() -> String {
             }
         }
     }
+
     text.push_str("\nUnsafe features can break the guarantees of the consensus protocol.\n");
     text
 }
@@ -119,6 +124,7 @@ pub fn markdown() -> String {
         }
         text.push('\n');
     }
+
     let _ = writeln!(
         text,
         "### Feature gates\n\n| gate | stage | default | here |\n|---|---|---|---|"

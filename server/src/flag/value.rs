@@ -1,6 +1,7 @@
-//! The kinds of flag values, and how each is parsed.
+//! The kinds of values that flags have, and the parser of each kind. The table of flags gives each
+//! flag a [`Kind`], and parsing a text with that kind yields a [`Value`].
 //!
-//! Follows Go's `flag` package and etcd's `pkg/flags`, with their error messages.
+//! The syntax and the error messages are those of Go's `flag` package and etcd's `pkg/flags`.
 
 use std::collections::BTreeSet;
 
@@ -14,12 +15,13 @@ use crate::duration::GoDuration;
 /// The kind of a flag's values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// `true` or `false`; without a value it means `true`.
+    /// `true` or `false`. A flag without a value means `true`.
     Bool,
     Text,
-    /// Go's `int` or `int64`. The name of the type occurs in messages about the file.
+    /// Go's `int` or `int64`. The string is the name of that type, for messages about the
+    /// configuration file.
     Signed(&'static str),
-    /// Go's `uint` or `uint64`.
+    /// Go's `uint` or `uint64`, also with the name of the type.
     Unsigned(&'static str),
     /// etcd's own 32-bit type, which has its own messages.
     Unsigned32,
@@ -31,35 +33,38 @@ pub enum Kind {
     Duration,
     /// A duration as people type it, such as `7d`.
     TypedDuration,
-    /// URLs, sorted and without duplicates. The given string is accepted too, and means no URL.
+    /// URLs, sorted and without duplicates. The string of this variant is accepted instead of URLs,
+    /// and adds no URL. An example is `*` for `--cors`.
     Urls(&'static str),
     /// Comma-separated strings, in their order.
     List,
     /// Comma-separated strings, sorted and without duplicates.
     Set,
-    /// One of these.
+    /// One of the listed words.
     OneOf(&'static [&'static str]),
-    /// Some of these, separated by commas.
+    /// Some of the listed words, separated by commas.
     SomeOf(&'static [&'static str]),
+    /// Feature gates, as `A=true,B=false`.
     Gates,
     /// An action of the process itself, such as `--version`.
     Switch,
-    /// Accepted and ignored.
+    /// Any value is accepted and ignored.
     Ignored,
 }
 
+/// The parsed value of a flag.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// Of [`Kind::Bool`] and [`Kind::Switch`].
+    /// The value of a [`Kind::Bool`] or a [`Kind::Switch`].
     Bool(bool),
-    /// Of [`Kind::Text`] and [`Kind::OneOf`].
+    /// The value of a [`Kind::Text`] or a [`Kind::OneOf`].
     Text(String),
     Signed(i64),
-    /// Of [`Kind::Unsigned`], [`Kind::Unsigned32`] and [`Kind::Bytes`].
+    /// The value of a [`Kind::Unsigned`], a [`Kind::Unsigned32`] or a [`Kind::Bytes`].
     Unsigned(u64),
     Duration(GoDuration),
     Urls(UrlSet),
-    /// Of [`Kind::List`] and [`Kind::SomeOf`].
+    /// The value of a [`Kind::List`] or a [`Kind::SomeOf`].
     List(Vec<String>),
     /// The items of each occurrence of the flag.
     Limits(Vec<Vec<String>>),
@@ -73,7 +78,7 @@ pub enum Value {
 pub struct UrlSet {
     /// The URLs, sorted and without duplicates.
     pub urls: Vec<Url>,
-    /// All given strings, URLs or not.
+    /// All given strings, including the one that is accepted instead of URLs.
     pub texts: BTreeSet<String>,
 }
 
@@ -122,12 +127,12 @@ impl Kind {
         matches!(self, Self::Bool | Self::Switch | Self::Ignored)
     }
 
-    /// Parses `text` and combines it with `current`, the current value: lists are replaced, gates
-    /// and limits are added, and a string that stands for no URL keeps the URLs
-    /// (`pkg/flags/unique_urls.go`).
+    /// Parses `text`, and returns the flag's new value. Gates and limits are added to those of the
+    /// `current` value, and lists replace it. The string that is accepted instead of URLs keeps the
+    /// current URLs, as in etcd's `pkg/flags/unique_urls.go`.
     ///
     /// # Errors
-    /// With Go's or etcd's message.
+    /// The text is not a value of this kind. The error has Go's or etcd's message.
     pub fn read(self, text: &str, current: &Value) -> Result<Value, Error> {
         Ok(match self {
             Self::Bool | Self::Switch => Value::Bool(parse_bool(text)?),
@@ -203,11 +208,13 @@ impl Kind {
     }
 }
 
+/// Parses a list of URLs. `unset_text` is the string that the flag accepts instead of URLs.
 fn read_urls(text: &str, unset_text: &str, current: &Value) -> Result<UrlSet, url::Error> {
     let current = match current {
         Value::Urls(set) => set.clone(),
         _ => UrlSet::default(),
     };
+
     if current.texts.contains(text) {
         return Ok(current);
     }
@@ -216,6 +223,7 @@ fn read_urls(text: &str, unset_text: &str, current: &Value) -> Result<UrlSet, ur
         set.texts.insert(text.to_owned());
         return Ok(set);
     }
+
     let mut urls = Url::parse_list(text)?;
     urls.dedup();
     let texts = urls.iter().map(|url| url.as_str().to_owned()).collect();

@@ -1,6 +1,9 @@
-//! The values of all flags; each has its default until it is set.
+//! Holds the values of all flags. Each flag has its default until the command line, the environment
+//! or the configuration file sets it. The module `config` then reads the values by the names of the
+//! flags.
 //!
-//! Records which flags were set, but not by which source. The callers decide about the precedence.
+//! [`Values`] records which flags were set, but not by which source. The callers decide which
+//! source takes precedence.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +16,9 @@ use crate::duration::GoDuration;
 /// A value for every flag of the table.
 #[derive(Clone, Debug)]
 pub struct Values {
+    /// The value of each flag, in the order of the table.
     values: Vec<Value>,
+    /// Whether each flag was set, in the same order.
     set: Vec<bool>,
     replaced_lists: BTreeSet<&'static str>,
 }
@@ -47,7 +52,7 @@ impl Values {
     /// Sets the flag at index `position` of the table from a string.
     ///
     /// # Errors
-    /// The string is not a valid value of the flag's kind; then nothing has changed.
+    /// The string is not a valid value of the flag's kind. Nothing has changed then.
     pub fn read(&mut self, position: usize, text: &str) -> Result<(), Error> {
         let value = FLAGS[position].kind.read(text, &self.values[position])?;
         let is_list = matches!(value, Value::List(_) | Value::Set(_));
@@ -74,6 +79,7 @@ impl Values {
         self.replaced_lists.iter().copied()
     }
 
+    /// Returns the flags that were set.
     pub fn set_flags(&self) -> impl Iterator<Item = &'static Flag> {
         FLAGS
             .iter()
@@ -104,7 +110,7 @@ impl Values {
         }
     }
 
-    /// Returns a string; none if it is empty.
+    /// Returns the text of a flag, or none if that text is empty.
     pub fn some_text(&self, name: &str) -> Option<&str> {
         Some(self.text(name)).filter(|text| !text.is_empty())
     }

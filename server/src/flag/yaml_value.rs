@@ -1,7 +1,9 @@
-//! A YAML document, interpreted as by etcd's YAML library when it converts to JSON.
+//! Reads the configuration file into a tree of YAML values, from which the module `file` takes the
+//! flags. The values are interpreted as etcd's YAML library does when it converts them to JSON.
 //!
-//! The last of several equal keys wins, except for limits. The words that only YAML 1.1 accepts as
-//! booleans count as booleans if a boolean is expected.
+//! The last of several equal keys wins, except for the keys of limits, whose values add up. Words
+//! such as `yes` and `off`, which only YAML 1.1 accepts as booleans, count as booleans if a boolean
+//! is expected.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -35,8 +37,8 @@ impl YamlValue {
         ValueReader(&Cell::new(max_size)).deserialize(document)
     }
 
-    /// Returns the description in Go's JSON decoder when the value does not fit into a field of
-    /// type `go_type`.
+    /// Returns the words with which Go's JSON decoder describes this value when it does not fit
+    /// into a field of type `go_type`.
     pub(super) fn describe(&self, go_type: &str) -> String {
         let numeric =
             go_type.starts_with("int") || go_type.starts_with("uint") || go_type == "time.Duration";
@@ -52,8 +54,8 @@ impl YamlValue {
         }
     }
 
-    /// Returns a whole number, also if it is written as `1e3` or `1.0`, or with the underscores of
-    /// YAML 1.1.
+    /// Returns the value as a whole number, also if it is written as `1e3` or `1.0`, or with the
+    /// underscores of YAML 1.1.
     pub(super) fn integer(&self) -> Option<i128> {
         match self {
             Self::Text(text) if text.contains('_') => {
@@ -68,7 +70,7 @@ impl YamlValue {
         }
     }
 
-    /// Returns a boolean, also in the words of YAML 1.1.
+    /// Returns the value as a boolean, also if it is one of the words of YAML 1.1.
     pub(super) fn boolean(&self) -> Option<bool> {
         match self {
             Self::Bool(value) => Some(*value),
@@ -82,7 +84,7 @@ impl YamlValue {
     }
 }
 
-/// Formats a float as Go's JSON encoder.
+/// Formats a float as Go's JSON encoder does.
 fn float_text(value: f64) -> String {
     if value != 0.0 && (value.abs() < 1e-6 || value.abs() >= 1e21) {
         let text = format!("{value:e}");
@@ -96,12 +98,13 @@ fn float_text(value: f64) -> String {
     value.to_string()
 }
 
-/// Reads one value, and subtracts its size from the remaining one.
+/// Reads one value. The cell holds the size that the rest of the document may still have.
 #[derive(Clone, Copy)]
 struct ValueReader<'s>(&'s Cell<usize>);
 
 impl ValueReader<'_> {
-    /// Returns a value whose text has `length` bytes.
+    /// Subtracts a value, whose text has `length` bytes, from the remaining size, and returns the
+    /// value. Fails if the document has become too large.
     fn count<E: Error>(self, length: usize, value: YamlValue) -> Result<YamlValue, E> {
         let remaining = self.0.get().checked_sub(length + 1);
         let excessive = || E::custom("document contains excessive aliasing");
@@ -149,7 +152,7 @@ impl<'de> Visitor<'de> for ValueReader<'_> {
         self.count(0, YamlValue::Integer(value.into()))
     }
 
-    // Beyond 64 bits, Go's YAML library converts to a float.
+    // Go's YAML library converts a number with more than 64 bits to a float.
     fn visit_i128<E: Error>(self, value: i128) -> Result<YamlValue, E> {
         self.count(0, YamlValue::Float(value as f64))
     }
@@ -192,9 +195,12 @@ impl<'de> Visitor<'de> for ValueReader<'_> {
     }
 }
 
+/// Adds an entry to a map. It replaces an earlier entry of the same key, unless the key is that of
+/// a flag for limits.
 fn insert(nodes: &mut BTreeMap<String, YamlValue>, key: String, node: YamlValue) {
     let name = key.to_ascii_lowercase();
-    if table::position(&name).is_none_or(|at| table::FLAGS[at].kind != Kind::Limits) {
+    let has_limits = table::position(&name).is_some_and(|at| table::FLAGS[at].kind == Kind::Limits);
+    if !has_limits {
         nodes.insert(key, node);
     } else if let Some(YamlValue::Repeated(earlier)) = nodes.get_mut(&name) {
         earlier.push(node);

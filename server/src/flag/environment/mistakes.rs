@@ -1,8 +1,9 @@
-//! Detects common mistakes in files of environment variables, which systemd and Docker pass on as
-//! part of a value.
+//! Detects common mistakes in files of environment variables, such as quotes or comments, which
+//! systemd or Docker pass on as part of a value. The parent module calls this for each variable of
+//! a flag.
 //!
-//! Guarantees: names, paths and other free text are never changed, because a member may already use
-//! them as they are. A warning never contains the value, which can be a password.
+//! Names, paths and other free text are never changed, because a member may already use them as
+//! they are. A warning never contains the value, which can be a password.
 
 use crate::flag::Flag;
 use crate::flag::value::Kind;
@@ -34,31 +35,31 @@ pub(super) fn trim<'a>(flag: &Flag, value: &'a str) -> &'a str {
 
 /// Adds a warning for each part of a value that is probably not meant to belong to it.
 pub fn warn_of_mistakes(variable: &str, value: &str, events: &mut Vec<DeferredEvent>) {
-    let line = value.trim_end_matches('\r');
-    let mistakes = [
-        (
-            is_quoted(value.trim()),
-            "the quotes are part of the value of this environment variable",
-        ),
-        (
-            value.contains(" #") || value.contains("\t#"),
-            "the comment is part of the value of this environment variable; write it on a line of its own",
-        ),
-        (
-            value.contains('\r'),
-            "a carriage return is part of the value of this environment variable; save its file with Unix line endings",
-        ),
-        (
-            line != line.trim(),
-            "the white space around the value of this environment variable is part of it",
-        ),
-        (
-            value.contains("${") || value.contains("$("),
-            "the value of this environment variable refers to another variable, which was not expanded",
-        ),
-    ];
-    for (_, message) in mistakes.into_iter().filter(|(is_found, _)| *is_found) {
+    let mut warn = |message: &str| {
         events.push(DeferredEvent::warn(message).with("environment-variable", variable));
+    };
+
+    if is_quoted(value.trim()) {
+        warn("the quotes are part of the value of this environment variable");
+    }
+    if value.contains(" #") || value.contains("\t#") {
+        warn(
+            "the comment is part of the value of this environment variable; write it on a line of its own",
+        );
+    }
+    if value.contains('\r') {
+        warn(
+            "a carriage return is part of the value of this environment variable; save its file with Unix line endings",
+        );
+    }
+    let line = value.trim_end_matches('\r');
+    if line != line.trim() {
+        warn("the white space around the value of this environment variable is part of it");
+    }
+    if value.contains("${") || value.contains("$(") {
+        warn(
+            "the value of this environment variable refers to another variable, which was not expanded",
+        );
     }
 }
 

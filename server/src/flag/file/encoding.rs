@@ -1,8 +1,9 @@
-//! The encoding of a configuration file, as YAML defines it.
+//! Converts a configuration file to UTF-8 before it is parsed. As YAML defines, a byte order mark
+//! at the start of the file selects the encoding.
 
 use std::borrow::Cow;
 
-/// Returns the text in UTF-8 and without its byte order mark, which editors on Windows write.
+/// Returns the text in UTF-8 and without a byte order mark, which editors on Windows write.
 pub(super) fn decode(bytes: &[u8]) -> Cow<'_, [u8]> {
     match bytes {
         [0xef, 0xbb, 0xbf, text @ ..] => text.into(),

@@ -1,4 +1,6 @@
-//! Converts one field of the file to the flag's value.
+//! Converts one field of the configuration file to the value of its flag. The parent module calls
+//! this for each flag that the file sets. A field must have the type that etcd's Go struct has for
+//! it, and the errors are those of Go's JSON decoder.
 
 use super::super::value::{self, Kind, Value};
 use super::super::yaml_value::YamlValue;
@@ -7,7 +9,7 @@ use super::Error;
 use super::yaml_path::{self, YamlPath};
 use crate::duration::GoDuration;
 
-/// A field and its expected type.
+/// A field of the file: the flag that it sets, its place in the file, and its value.
 pub(super) struct Field<'a> {
     pub(super) flag: &'static Flag,
     pub(super) yaml_path: &'a YamlPath,
@@ -15,7 +17,8 @@ pub(super) struct Field<'a> {
 }
 
 impl Field<'_> {
-    /// Returns the flag's value; `None` if the field is null, which keeps the default `current`.
+    /// Returns the flag's value, or `None` if the flag keeps its `current` value, for example
+    /// because the field is an empty list of URLs.
     ///
     /// # Errors
     /// The field has another type, or its value is not allowed.
@@ -23,7 +26,8 @@ impl Field<'_> {
         let flag = self.flag;
         Ok(Some(match flag.kind {
             Kind::Bool => Value::Bool(self.node.boolean().ok_or_else(|| self.mismatch())?),
-            // etcd validates the state together with the rest of the configuration.
+            // etcd validates `initial-cluster-state` later, together with the rest of the
+            // configuration.
             Kind::OneOf(_) if flag.name != "initial-cluster-state" => {
                 let text = self.text()?;
                 flag.kind
@@ -48,7 +52,8 @@ impl Field<'_> {
                 Value::Limits(lists.collect::<Result<_, _>>()?)
             }
             Kind::Unsigned32 => Value::Unsigned(u64::from(self.integer::<u32>()?)),
-            // etcd's own keys take only nanoseconds.
+            // The durations that etcd has too are integer nanoseconds. Only MetaStore's own can
+            // have a unit.
             Kind::Duration => Value::Duration(GoDuration(self.integer()?)),
             Kind::TypedDuration => match self.node {
                 YamlValue::Text(text) => {
@@ -93,7 +98,8 @@ impl Field<'_> {
         nodes.iter().map(text).collect()
     }
 
-    /// Returns the items of a text as for the flag, of a list, or of a map from prefixes to limits.
+    /// Returns the `prefix=limit` items of a node. The node can be a text as on the command line, a
+    /// list, or a map from prefixes to limits.
     fn limits(&self, node: &YamlValue) -> Result<Vec<String>, Error> {
         let invalid = |text: &str| self.invalid_value(text, value::Error::Limits);
         let entry = |(prefix, limit): (&String, &YamlValue)| match (limit.integer(), limit) {
@@ -105,6 +111,7 @@ impl Field<'_> {
             YamlValue::Text(text) => Ok(limits::split_element(text)),
             other => self.limits(other),
         };
+
         match node {
             YamlValue::Null => Ok(Vec::new()),
             YamlValue::Text(text) => Ok(limits::split_value(text)),
@@ -124,6 +131,7 @@ impl Field<'_> {
             .ok_or_else(|| self.mismatch())
     }
 
+    /// Returns the error for a field whose value has another type than the flag needs.
     fn mismatch(&self) -> Error {
         self.mismatch_of(self.node, yaml_path::go_type(self.flag))
     }
@@ -136,6 +144,7 @@ impl Field<'_> {
         }
     }
 
+    /// Returns the error for a value that has the right type, but that the flag does not accept.
     fn invalid_value(&self, text: &str, error: value::Error) -> Error {
         match error {
             value::Error::Url(error) => Error::Url {

@@ -1,5 +1,6 @@
-//! Suggests corrections for a configuration file. The errors themselves are those of Go's JSON
-//! decoder, which do not say what to write instead.
+//! Recognises common mistakes in a configuration file, so that the parent module can warn about
+//! them and suggest a correction. The errors themselves are those of Go's JSON decoder, which do
+//! not say what to write instead.
 
 use super::super::Flag;
 use super::super::number;
@@ -19,8 +20,8 @@ pub(super) fn is_environment_file(text: &[u8]) -> bool {
     first.starts_with(b"ETCD_") && first.contains(&b'=')
 }
 
-/// Returns the number of the first line with a no-break space before any comment. Text from web
-/// pages has them, and YAML does not count them as white space.
+/// Returns the number of the first line that has a no-break space outside a comment. Text that was
+/// copied from a web page has such spaces, and YAML does not count them as white space.
 pub(super) fn line_with_no_break_space(text: &[u8]) -> Option<usize> {
     let has_one = |line: &str| {
         line.chars()
@@ -31,10 +32,11 @@ pub(super) fn line_with_no_break_space(text: &[u8]) -> Option<usize> {
     Some(index + 1)
 }
 
-/// Returns the line of the file with a value of the correct type, if the given value is
-/// unambiguous.
+/// Returns the line that the user should write for a value of the wrong type, or none if it is not
+/// clear what the value means. `path` is the flag's key with its sections.
 pub(super) fn line(flag: &Flag, path: &str, node: &YamlValue) -> Option<String> {
     let key = path.rsplit('.').next().unwrap_or(path);
+
     let value = match (flag.kind, node) {
         (Kind::Duration, YamlValue::Text(text)) => {
             let GoDuration(nanoseconds) = GoDuration::parse(text).ok()?;
@@ -47,7 +49,7 @@ pub(super) fn line(flag: &Flag, path: &str, node: &YamlValue) -> Option<String> 
         (Kind::List | Kind::Set, YamlValue::Text(text)) => {
             format!("{:?}", text.split(',').map(str::trim).collect::<Vec<_>>())
         }
-        // The remaining lines have a string.
+        // The arms below suggest a string, so they apply only to flags that take one.
         _ if yaml_path::go_type(flag) != "string" && !matches!(flag.kind, Kind::SomeOf(_)) => {
             return None;
         }

@@ -1,14 +1,17 @@
-//! The path of a flag in the file, with Go's names for the path and its type.
+//! Finds the key of a flag in the configuration file, and gives the names that etcd's Go structs
+//! have for that key and its type. The parent module needs these names to report a value of the
+//! wrong type with the same message as etcd.
 
 use super::super::value::Kind;
 use super::super::yaml_value::YamlValue;
 use super::super::{FileKey, Flag};
 use super::Map;
 
+/// A top-level key of the file whose value is a map of further keys.
 pub(super) struct Section {
     pub(super) key: &'static str,
     pub(super) go_type: &'static str,
-    /// The struct that contains it as a field.
+    /// The Go struct that has this section as a field.
     pub(super) holder: &'static str,
 }
 
@@ -42,13 +45,13 @@ pub(super) const SECTIONS: [&Section; 4] = [
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct YamlPath {
-    /// The keys from the outermost, joined by dots. No key contains a dot.
+    /// The keys that lead to the value, outermost first, joined by dots. No key contains a dot.
     pub(super) path: String,
-    /// The structs and keys, as Go's JSON decoder joins them.
+    /// The same place as a message of Go's JSON decoder names it, with the structs and the keys.
     pub(super) go: String,
 }
 
-/// Returns the path of a flag; `None` if it has no key.
+/// Returns the path of a flag, or `None` if the file cannot set the flag.
 pub(super) fn for_flag(flag: &Flag) -> Option<YamlPath> {
     let (section, holder, key) = match flag.file {
         FileKey::None => return None,
@@ -67,6 +70,7 @@ pub(super) fn for_flag(flag: &Flag) -> Option<YamlPath> {
             (&DISCOVERY, holder, key)
         }
     };
+
     let path = format!("{}.{key}", section.key);
     let go = format!("{holder}.{}.{path}", section.holder);
     Some(YamlPath { path, go })
@@ -79,15 +83,14 @@ fn top_level(holder: &str, key: &str) -> YamlPath {
     }
 }
 
+/// Returns the value at a path of keys that are joined by dots.
 pub(super) fn node_at<'a>(root: &'a Map, path: &str) -> Option<&'a YamlValue> {
-    let (key, rest) = path
-        .split_once('.')
-        .map_or((path, None), |(key, rest)| (key, Some(rest)));
-    let node = entry(root, key)?;
-    match (rest, node) {
-        (None, node) => Some(node),
-        (Some(rest), YamlValue::Map(map)) => node_at(map, rest),
-        (Some(_), _) => None,
+    let Some((key, rest)) = path.split_once('.') else {
+        return entry(root, path);
+    };
+    match entry(root, key)? {
+        YamlValue::Map(map) => node_at(map, rest),
+        _ => None,
     }
 }
 
