@@ -1,4 +1,6 @@
-//! Returns freed memory to the kernel early if the process approaches its memory limit.
+//! Returns freed memory to the kernel early if the process approaches its memory limit. A member
+//! runs a [`Purger`] for this while it serves its client ports. To purge means here that the
+//! allocator, jemalloc, releases its unused pages.
 //!
 //! The allocator keeps freed pages for two seconds, in the arena that they came from. During a
 //! burst of large messages, these pages can amount to as much as the memory in use. No budget
@@ -14,20 +16,22 @@ use std::time::Duration;
 
 use crate::memory_limit::MemoryLimit;
 
-/// The polls are frequent enough for a process that grows by at most this much.
+/// The resident memory is read often enough for a process that grows at most at this rate.
 const MAX_GROWTH_BYTES_PER_SECOND: f64 = (2_u64 << 30) as f64;
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(3);
-/// A process that is at its limit does not purge for each page.
+/// The process must have grown by this much since the last purge, so that a process at its limit
+/// does not purge for each new page.
 const MIN_GROWTH_BYTES: u64 = 1 << 20;
 
-/// Purges the allocator in a thread of its own, until this is dropped.
+/// Purges the allocator in a thread of its own. The thread ends when the purger is dropped.
 pub(crate) struct Purger {
     limit_bytes: Arc<AtomicU64>,
 }
 
 impl Purger {
-    /// If the resident memory cannot be read, logs a warning and never purges.
+    /// Starts the thread. If the resident memory cannot be read, this logs a warning, and the
+    /// purger does nothing.
     pub(crate) fn start(limit: MemoryLimit) -> Self {
         let purger = Self {
             limit_bytes: Arc::default(),
@@ -75,6 +79,7 @@ fn run(statm: &File, limit_bytes: &Weak<AtomicU64>) {
 /// The growth of the resident memory since the last purge.
 #[derive(Default)]
 struct Growth {
+    /// The lowest resident memory since the last purge.
     lowest_bytes: u64,
 }
 
@@ -85,8 +90,9 @@ impl Growth {
         }
     }
 
-    /// Returns whether the process has used up a quarter of the room that it had. So a load that
-    /// reuses its memory well within the limit pays for no purge.
+    /// Returns whether the process has used up a quarter of the room between its lowest resident
+    /// memory and the limit. So a load that reuses its memory well within the limit causes no
+    /// purge.
     fn needs_purge(&mut self, resident: u64, limit: u64) -> bool {
         self.lowest_bytes = self.lowest_bytes.min(resident);
         let room = limit.saturating_sub(self.lowest_bytes);
@@ -94,15 +100,16 @@ impl Growth {
     }
 }
 
-/// Returns the time in which the process can use up half of its room.
+/// Returns the time in which the process can use up half of the memory that is left below the
+/// limit.
 fn poll_interval(resident: u64, limit: u64) -> Duration {
     let room = limit.saturating_sub(resident);
     let seconds = (room / 2) as f64 / MAX_GROWTH_BYTES_PER_SECOND;
     Duration::from_secs_f64(seconds).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)
 }
 
-/// Returns the resident memory without the pages of files, which the kernel can evict. Returns 0
-/// if it cannot be read.
+/// Returns the resident memory without the pages of files, which the kernel can evict. Returns 0 if
+/// `statm` cannot be read.
 fn read_anonymous_bytes(statm: &File) -> u64 {
     let mut buffer = [0; 160];
     let length = statm.read_at(&mut buffer, 0).unwrap_or(0);

@@ -1,4 +1,9 @@
-//! The decoders of the configuration, of JWTs and of their keys, for mutated input.
+//! Lets the fuzzer and the tests feed mutated input to the parsers of this crate: those of the
+//! configuration, of JWTs and of their keys.
+//!
+//! Each [`Decoder`] generates valid inputs from which the mutations start, and returns whether an
+//! input was accepted. Its `memory_factor` limits the memory that it may use in relation to the
+//! size of the input.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -104,7 +109,7 @@ const KEYS: [&str; 7] = [
     "rsa.key", "rsa.pub", "rsa.crt", "ec.key", "ec.pub", "ed.key", "ed.pub",
 ];
 
-/// HMAC accepts any file as its secret.
+/// The file with the secret of the tokens. HMAC accepts any file as its secret.
 const SECRET: &str = "ed.pub";
 
 static VERIFIER: LazyLock<Jwt> =
@@ -124,12 +129,13 @@ fn test_key(name: &str) -> PathBuf {
     directory.join(name)
 }
 
-/// Creates a token with these claims.
+/// Creates a token with these claims and a valid signature.
 fn sign(claims: &[u8]) -> String {
     static KEY: LazyLock<hmac::Key> = LazyLock::new(|| {
         let secret = fs::read(test_key(SECRET)).expect("the key exists");
         hmac::Key::new(hmac::HMAC_SHA256, &secret)
     });
+
     let header = BASE64.encode(r#"{"alg":"HS256"}"#);
     let signed = format!("{header}.{}", BASE64.encode(claims));
     let signature = hmac::sign(&KEY, signed.as_bytes());
@@ -144,7 +150,7 @@ fn claims() -> TokenClaims {
 }
 
 fn generate_tokens() -> Vec<Vec<u8>> {
-    // A token of `Jwt::sign` would depend on the time.
+    // The token is not made by `Jwt::sign`, because it would then depend on the current time.
     let token = sign(br#"{"exp":4000000000,"revision":7,"username":"ann"}"#);
     let claims = br#"{"exp":4e9,"nbf":0,"revision":7,"username":"a\u00e4n","other":[null]}"#;
     vec![token.into_bytes(), claims.to_vec()]

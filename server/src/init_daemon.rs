@@ -1,7 +1,7 @@
-//! Notifies systemd over the socket in `NOTIFY_SOCKET`: that a start takes longer, and that the
-//! member serves requests.
+//! Notifies systemd over the socket in `NOTIFY_SOCKET`. A member sends one notification when it
+//! serves requests, and another kind while its start takes long, as during an import or a repair.
 //!
-//! The second follows `notifySystemd` in `server/etcdmain/main.go`.
+//! The notification of readiness follows `notifySystemd` in etcd's `server/etcdmain/main.go`.
 
 use std::ffi::OsStr;
 use std::io;
@@ -10,11 +10,11 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 const READY: &[u8] = b"READY=1";
-/// Lets systemd wait for another minute, in microseconds.
+/// This message lets systemd wait for another minute. The number is in microseconds.
 const STILL_STARTING: &[u8] = b"EXTEND_TIMEOUT_USEC=60000000";
 
-/// Notifies the init daemon. Only logs if there is none. To be called after the line
-/// `ready to serve client requests`.
+/// Tells the init daemon that the member is ready. Without an init daemon, this only writes the log
+/// lines. A member calls it after logging `ready to serve client requests`.
 pub fn notify_ready() {
     tracing::info!("notifying init daemon");
     match notify(READY) {
@@ -23,8 +23,8 @@ pub fn notify_ready() {
     }
 }
 
-/// Keeps systemd from stopping a member that is still starting. To be called at least once a
-/// minute.
+/// Keeps systemd from stopping a member that is still starting. The caller must repeat this at
+/// least once a minute.
 pub fn notify_still_starting() {
     if let Err(error) = notify(STILL_STARTING) {
         tracing::debug!(%error, "cannot notify systemd that the member is still starting");
@@ -36,7 +36,8 @@ fn notify(state: &[u8]) -> io::Result<()> {
     socket.map_or(Ok(()), |path| send(&path, state))
 }
 
-/// `@name` is an abstract socket, anything else a path.
+/// Sends one message. A `path` of the form `@name` is an abstract socket, and anything else is a
+/// file.
 fn send(path: &OsStr, state: &[u8]) -> io::Result<()> {
     let address = match path.as_bytes().strip_prefix(b"@") {
         Some(name) => SocketAddr::from_abstract_name(name)?,

@@ -1,7 +1,9 @@
-//! JSON web tokens: `--auth-token=jwt,...` (etcd: `server/auth/jwt.go`; RFC 7515 and 7519).
+//! Signs and verifies JSON web tokens, for `--auth-token=jwt,...` (etcd: `server/auth/jwt.go`; RFC
+//! 7515 and 7519). The client API has a token signed when a user logs in, and has it verified when
+//! a request carries it.
 //!
-//! Tokens are compatible with etcd's members in both directions. A replaced key file takes effect
-//! within a second. Tokens are not stored: everyone with the private key can create them.
+//! etcd's members accept these tokens, and MetaStore accepts theirs. A replaced key file takes
+//! effect within a second. Tokens are not stored, so everyone with the private key can create them.
 
 mod key;
 
@@ -26,7 +28,7 @@ pub use key::Error;
 /// The validity of a token without the option `ttl`.
 const DEFAULT_TTL: Duration = Duration::from_secs(300);
 
-/// Interval between two checks of the key files. Checking at each request would load the file
+/// The interval between two checks of the key files. A check at each request would load the file
 /// system.
 const KEY_FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -35,7 +37,22 @@ pub struct Jwt {
     method: Method,
     ttl: Duration,
     files: ReloadedFiles<Key, Error>,
-    key: Mutex<(Instant, Arc<Key>)>,
+    key: Mutex<CachedKey>,
+}
+
+/// The key as of the last check of its files.
+struct CachedKey {
+    key: Arc<Key>,
+    checked_at: Instant,
+}
+
+impl CachedKey {
+    fn read(files: &ReloadedFiles<Key, Error>) -> Self {
+        Self {
+            checked_at: Instant::now(),
+            key: files.current(),
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -46,15 +63,18 @@ struct Header {
 /// The claims of a token. Go parses its numbers as floats, so every notation is valid.
 #[derive(Deserialize)]
 struct Claims {
+    /// The Unix time at which the token expires.
     #[serde(default, deserialize_with = "read_time")]
     exp: Option<f64>,
+    /// The Unix time before which the token is not valid.
     #[serde(default, deserialize_with = "read_time")]
     nbf: Option<f64>,
     revision: f64,
     username: String,
 }
 
-/// Reads a time that a token has. As in etcd, a time may be missing, but not `null`.
+/// Reads a time claim that is present in the token. As in etcd, such a claim may be missing, but it
+/// must not be `null`.
 fn read_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::Error> {
     f64::deserialize(deserializer).map(Some)
 }
@@ -63,19 +83,24 @@ impl Jwt {
     /// Reads the keys from the options `sign-method`, `pub-key`, `priv-key` and `ttl`.
     ///
     /// # Errors
-    /// With etcd's message: an unknown method, an invalid duration, or no usable key.
+    /// The method is unknown, the duration is invalid, or no key is usable. The error has etcd's
+    /// message.
     pub fn open(options: &BTreeMap<String, String>) -> Result<Self, Error> {
         let option = |name: &str| options.get(name).filter(|value| !value.is_empty());
         let ttl = option("ttl").map(|text| GoDuration::parse(text));
         let ttl = ttl.transpose().map_err(|_| Error::Options)?;
         let ttl = ttl.and_then(GoDuration::to_std).unwrap_or(DEFAULT_TTL);
+
         let method = option("sign-method").and_then(|name| Method::find(name));
         let method = method.ok_or(Error::Options)?;
-        let [public, private] = ["pub-key", "priv-key"].map(|name| option(name).map(PathBuf::from));
+
+        let public = option("pub-key").map(PathBuf::from);
+        let private = option("priv-key").map(PathBuf::from);
         let paths = [&public, &private].into_iter().flatten().cloned().collect();
-        let make = move || Key::read(method, public.as_deref(), private.as_deref());
-        let files = ReloadedFiles::new("JWT", paths, Box::new(make))?;
-        let key = Mutex::new((Instant::now(), files.current()));
+        let read_key = move || Key::read(method, public.as_deref(), private.as_deref());
+        let files = ReloadedFiles::new("JWT", paths, Box::new(read_key))?;
+        let key = Mutex::new(CachedKey::read(&files));
+
         Ok(Self {
             method,
             ttl,
@@ -84,27 +109,33 @@ impl Jwt {
         })
     }
 
+    /// Returns the current key. If the last check of its files is too old, they are checked again.
     fn key(&self) -> Arc<Key> {
-        let mut key = self.key.lock();
-        if key.0.elapsed() >= KEY_FILE_CHECK_INTERVAL {
-            *key = (Instant::now(), self.files.current());
+        let mut cached = self.key.lock();
+        if cached.checked_at.elapsed() >= KEY_FILE_CHECK_INTERVAL {
+            *cached = CachedKey::read(&self.files);
         }
-        key.1.clone()
+        cached.key.clone()
     }
 
+    /// Returns the claims of a token if it has a valid signature and is valid at the Unix time
+    /// `now`.
     fn read_at(&self, now: f64, token: &str) -> Option<TokenClaims> {
         let (signed, signature) = token.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
+
         let header = BASE64.decode(header).ok()?;
         let header: Header = serde_json::from_slice(&header).ok()?;
         // The method in the token is only compared. It must not choose how the token is verified.
         if header.alg != self.method.name() {
             return None;
         }
+
         let signature = BASE64.decode(signature).ok()?;
         if !self.key().verifies(signed.as_bytes(), &signature) {
             return None;
         }
+
         let claims: Claims = serde_json::from_slice(&BASE64.decode(claims).ok()?).ok()?;
         let in_time =
             claims.exp.is_none_or(|end| now < end) && claims.nbf.is_none_or(|start| start <= now);
@@ -123,6 +154,7 @@ impl TokenSigner for Jwt {
             "revision": bearer.auth_revision,
             "username": bearer.user,
         });
+
         let [header, claims] = [header, claims].map(|part| BASE64.encode(part.to_string()));
         let signed = format!("{header}.{claims}");
         let signature = self.key().sign(signed.as_bytes());

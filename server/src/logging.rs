@@ -1,14 +1,18 @@
-//! The log: one line per event, in etcd's format.
+//! The log of the process, which has one line for each event, in the format of etcd's logger zap.
+//! `main` calls [`start`] once the flags are read. Events then come from the macros of `tracing`,
+//! or from a [`DeferredEvent`].
 //!
-//! Guarantees complete lines with `level`, `ts`, `caller`, `msg` and the event's fields.
-//! `--log-level`, `--log-format`, `--log-outputs` and rotation work as in etcd. Events of other
-//! libraries are logged from level `warn`, and never above it, because a library cannot know what
-//! is an error of the member. Of equal lines, the first hundred per second and then every hundredth
-//! are written, as in etcd. The fields of the others are not formatted, and long fields are
-//! shortened, so that a client cannot fill the disk with the content of its requests.
+//! Each line is complete, and has `level`, `ts`, `caller`, `msg` and the event's fields.
+//! `--log-level`, `--log-format`, `--log-outputs` and rotation work as in etcd. The events of other
+//! libraries are logged only from level `warn` on, and never with a higher level, because a library
+//! cannot know what is an error of the member.
 //!
-//! Logging never waits for an output: each has its own buffer and thread. Therefore every exit must
-//! call [`close`].
+//! A client cannot fill the disk with the content of its requests. As in etcd, the first hundred
+//! lines with the same message in a second are written, and then every hundredth. The fields of the
+//! skipped lines are not even formatted, and long fields are shortened.
+//!
+//! Logging never waits for an output, because each output has its own buffer and thread. Therefore
+//! the process must call [`close`] before every exit.
 
 mod buffer;
 mod deferred_event;
@@ -49,7 +53,7 @@ pub enum Level {
 }
 
 impl Level {
-    /// Returns its name in a line.
+    /// Returns the name that the level has in a line.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Debug => "debug",
@@ -68,15 +72,16 @@ impl fmt::Display for Level {
     }
 }
 
-/// The logger of the process; set once.
+/// The logger of the process. [`start`] sets it.
 static LOGGER: OnceLock<Logger> = OnceLock::new();
 
-/// Standard error of a member, if it is a terminal.
+/// The buffer for the standard error of a member, if that is a terminal.
 static TERMINAL: OnceLock<Arc<Buffer>> = OnceLock::new();
 
 struct Logger {
     level: Level,
     format: Format,
+    /// One buffer for each output, in the order of the options.
     buffers: Vec<Arc<Buffer>>,
     sampler: Sampler,
 }
@@ -103,6 +108,7 @@ pub fn start(options: &LogOptions) -> Result<(), Error> {
     if LOGGER.get().is_some() {
         return Ok(());
     }
+
     let outputs = output::open(options)?.into_iter();
     let buffers = outputs.map(|output| start_buffer(output, options.format));
     let logger = Logger {
@@ -111,6 +117,7 @@ pub fn start(options: &LogOptions) -> Result<(), Error> {
         buffers: buffers.collect::<Result<_, _>>()?,
         sampler: Sampler::default(),
     };
+
     if LOGGER.set(logger).is_ok() {
         // Setting the subscriber fails only if there is another one, and there is none.
         let _ = tracing::subscriber::set_global_default(LogSubscriber::new(options.level));
@@ -118,13 +125,13 @@ pub fn start(options: &LogOptions) -> Result<(), Error> {
     Ok(())
 }
 
-/// Enables [`tell_terminal`] if standard error is a terminal. `options` are those of the started
-/// log.
+/// Enables [`tell_terminal`] if standard error is a terminal. `options` must be those with which
+/// the log was started.
 pub fn open_terminal(options: &LogOptions) {
     if !io::stderr().is_terminal() {
         return;
     }
-    // The buffer of the log keeps the order of the lines.
+    // If the log goes to standard error too, its buffer is shared, so that all lines stay in order.
     let mut outputs = options.outputs.iter().zip(buffers());
     let buffer = match outputs.find(|(output, _)| **output == OutputOption::Stderr) {
         Some((_, buffer)) => Ok(buffer.clone()),
@@ -159,7 +166,8 @@ pub fn dropped_lines() -> u64 {
     buffers().iter().map(|buffer| buffer.dropped_lines()).sum()
 }
 
-/// Waits a limited time until all lines are written. To be called right before the process exits.
+/// Waits until all lines are written, but only for a limited time. The process calls this directly
+/// before it exits.
 pub fn close() {
     let mut all = buffers().to_vec();
     if let Some(terminal) = TERMINAL.get()
@@ -170,8 +178,8 @@ pub fn close() {
     buffer::close(&all);
 }
 
-/// Closes the log, and prints `text` to standard error. If the process has a log, this wait is
-/// limited, too.
+/// Closes the log, and prints `text` to standard error. If the process has a log, the wait for
+/// standard error is limited too.
 pub fn close_with_error(text: &str) {
     close();
     let line = EncodedLine::plain(Level::Fatal, text);
@@ -186,22 +194,24 @@ pub fn close_with_error(text: &str) {
     }
 }
 
-/// Logs a panic as a line of level `panic` and aborts the process, in every build. A member must
-/// not continue with a failed task.
+/// Installs a hook that logs a panic as a line of level `panic` and aborts the process, in every
+/// build. A member must not continue after one of its tasks has failed.
 pub fn end_process_on_panic() {
     panic::set_hook(Box::new(|info| {
-        // Most subcommands have no log.
+        // Most subcommands have not started a log. If there is one, this call has no effect.
         let _ = start(&LogOptions::default());
         let message = info.payload_as_str().unwrap_or("panic");
         let mut event = DeferredEvent::panic(message);
         if let Some(location) = info.location() {
             event = event.at(location.file(), location.line());
         }
+
         let thread = std::thread::current();
         event
             .with("thread", thread.name().unwrap_or("unnamed"))
             .with("stacktrace", Backtrace::force_capture().to_string())
             .log();
+
         close();
         std::process::abort();
     }));

@@ -1,4 +1,7 @@
-//! `metastore`: starts a member from the command line. Follows `server/etcdmain/etcd.go`.
+//! The entry point of `metastore`. It runs a subcommand if the arguments name one. Otherwise it
+//! loads the configuration, opens the log, prepares the process and starts a member.
+//!
+//! The start of a member follows etcd's `server/etcdmain/etcd.go`.
 
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
@@ -19,9 +22,9 @@ use metastore::{process, profiles, serve, version};
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Options of the allocator, which `MALLOC_CONF` overrides. It has the arenas and threads of a
-/// machine with two cores. Freed memory returns to the kernel after two seconds: a busy member
-/// reuses it before, and a peak is released soon.
+/// The options of the allocator, which the variable `MALLOC_CONF` overrides. The allocator has as
+/// many arenas and threads as on a machine with two cores. Freed memory returns to the kernel after
+/// two seconds, so a busy member reuses it before that, and the memory of a peak is released soon.
 #[allow(unsafe_code, reason = "the allocator reads a symbol of this name")]
 #[unsafe(export_name = "malloc_conf")]
 static ALLOCATOR_OPTIONS: &u8 =
@@ -43,12 +46,14 @@ fn run() -> ExitCode {
         .collect();
     let flags = arguments.get(1..).unwrap_or_default();
     let binary = arguments.first().map_or("", String::as_str);
+
     if let Some(code) = command::run_as_etcdutl(binary, flags) {
         return code;
     }
     if let Some(command) = command::find(flags) {
         return (command.run)(&flags[1..]);
     }
+
     match command_line::parse(flags) {
         Ok(line) if line.rest.is_empty() && line.values.bool("version") => {
             write_line(io::stdout(), &version::text());
@@ -75,13 +80,15 @@ fn reject_command_line(error: &command_line::Error) -> ExitCode {
     let text = if io::stderr().is_terminal() {
         format!("{error}\n{hint}`metastore --help` lists all flags\n")
     } else {
-        // The operator reports the line before the usage as the error.
+        // The order matters, because the operator reports the line before the usage as the error.
         format!("{error}\n{}\n{hint}", usage::USAGE)
     };
     write_line(io::stderr(), &text);
     ExitCode::from(EXIT_USAGE)
 }
 
+/// Starts a member. `arguments` are only for the log, and contain no passwords. This function
+/// returns only if the start fails early.
 fn start(arguments: Vec<String>, line: CommandLine) -> ExitCode {
     let environment: Vec<(String, String)> = std::env::vars_os()
         .map(|(key, value)| {
@@ -93,6 +100,7 @@ fn start(arguments: Vec<String>, line: CommandLine) -> ExitCode {
         .collect();
     let mut events = Vec::new();
     let loaded = config::load(line, &environment, &mut events);
+
     let options = match &loaded {
         Ok((_, options)) | Err(LoadError { log: options, .. }) => options,
     };
@@ -104,12 +112,16 @@ fn start(arguments: Vec<String>, line: CommandLine) -> ExitCode {
         return reject_config(&events, arguments, &error.into(), &LogOptions::default());
     }
     logging::open_terminal(options);
+
     let config = match loaded {
         Ok((config, _)) => config,
         Err(LoadError { invalid, log }) => {
             return reject_config(&events, arguments, &invalid, &log);
         }
     };
+
+    // If allocations are to be sampled, this replaces the process, which then starts again from
+    // `main`.
     if config.profiles
         && let Err(error) = profiles::sample_allocations()
     {
@@ -122,10 +134,12 @@ fn start(arguments: Vec<String>, line: CommandLine) -> ExitCode {
     {
         events.push(DeferredEvent::warn("failed to allow transparent huge pages").error(error));
     }
+
     events.iter().for_each(DeferredEvent::log);
     DeferredEvent::info("Running: ")
         .with("args", arguments)
         .log();
+
     let file_limit = process::raise_file_limit().unwrap_or_else(|error| {
         DeferredEvent::warn("failed to raise the limit of open files")
             .error(error)
@@ -142,16 +156,19 @@ fn start(arguments: Vec<String>, line: CommandLine) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+
     if config.lock_memory
         && let Err(error) = process::lock_memory()
     {
         DeferredEvent::fatal("failed to mlock").error(error).log();
         return ExitCode::FAILURE;
     }
+
     serve::run(config, files)
 }
 
-/// Reports why the configuration is rejected, and exits with code 1. A terminal gets plain text.
+/// Reports why the configuration is rejected, and returns exit code 1. A terminal gets plain text
+/// instead of log lines.
 fn reject_config(
     events: &[DeferredEvent],
     arguments: Vec<String>,
@@ -175,6 +192,8 @@ fn reject_config(
     if let Some(hint) = &hint {
         text += &format!("{hint}\n");
     }
+
+    // A log that does not go to the terminal alone gets the error too.
     if log.outputs != [OutputOption::Stderr] {
         log_rejection(events, arguments, invalid, hint);
     }

@@ -1,5 +1,6 @@
-//! The memory that this process may use, by its control groups and its machine, and the sizes that
-//! follow from it.
+//! Detects how much memory this process may use, from its control groups (cgroups) and from the
+//! size of the machine, and derives the sizes of caches and budgets from that limit. A member does
+//! this at its start, and again whenever the limit changes.
 
 use std::io;
 use std::path::Path;
@@ -9,24 +10,26 @@ use metastore_mvcc::MemorySizes;
 
 /// The limit for which the defaults of the flags are made.
 const USUAL_LIMIT_BYTES: u64 = 1 << 30;
-/// The caches follow the limit within these bounds.
+/// The caches follow the limit only between these two bounds.
 const MIN_LIMIT_BYTES: u64 = 256 << 20;
 const MAX_LIMIT_BYTES: u64 = 4 << 30;
 /// cgroup v1 reports a number near `i64::MAX` if there is no limit.
 const UNLIMITED_BYTES: u64 = 1 << 60;
-/// The kernel does not report that a process was moved to another group, or that the machine's
-/// memory has changed.
+/// The limit is polled, because the kernel does not report that a process was moved to another
+/// group, or that the machine's memory has changed.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryLimit {
     /// The lowest limit of the process's control group and its visible ancestors.
     group: Option<u64>,
+    /// The total memory of the machine.
     machine: Option<u64>,
 }
 
 impl MemoryLimit {
-    /// Returns the current limit. Files that are missing or forbidden set none.
+    /// Returns the current limit. A file that is missing or that this process may not read sets no
+    /// limit.
     ///
     /// # Errors
     /// A file cannot be read now, for example because no descriptor is left.
@@ -37,10 +40,14 @@ impl MemoryLimit {
     fn read(proc: &Path, mount: &Path) -> io::Result<Self> {
         let mut lowest = UNLIMITED_BYTES;
         let groups = read_if_visible(&proc.join("self/cgroup"))?;
-        for (controllers, group) in groups
-            .lines()
-            .filter_map(|line| line.split_once(':')?.1.split_once(':'))
-        {
+        for line in groups.lines() {
+            // A line has the form `id:controllers:group`. With cgroup v2 it names no controllers.
+            let Some((_, rest)) = line.split_once(':') else {
+                continue;
+            };
+            let Some((controllers, group)) = rest.split_once(':') else {
+                continue;
+            };
             let (root, files): (_, &[_]) = match controllers {
                 "" => (mount.to_owned(), &["memory.max", "memory.high"]),
                 _ if controllers.split(',').any(|name| name == "memory") => {
@@ -48,8 +55,9 @@ impl MemoryLimit {
                 }
                 _ => continue,
             };
-            // In a container the group can be mounted as the root, which is the last of its
-            // ancestors.
+
+            // The limits of all ancestors apply too. In a container, the group itself can be
+            // mounted as the root, which is the last of these ancestors.
             for ancestor in Path::new(group.trim_start_matches('/')).ancestors() {
                 for file in files {
                     let text = read_if_visible(&root.join(ancestor).join(file))?;
@@ -57,19 +65,22 @@ impl MemoryLimit {
                 }
             }
         }
+
         Ok(Self {
             group: (lowest < UNLIMITED_BYTES).then_some(lowest),
             machine: parse_total_memory(&read_if_visible(&proc.join("meminfo"))?),
         })
     }
 
+    /// Returns the lower one of the group's limit and the machine's memory, or none if neither is
+    /// known.
     pub fn bytes(self) -> Option<u64> {
         self.group.into_iter().chain(self.machine).min()
     }
 
-    /// Returns the memory for the requests of a member or a proxy. Admitted messages get a third of
-    /// it, which is what fits into the queue of writes: a burst waits for its admission instead of
-    /// being rejected there.
+    /// Returns the memory budget for the requests of a member or a proxy. Admitted messages get a
+    /// third of this budget, which is as much as fits into the queue of writes. So a burst waits
+    /// for its admission, instead of being rejected by that queue.
     pub fn request_bytes(self) -> usize {
         3 * self.write_queue_bytes()
     }
@@ -90,8 +101,9 @@ impl MemoryLimit {
         }
     }
 
-    /// A large machine does not enlarge the caches: they are always in use, and its memory is not
-    /// meant for this process alone.
+    /// Returns the size of a cache under this limit. A large machine alone does not enlarge the
+    /// caches, because they are always in use, and the machine's memory is not meant for this
+    /// process alone.
     fn cache_bytes(self, size: CacheSize) -> usize {
         let limit = self
             .group
@@ -105,6 +117,7 @@ impl MemoryLimit {
     }
 }
 
+/// Returns the content of a file, or an empty text if the file is missing or may not be read.
 fn read_if_visible(path: &Path) -> io::Result<String> {
     use io::ErrorKind::{NotFound, PermissionDenied};
     match std::fs::read_to_string(path) {
@@ -123,12 +136,14 @@ fn parse_total_memory(meminfo: &str) -> Option<u64> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CacheSize {
+    /// A flag has set the size.
     Fixed(usize),
-    /// The size with a limit of 1 GiB.
+    /// The size follows the limit. The number is the size for a limit of 1 GiB.
     Proportional(usize),
 }
 
-/// Divides a limit between the parts of a member. A size that a flag sets does not follow it.
+/// Divides the memory limit between the parts of a member. A size that a flag has set does not
+/// follow the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryBudget {
     pub limit: MemoryLimit,
@@ -136,7 +151,7 @@ pub struct MemoryBudget {
     pub value_cache: CacheSize,
     /// --engine-memory-bytes.
     pub engine: CacheSize,
-    /// --response-memory-bytes.
+    /// --response-memory-bytes, or none if that size follows the limit.
     pub responses: Option<u64>,
 }
 
@@ -161,8 +176,8 @@ impl MemoryBudget {
         (self.limit_bytes() / 3 * 2).min(4 << 30)
     }
 
-    /// Returns the size of the writes that may wait for the log, and also of those that may wait
-    /// for the engine.
+    /// Returns how many bytes of writes may wait for the log. The same number of bytes may wait for
+    /// the engine.
     pub fn write_queue_bytes(&self) -> usize {
         self.limit.write_queue_bytes()
     }

@@ -1,7 +1,8 @@
-//! CPU and memory profiles of the running process, for `--enable-pprof`.
+//! Takes CPU and memory profiles of the running process. With `--enable-pprof`, the endpoints under
+//! `/debug/pprof/` call the [`ProcessProfiler`].
 //!
-//! Guarantees no overhead while no profile is taken: the CPU is sampled only during a request, and
-//! memory only if the flag was set at the start.
+//! Profiling costs nothing unless it is used: the CPU is sampled only during such a request, and
+//! allocations only if the flag was set at the start.
 
 mod heap;
 
@@ -20,8 +21,8 @@ use pprof::protos::Message;
 use rustix::fs::{MemfdFlags, memfd_create};
 use tikv_jemalloc_ctl::{Access, AsName};
 
-/// Samples per second of each running thread. Go uses 100; this prime number is not in step with
-/// the process's timers.
+/// How often each running thread is sampled. Go uses 100, but 99 is not in step with the process's
+/// timers.
 const SAMPLES_PER_SECOND: i32 = 99;
 
 /// Libraries in which a signal handler cannot safely walk the stack, because they may be walking it
@@ -31,11 +32,12 @@ const EXCLUDED_LIBRARIES: &[&str] = &["libc.", "libgcc", "pthread", "vdso"];
 /// jemalloc reads its options from this variable when the process starts.
 const ALLOCATOR_OPTIONS: &str = "MALLOC_CONF";
 
-/// Samples one allocation per 512 KiB, as Go does.
+/// These options of jemalloc sample one allocation per 512 KiB, as Go does.
 const SAMPLED: &str = "prof:true,lg_prof_sample:19";
 
-/// Replaces the process with a new one whose allocations are sampled. The allocator reads this
-/// option only before its first allocation.
+/// Replaces the process with a new one whose allocations are sampled. That is necessary because the
+/// allocator reads its options only before its first allocation. This function returns `Ok` only if
+/// the options already decide about sampling, as they do in the new process.
 ///
 /// # Errors
 /// The process cannot be replaced. It continues without memory profiles.
@@ -48,6 +50,7 @@ pub fn sample_allocations() -> io::Result<()> {
         "" => SAMPLED.to_owned(),
         given => format!("{given},{SAMPLED}"),
     };
+
     let mut arguments = env::args_os();
     let mut command = Command::new(env::current_exe()?);
     command.arg0(arguments.next().unwrap_or_default());
@@ -69,6 +72,7 @@ impl Profiler for ProcessProfiler {
                 .build()
                 .map_err(text)?;
             tokio::time::sleep(time).await;
+
             let encoded = tokio::task::spawn_blocking(move || {
                 let profile = profiler.report().build()?.pprof()?;
                 Ok(profile.encode_to_vec())
@@ -90,11 +94,11 @@ impl Profiler for ProcessProfiler {
     }
 }
 
-/// An in-memory file for jemalloc's dumps. It is never closed, because jemalloc requires a
-/// permanent name.
+/// An in-memory file to which jemalloc writes its heap dumps. It is never closed, because jemalloc
+/// requires a permanent name.
 struct Dump {
     file: File,
-    /// Ends with a zero byte, as C requires.
+    /// The path of the file. It ends with a zero byte, as C requires.
     name: &'static [u8],
 }
 
@@ -109,6 +113,7 @@ impl Dump {
     }
 }
 
+/// Returns a profile of the memory that is allocated now, in pprof's format.
 fn memory_in_use() -> anyhow::Result<Vec<u8>> {
     let convert_error = anyhow::Error::msg::<tikv_jemalloc_ctl::Error>;
     let sampled: bool = b"opt.prof\0".name().read().map_err(convert_error)?;
@@ -116,6 +121,7 @@ fn memory_in_use() -> anyhow::Result<Vec<u8>> {
         sampled,
         "allocations are not sampled: {ALLOCATOR_OPTIONS} disables it"
     );
+
     let mut dump = DUMP.lock();
     let dump = match &mut *dump {
         Some(dump) => dump,
@@ -125,6 +131,7 @@ fn memory_in_use() -> anyhow::Result<Vec<u8>> {
         .name()
         .write(dump.name)
         .map_err(convert_error)?;
+
     dump.file.rewind()?;
     let mut text = String::new();
     dump.file.read_to_string(&mut text)?;

@@ -1,5 +1,9 @@
-//! Runs one member: data directory, node, peer port and, when the member is ready, the client
-//! ports. Stops them in reverse order.
+//! Runs one member from its start to its exit. `main` calls [`run`] with the validated
+//! configuration.
+//!
+//! The member binds its ports, opens its data directory, and starts its node, which runs raft and
+//! the store. It then serves the peer ports and, once it is ready, the client ports. It stops these
+//! parts in reverse order.
 
 mod client_ports;
 mod corruption;
@@ -25,7 +29,7 @@ use std::time::Duration;
 use metastore_backup::Backups;
 use metastore_blocking::{reserve_threads, start_runtime};
 use metastore_data_dir::{DataDirectory, Identity};
-use metastore_node::{Node, StartError};
+use metastore_node::Node;
 use metastore_proto::exit::ERROR_CODE;
 use metastore_repair::Repairer;
 use metastore_transport::dial::Dialer;
@@ -50,10 +54,10 @@ pub(crate) use switch::{check_owner, try_forwarding};
 /// The message of a removed member (etcd: `applyEntries` in `server/etcdserver/server.go`).
 const MEMBER_REMOVED_MESSAGE: &str = "the member has been permanently removed from the cluster";
 
-/// Timeout for stopping a member that has failed.
+/// How long a member that has failed waits for its node to stop.
 const ERROR_STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The store of a received snapshot starts its persister and its compactor before those of the old
-/// store end.
+/// The number of threads that are reserved at the start. The store of a received snapshot needs
+/// them, because it starts its persister and its compactor before those of the old store end.
 const SPARE_THREADS: usize = 2;
 
 /// Runs the member and exits the process. The exit code is 1 if the member could not start or has
@@ -61,6 +65,7 @@ const SPARE_THREADS: usize = 2;
 pub fn run(config: Config, files: FileBudget) -> ! {
     let data_dir = config.data.location.directory.clone();
     let can_repair = config.cluster.auto_repair;
+
     let runtime = reserve_threads(SPARE_THREADS).and_then(|()| {
         start_runtime(&mut metastore_machine::runtime_builder(
             process::MAX_WORKERS,
@@ -74,6 +79,7 @@ pub fn run(config: Config, files: FileBudget) -> ! {
         }
         Err(error) => Err(Error::other(error)),
     };
+
     match result {
         Ok(ExitReason::Signal(signal)) => signal::exit_by_signal(signal),
         Ok(ExitReason::Removed) => process::exit(0),
@@ -84,6 +90,7 @@ pub fn run(config: Config, files: FileBudget) -> ! {
 
 /// Logs why the member has failed and what to do, and returns the exit code.
 fn report_failure(error: Error, data_dir: &Path, can_repair: bool) -> u8 {
+    // etcd logs this message for every failed start, whatever the cause.
     let event = DeferredEvent::fatal("discovery failed").error(&error);
     if let Some(remedy) = remedy::find(&error) {
         event.with("hint", remedy.as_str()).log();
@@ -114,7 +121,7 @@ enum ExitReason {
 }
 
 impl ExitReason {
-    /// Logs the removal as etcd does.
+    /// Logs the removal as etcd does, and returns [`Self::Removed`].
     fn removed() -> Self {
         tracing::warn!(error = MEMBER_REMOVED_MESSAGE, "server error");
         tracing::warn!("data-dir used by this member must be removed");
@@ -122,17 +129,21 @@ impl ExitReason {
     }
 }
 
+/// Runs the member, with or without automatic repair.
 async fn run_until_exit(config: Config, files: FileBudget) -> Result<ExitReason, Error> {
     let signals = Signals::catch().map_err(Error::other)?;
     if config.cluster.auto_repair {
         repair::run(config, files, &signals).await
     } else {
+        // An earlier run with `--auto-repair` may have prepared new files. They must never replace
+        // the files that this run is about to use.
         metastore_data_dir::replacement::discard(&config.data.location)
             .map_err(Error::Conversion)?;
         run_member(config, files, &signals, None).await
     }
 }
 
+/// Starts the member, and serves until it has to stop. `repairer` is given with `--auto-repair`.
 async fn run_member(
     mut config: Config,
     files: FileBudget,
@@ -148,6 +159,7 @@ async fn run_member(
         ControlFlow::Continue(directory) => directory,
         ControlFlow::Break(signal) => return Ok(ExitReason::Signal(signal)),
     };
+
     let data = DataDirectory::open(&config.data.location)?;
     data.check_identity()?;
     if let Some(signal) = find_members(&mut config, signals).await? {
@@ -159,6 +171,7 @@ async fn run_member(
     }
     config.log_start(Identity::exists(&config.data.location.directory));
 
+    // Generated certificates are kept in a directory that etcd calls fixtures.
     let tls = |port, options: &TlsOptions, urls: &[Url]| {
         let of_import = etcd.as_ref().map(|etcd| etcd.fixtures(port));
         let fixtures = of_import.unwrap_or_else(|| data.fixtures(port));
@@ -168,8 +181,9 @@ async fn run_member(
     let client_tls = tls("client", &config.client_tls, &client_urls(&config))?;
     let tokens = tokens(&config).map_err(Error::other)?;
 
+    // A member that has imported the data of etcd may have to wait for the other members.
     if let Some(directory) = etcd.as_mut().filter(|etcd| etcd.wait_record().is_some()) {
-        // `metastore import revert` finds the log by this record.
+        // `metastore import revert` needs this path to find the log.
         data.record_log_path()?;
         let ports = switch::Ports {
             peers: &peers,
@@ -193,6 +207,7 @@ async fn run_member(
             .await
             .map_err(Error::Other)?,
     }
+
     let node = match start_node(&config, &data, dialer.clone(), &files).await {
         Ok(node) => node,
         Err(error) => return Err(switch::reject_join_of_etcd(&config, &dialer, data, error).await),
@@ -213,7 +228,8 @@ async fn run_member(
     supervise(&node, &name, &stop, serving, signals).await
 }
 
-/// A failure is only a warning, because the start itself reports a state that cannot be opened.
+/// Completes the origin of a directory that an earlier version has restored. A failure is only a
+/// warning, because the start of the node itself reports a state that cannot be opened.
 fn complete_origin(config: &Config, data: &DataDirectory) {
     if let Err(error) = metastore_data_dir::complete_origin(data, config.data.location.engine) {
         tracing::warn!(
@@ -223,7 +239,8 @@ fn complete_origin(config: &Config, data: &DataDirectory) {
     }
 }
 
-/// Keeps backups while the clients are served, if --backup-dir is set.
+/// Runs `served`, which serves the clients. If --backup-dir is set, the member keeps backups
+/// during that time.
 async fn with_backups(
     config: &Config,
     node: &Node,
@@ -232,6 +249,7 @@ async fn with_backups(
 ) -> anyhow::Result<()> {
     let start = |options| Backups::start(node.clone(), options, log);
     let backups = config.backups.clone().map(start).transpose()?;
+
     let result = served.await;
     if let Some(backups) = backups {
         backups.stop().await;
@@ -249,6 +267,7 @@ fn serve_peers(
     files: &FileBudget,
 ) -> JoinSet<()> {
     let mut router = peer_port::router(node);
+    // Members that are still switching from etcd learn from these routes that this one has started.
     if has_imported {
         let engine = node.store().engine().kind().name();
         router = router.merge(metastore_switch::started_routes(engine));
@@ -256,6 +275,7 @@ fn serve_peers(
     if let Some(repairer) = repairer {
         router = router.merge(repairer.attach(node));
     }
+
     let mut tasks = JoinSet::new();
     for port in ports {
         let tls = tls.clone();
@@ -289,6 +309,7 @@ async fn supervise(
             return Err(Error::Other(anyhow::anyhow!("the client ports have closed")));
         }
     };
+
     if matches!(reason, ExitReason::Signal(_)) {
         node.membership().wait_safe_to_stop().await;
     }
@@ -296,8 +317,8 @@ async fn supervise(
     Ok(reason)
 }
 
-/// Transfers leadership first, while clients can still be notified. Then closes the client ports,
-/// ends the backups, and stops raft.
+/// Stops the member gracefully. It transfers leadership first, while clients can still be notified.
+/// Then it closes the client ports, ends the backups, and stops raft.
 async fn stop_member(
     node: &Node,
     name: &str,
@@ -307,7 +328,8 @@ async fn stop_member(
     tracing::info!(name, "closing etcd server");
     node.transfer_leadership().await;
     stop.cancel();
-    // The ports limit their own time. An error changes nothing now.
+    // This wait is bounded, because the ports have timeouts for closing. Their error no longer
+    // matters.
     let _ = serving.await;
     node.stop().await;
     tracing::info!(name, "closed etcd server");
@@ -329,6 +351,7 @@ async fn find_members(config: &mut Config, signals: &Signals) -> Result<Option<S
     }
 }
 
+/// Starts the node. If its data turns out to belong to another member, the node is stopped again.
 async fn start_node(
     config: &Config,
     directory: &DataDirectory,
@@ -338,25 +361,31 @@ async fn start_node(
     let mut options = node_options(config, directory, dialer).await?;
     options.engine_options.open_files = files.engine_files;
     let member_id = options.member_id;
+
     let result = Node::start(options).await;
-    if result
-        .as_ref()
-        .is_err_and(StartError::is_rejected_by_cluster)
+    // The identity that the cluster has rejected is removed, so that the next start determines it
+    // again.
+    if let Err(error) = &result
+        && error.is_rejected_by_cluster()
     {
         Identity::remove(&config.data.location.directory);
     }
     let node = result?;
+
     let checked = wrong_directory::check_owner(config, &node, member_id).map_err(Error::Other);
     if let Err(error) = checked.and_then(|()| Ok(directory.record_log_path()?)) {
         stop_after_error(&node).await;
         return Err(error);
     }
+
+    // These changes are safe only now that the member has started with these files.
     directory.add_checksums();
     directory.remove_stale_fence();
     Ok(node)
 }
 
-/// RocksDB must not be running when the process exits.
+/// Stops the node, but waits only for a limited time. RocksDB must not be running when the process
+/// exits.
 async fn stop_after_error(node: &Node) {
     if tokio::time::timeout(ERROR_STOP_TIMEOUT, node.stop())
         .await
@@ -366,6 +395,8 @@ async fn stop_after_error(node: &Node) {
     }
 }
 
+/// Returns the TLS configuration of a port, or none if none of its URLs uses TLS. `fixtures` is the
+/// directory for generated certificates.
 fn server_tls(
     port: &'static str,
     options: &TlsOptions,

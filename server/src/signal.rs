@@ -1,7 +1,9 @@
-//! SIGTERM and SIGINT: the first stops the member gracefully, the second exits immediately.
+//! Handles SIGTERM and SIGINT. The first signal lets the member stop gracefully, and a second one
+//! ends the process immediately. The module `serve` catches the signals at the start of a member.
 //!
-//! Follows `pkg/osutil/interrupt_unix.go`: at the end the process is terminated by the signal, as
-//! its sender expects. As process 1 it exits with 0, because signals have no default action there.
+//! As in etcd's `pkg/osutil/interrupt_unix.go`, the process is finally terminated by the signal
+//! itself, which is what the sender expects. As process 1 it exits with code 0 instead, because
+//! signals have no default action there.
 
 use std::io;
 use std::thread;
@@ -49,30 +51,35 @@ impl Signals {
     pub fn catch() -> io::Result<Self> {
         let mut signals = iterator::Signals::new([SIGINT, SIGTERM])?;
         let (sender, first) = watch::channel(None);
+
+        let handle_signals = move || {
+            for number in signals.forever() {
+                let signal = if number == SIGINT {
+                    Signal::Interrupt
+                } else {
+                    Signal::Terminate
+                };
+
+                if sender.borrow().is_some() {
+                    tracing::warn!(
+                        signal = signal.name(),
+                        "received another signal; exiting immediately"
+                    );
+                    terminate(signal, 128 + signal.number());
+                }
+                tracing::info!(signal = signal.name(), "received signal; shutting down");
+                sender.send_replace(Some(signal));
+            }
+        };
+
         thread::Builder::new()
             .name("signals".to_owned())
-            .spawn(move || {
-                for number in signals.forever() {
-                    let signal = if number == SIGINT {
-                        Signal::Interrupt
-                    } else {
-                        Signal::Terminate
-                    };
-                    if sender.borrow().is_some() {
-                        tracing::warn!(
-                            signal = signal.name(),
-                            "received another signal; exiting immediately"
-                        );
-                        terminate(signal, 128 + signal.number());
-                    }
-                    tracing::info!(signal = signal.name(), "received signal; shutting down");
-                    sender.send_replace(Some(signal));
-                }
-            })?;
+            .spawn(handle_signals)?;
         Ok(Self { first })
     }
 
-    /// Returns the first signal when it arrives.
+    /// Waits for the first signal and returns it. Once it has arrived, every call returns it at
+    /// once.
     pub async fn received(&self) -> Signal {
         let mut first = self.first.clone();
         loop {
@@ -96,7 +103,7 @@ pub fn exit_by_signal(signal: Signal) -> ! {
 fn terminate(signal: Signal, code: i32) -> ! {
     crate::logging::close();
     if std::process::id() != 1 {
-        // Returns only if the signal is blocked.
+        // This call returns only if the signal is blocked.
         let _ = low_level::emulate_default_handler(signal.number());
     }
     low_level::exit(code)

@@ -1,7 +1,8 @@
-//! Forwards TCP connections to one of several members (`server/proxy/tcpproxy`).
+//! Forwards TCP connections to one of several members, without looking at their content. The
+//! command `metastore gateway` runs this proxy. It follows etcd's `server/proxy/tcpproxy`.
 //!
-//! Guarantees that an unreachable endpoint is not used until it is reachable again. Among the
-//! others, the endpoints with the best priority are used in turn or by weight (RFC 2782).
+//! An unreachable endpoint is not used until it is reachable again. Among the other endpoints,
+//! those with the best priority are used, in turn or by weight (RFC 2782).
 
 use std::io;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The address of a member, as in an SRV record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// Name or address.
+    /// A host name or an IP address.
     pub host: String,
     pub port: u16,
     /// Only the reachable endpoints with the lowest value are used.
@@ -31,17 +32,19 @@ pub struct Endpoint {
 pub struct TcpProxy {
     remotes: Vec<Remote>,
     retry: Duration,
+    /// Counts the connections, so that endpoints without weights are used in turn.
     next_position: AtomicUsize,
 }
 
 struct Remote {
     endpoint: Endpoint,
     address: String,
+    /// Whether the endpoint was reachable at the last attempt.
     active: AtomicBool,
 }
 
 impl Endpoint {
-    /// `host:port`, with brackets if the host needs them.
+    /// Returns `host:port`, with brackets around an IPv6 address.
     pub fn address(&self) -> String {
         let Self { host, port, .. } = self;
         if host.contains(':') {
@@ -52,7 +55,7 @@ impl Endpoint {
 }
 
 impl TcpProxy {
-    /// Creates a proxy that retries unreachable endpoints after each `retry`.
+    /// Creates a proxy. `retry` is the interval at which it tries unreachable endpoints again.
     pub fn new(endpoints: Vec<Endpoint>, retry: Duration) -> Arc<Self> {
         let remote = |endpoint: Endpoint| Remote {
             address: endpoint.address(),
@@ -72,6 +75,7 @@ impl TcpProxy {
         let addresses: Vec<_> = self.remotes.iter().map(|remote| &remote.address).collect();
         tracing::info!(endpoints = ?addresses, "ready to proxy client requests");
         tokio::spawn(self.clone().monitor_inactive_endpoints());
+
         loop {
             let client = limit
                 .accept(|context| listener.poll_accept(context))
@@ -81,11 +85,12 @@ impl TcpProxy {
         }
     }
 
+    /// Forwards one connection to a reachable endpoint. If there is none, the connection is closed.
     async fn proxy_connection(self: Arc<Self>, mut client: Limited<TcpStream>) {
         while let Some(remote) = self.pick(rand::random()) {
             match dial(&remote.address).await {
                 Ok(mut member) => {
-                    // The connection may already be closed.
+                    // Errors are ignored, because the connection may already be closed.
                     let _ = client.get_ref().set_nodelay(true);
                     let _ = tokio::io::copy_bidirectional(&mut client, &mut member).await;
                     return;
@@ -99,7 +104,8 @@ impl TcpProxy {
         }
     }
 
-    /// Selects an endpoint with a random number; none if all are unreachable.
+    /// Selects a reachable endpoint with the best priority, or none if all are unreachable.
+    /// `random` decides between endpoints with weights.
     fn pick(&self, random: u32) -> Option<&Remote> {
         let active = || {
             self.remotes
@@ -110,18 +116,22 @@ impl TcpProxy {
         let candidates: Vec<_> = active()
             .filter(|remote| remote.endpoint.priority == best)
             .collect();
+
         let weight = |remote: &&Remote| u32::from(remote.endpoint.weight);
         let total_weight = candidates.iter().map(weight).sum::<u32>();
         if total_weight == 0 {
             let position = self.next_position.fetch_add(1, Ordering::Relaxed);
             return Some(candidates[position % candidates.len()]);
         }
+
         let mut remaining = random % total_weight;
-        candidates.into_iter().find(|remote| {
-            let is_selected = remaining < weight(remote);
-            remaining = remaining.saturating_sub(weight(remote));
-            is_selected
-        })
+        for remote in candidates {
+            if remaining < weight(&remote) {
+                return Some(remote);
+            }
+            remaining -= weight(&remote);
+        }
+        None
     }
 
     async fn monitor_inactive_endpoints(self: Arc<Self>) {

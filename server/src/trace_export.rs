@@ -1,8 +1,10 @@
-//! Exports spans to a collector with OTLP over gRPC (`server/embed/config_tracing.go`).
+//! Exports the spans of requests to an OpenTelemetry collector, with OTLP over gRPC. A member with
+//! `--enable-distributed-tracing` opens the exporter before it serves clients, and closes it
+//! afterwards. This follows etcd's `server/embed/config_tracing.go`.
 //!
-//! Guarantees that a slow or unreachable collector loses spans, but never delays a request: at most
-//! 2048 spans wait, and at the exit they get a short time to be sent. Must be opened within a tokio
-//! runtime.
+//! A slow or unreachable collector loses spans, but never delays a request. At most 2048 spans
+//! wait, and at the exit they get a short time to be sent. The exporter must be opened within a
+//! tokio runtime.
 
 use std::time::Duration;
 
@@ -67,8 +69,8 @@ fn resource(options: &config::Tracing) -> Resource {
         .build()
 }
 
-/// Returns a sampler that follows the client's decision, and samples calls without a client's span
-/// at the given rate.
+/// Returns the sampler. If the client has sent a span with its call, the client's decision applies.
+/// Other calls are sampled at the given rate.
 fn sampler(per_million: u32) -> Sampler {
     let roots = match per_million {
         0 => Sampler::AlwaysOff,

@@ -1,7 +1,8 @@
-//! The output of `--version`, and the versions that the member reports.
+//! The versions that a member reports to clients and to other members, and the output of the
+//! commands that print them.
 
-/// The version of etcd with which MetaStore is compatible. It is reported in all places, because
-/// clients parse it.
+/// The version of etcd with which MetaStore is compatible. A member reports it wherever etcd
+/// reports its own version, because clients parse it.
 pub const ETCD: &str = "3.7.5";
 
 /// MetaStore's own version.
@@ -13,7 +14,7 @@ pub fn etcdutl_text() -> String {
     format!("etcdutl version: {ETCD}\nAPI version: {api}\n")
 }
 
-/// Returns the output of `--version`, line by line as etcd's.
+/// Returns the output of `--version`, whose lines have the format of etcd's.
 pub fn text() -> String {
     let platform = platform();
     format!("etcd Version: {ETCD}\nMetaStore Version: {METASTORE}\nOS/Arch: {platform}\n")

@@ -1,4 +1,7 @@
-//! The keys of tokens, in the formats of `golang-jwt`, and their signatures (RFC 7518, RFC 8037).
+//! Reads the keys of JSON web tokens from their files, and creates and verifies signatures with
+//! them (RFC 7518, RFC 8037). The parent module builds and parses the tokens.
+//!
+//! The files have the formats that `golang-jwt`, the library of etcd, accepts.
 
 use std::path::{Path, PathBuf};
 
@@ -128,9 +131,9 @@ impl Method {
 
 /// A key or a key pair.
 pub(super) enum Key {
-    /// One secret for signing and verification.
+    /// HMAC uses one secret for both signing and verification.
     Hmac(hmac::Key),
-    /// The private key may be missing; then this member only verifies tokens.
+    /// An asymmetric key. If the private key is missing, this member can only verify tokens.
     Pair {
         method: Method,
         public: Vec<u8>,
@@ -145,8 +148,8 @@ pub(super) enum Private {
 }
 
 impl Key {
-    /// Reads the keys of a method. The public key is derived from the private one. If both are
-    /// given, they must match.
+    /// Reads the keys of a method from the given files. If there is a private key, the public key
+    /// is derived from it. If both files are given, their keys must match.
     pub(super) fn read(
         method: Method,
         public: Option<&Path>,
@@ -160,6 +163,7 @@ impl Key {
             }
             return Ok(Self::Hmac(hmac::Key::new(method.hmac(), &secret)));
         }
+
         let private = private
             .map(|path| Private::read(method, path))
             .transpose()?;
@@ -171,11 +175,13 @@ impl Key {
             }
             (_, Some(private)) => private.public().to_vec(),
             (Some((path, bits)), None) => {
+                // No private key confirms this public key, so it is checked by itself.
                 ParsedPublicKey::new(method.verification(), &bits)
                     .map_err(|_| content(path, format_args!("no key for {}", method.name)))?;
                 bits
             }
         };
+
         Ok(Self::Pair {
             method,
             public,
@@ -236,6 +242,7 @@ impl Private {
         .map_err(rejected)
     }
 
+    /// Returns the public key that belongs to this private key.
     fn public(&self) -> &[u8] {
         match self {
             Self::Rsa(pair) => pair.public_key().as_ref(),
@@ -258,8 +265,8 @@ impl Private {
     }
 }
 
-/// Returns the bits of a public key. As in `golang-jwt`, the file may also contain a certificate,
-/// or a key of PKCS #1.
+/// Returns the bits of the public key in a PEM file. As in `golang-jwt`, the file may also contain
+/// a certificate, or a key in the format of PKCS #1.
 fn public_key(path: &Path) -> Result<Vec<u8>, Error> {
     let bytes = read(path)?;
     let skipped = Skipped::find(&bytes, Content::PublicKey);
@@ -278,7 +285,7 @@ fn public_key(path: &Path) -> Result<Vec<u8>, Error> {
                 .map(|(_, certificate)| certificate.tbs_certificate.subject_pki)
         })
         .map(|info| info.subject_public_key.data.to_vec());
-    // PKCS #1 contains nothing but the bits.
+    // Any other content is taken as PKCS #1, which contains nothing but the bits.
     Ok(bits.unwrap_or(der))
 }
 
@@ -289,6 +296,7 @@ fn read(path: &Path) -> Result<Vec<u8>, Error> {
     })
 }
 
+/// Returns the error for a file whose content is not a usable key.
 fn content(path: &Path, reason: impl std::fmt::Display) -> Error {
     Error::Content {
         path: path.to_owned(),

@@ -1,8 +1,9 @@
-//! The lines that wait for an output, and the thread that writes them.
+//! The buffer in which log lines wait for one output, and the thread that writes them. The logger
+//! has such a buffer for each of its outputs.
 //!
-//! Guarantees that adding a line never waits for the output. If the buffer is full, its oldest
-//! lines are dropped, because the newest ones explain an exit. The output gets a line with their
-//! number in their place.
+//! Adding a line never waits for the output. If the buffer is full, its oldest lines are dropped,
+//! because the newest ones explain an exit. In their place, the output gets a line that says how
+//! many were dropped.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,13 +18,16 @@ use super::{DeferredEvent, Format, Level};
 const MAX_BUFFER_BYTES: usize = 1 << 20;
 /// How long an exit waits for the outputs.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// After half of [`CLOSE_TIMEOUT`], a slow output skips to this many bytes before the end.
+/// After half of [`CLOSE_TIMEOUT`], the buffer of a slow output keeps only this many bytes of its
+/// newest lines.
 const LAST_LINES_BYTES: usize = 32 << 10;
 
 #[derive(Default)]
 pub(super) struct Buffer {
     queue: Mutex<Queue>,
+    /// Wakes the writing thread when a line was added.
     added: Condvar,
+    /// Wakes an exiting thread when all lines are written.
     drained: Condvar,
 }
 
@@ -31,9 +35,11 @@ pub(super) struct Buffer {
 struct Queue {
     lines: VecDeque<Arc<EncodedLine>>,
     bytes: usize,
+    /// The number of lines that were dropped or could not be written, since the start.
     dropped: u64,
     /// Whether a line is queued or being written.
     is_busy: bool,
+    /// When the process began to exit.
     closed_at: Option<Instant>,
 }
 
@@ -68,10 +74,12 @@ impl Buffer {
 
     pub(super) fn push(&self, line: Arc<EncodedLine>) {
         let mut queue = self.queue.lock();
-        // Threads that still run must not displace the reason for the exit.
+        // During the exit, the lines of threads that still run must not displace the reason for the
+        // exit.
         if queue.closed_at.is_some() && line.level < Level::Panic {
             return;
         }
+
         queue.bytes += line.memory_bytes();
         queue.lines.push_back(line);
         queue.shrink_to(MAX_BUFFER_BYTES);
@@ -85,6 +93,7 @@ impl Buffer {
         self.queue.lock().dropped
     }
 
+    /// The loop of the writing thread. It does not hold the lock while it writes.
     fn write_lines(&self, format: Format, mut write: impl FnMut(&EncodedLine) -> io::Result<()>) {
         let mut reported = 0;
         let mut queue = self.queue.lock();
@@ -95,6 +104,7 @@ impl Buffer {
                 self.added.wait(&mut queue);
                 continue;
             };
+
             let dropped = queue.dropped;
             let written = MutexGuard::unlocked(&mut queue, || {
                 if dropped > reported {
@@ -103,11 +113,14 @@ impl Buffer {
                 }
                 write(&line)
             });
-            queue.dropped += u64::from(written.is_err());
+            if written.is_err() {
+                queue.dropped += 1;
+            }
         }
     }
 
-    /// Waits until all lines are written, or the buffer has been closed for `timeout`.
+    /// Closes the buffer, and waits until all lines are written. The wait ends at the latest
+    /// `timeout` after the first call.
     fn wait_drained(&self, timeout: Duration) -> MutexGuard<'_, Queue> {
         let mut queue = self.queue.lock();
         let deadline = *queue.closed_at.get_or_insert_with(Instant::now) + timeout;
@@ -117,18 +130,20 @@ impl Buffer {
     }
 }
 
-/// Waits until the buffers are written, at most until [`CLOSE_TIMEOUT`] after the first call.
+/// Waits until the lines of all buffers are written, but at most until [`CLOSE_TIMEOUT`] after the
+/// first call.
 pub(super) fn close(buffers: &[Arc<Buffer>]) {
-    for (timeout, kept_bytes) in [
-        // All buffers are closed before the first wait, so that their timeouts do not add up.
-        (Duration::ZERO, MAX_BUFFER_BYTES),
-        (CLOSE_TIMEOUT / 2, LAST_LINES_BYTES),
-        (CLOSE_TIMEOUT, LAST_LINES_BYTES),
-    ] {
+    let wait_and_shrink = |timeout: Duration, kept_bytes: usize| {
         for buffer in buffers {
             buffer.wait_drained(timeout).shrink_to(kept_bytes);
         }
-    }
+    };
+
+    // All buffers are closed before the first wait, so that their timeouts do not add up.
+    wait_and_shrink(Duration::ZERO, MAX_BUFFER_BYTES);
+    // An output that is still busy after half of the time skips to the last lines.
+    wait_and_shrink(CLOSE_TIMEOUT / 2, LAST_LINES_BYTES);
+    wait_and_shrink(CLOSE_TIMEOUT, LAST_LINES_BYTES);
 }
 
 fn dropped_lines_warning(count: u64, format: Format) -> EncodedLine {

@@ -1,4 +1,6 @@
-//! An event that occurred before the log was open, or whose fields are only known at run time.
+//! A log event as a value, which can be kept and logged later. The loader of the configuration uses
+//! it because the log is not open yet. Other code uses it where the macros of `tracing` do not
+//! suffice, for example for fields that are only known at run time.
 
 use std::fmt;
 use std::panic::Location;
@@ -9,7 +11,8 @@ use serde_json::Value;
 use super::line::{self, Line};
 use super::{Format, Level};
 
-/// An event to be logged later.
+/// An event with the time and the source location of its creation. Nothing is written until
+/// [`Self::log`] is called.
 #[derive(Clone, Debug)]
 pub struct DeferredEvent {
     level: Level,
@@ -55,12 +58,13 @@ impl DeferredEvent {
         Self::new(Level::Panic, message)
     }
 
-    /// Sets another source location.
+    /// Replaces the source location that the line names as its caller.
     pub(super) fn at(mut self, file: &str, line: u32) -> Self {
         self.caller = line::caller(file, line);
         self
     }
 
+    /// Adds a field.
     #[must_use]
     pub fn with(mut self, name: impl Into<String>, value: impl Into<Value>) -> Self {
         self.fields.push((name.into(), value.into()));
@@ -82,7 +86,8 @@ impl DeferredEvent {
         }
     }
 
-    /// Returns a warning as a line of plain text; none for another level.
+    /// Returns a warning as a line of plain text for a terminal, or none if the event has another
+    /// level.
     pub fn warning_text(&self) -> Option<String> {
         if self.level != Level::Warn {
             return None;

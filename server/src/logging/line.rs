@@ -1,4 +1,5 @@
-//! A line of the log in its two formats: JSON and console, as zap writes them.
+//! Formats one event as a line of the log. Both formats, JSON and console, are those of etcd's
+//! logger zap. The logger encodes each line once, and passes the text to all its outputs.
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -9,18 +10,20 @@ use serde_json::Value;
 
 use super::{Format, Level, timestamp};
 
+/// The content of a line before it is formatted.
 pub(super) struct Line<'a> {
     pub(super) level: Level,
     pub(super) time: SystemTime,
     /// The library that logged the event, if it is not the member itself.
     pub(super) logger: Option<&'a str>,
-    /// `crate/file.rs:12`; empty if unknown.
+    /// The source location, as `crate/file.rs:12`. It is empty if it is unknown.
     pub(super) caller: &'a str,
     pub(super) message: &'a str,
     pub(super) fields: &'a [(String, Value)],
 }
 
-/// The text of a line, and what the journal stores beside it.
+/// The text of a line, with the level and the caller, which systemd's journal stores beside the
+/// text.
 pub(super) struct EncodedLine {
     pub(super) level: Level,
     pub(super) caller: String,
@@ -58,6 +61,8 @@ impl Line<'_> {
             Format::Json => self.encode_json(&mut text),
             Format::Console => self.encode_console(&mut text),
         }
+
+        // Control characters from a client must not reach a terminal.
         if let Cow::Owned(printable) = printable_lines(&text) {
             text = printable;
         }
@@ -71,6 +76,7 @@ impl Line<'_> {
         text.push_str("\",\"ts\":\"");
         timestamp::append(text, self.time);
         text.push('"');
+
         if let Some(logger) = self.logger {
             text.push_str(",\"logger\":");
             quote(text, logger);
@@ -81,6 +87,7 @@ impl Line<'_> {
         }
         text.push_str(",\"msg\":");
         quote(text, self.message);
+
         for (name, value) in self.fields {
             text.push(',');
             quote(text, name);
@@ -94,17 +101,19 @@ impl Line<'_> {
         timestamp::append(text, self.time);
         text.push('\t');
         text.push_str(self.level.as_str());
-        for column in self
-            .logger
-            .into_iter()
-            .chain(Some(self.caller).filter(|caller| !caller.is_empty()))
-        {
+        if let Some(logger) = self.logger {
             text.push('\t');
-            text.push_str(column);
+            text.push_str(logger);
         }
+        if !self.caller.is_empty() {
+            text.push('\t');
+            text.push_str(self.caller);
+        }
+
         text.push('\t');
-        // A message cannot forge a second line.
+        // Line breaks are replaced, so that a message cannot forge a second line.
         text.push_str(&self.message.replace(['\n', '\r'], " "));
+
         for (index, (name, value)) in self.fields.iter().enumerate() {
             text.push_str(if index == 0 { "\t{" } else { ", " });
             quote(text, name);
@@ -117,6 +126,7 @@ impl Line<'_> {
     }
 }
 
+/// Appends a value as JSON, with `comma` between the elements of a list.
 fn append_value(text: &mut String, value: &Value, comma: &str) {
     match value {
         Value::Array(items) => {
@@ -138,8 +148,8 @@ fn quote(text: &mut String, string: &str) {
     append_value(text, &Value::from(string), ",");
 }
 
-/// Returns the crate's directory and the file: `server/raft/src/snapshot/chunks.rs` and 12 become
-/// `raft/snapshot/chunks.rs:12`.
+/// Returns a source location with the crate's directory and the file. For example,
+/// `server/raft/src/snapshot/chunks.rs` and 12 become `raft/snapshot/chunks.rs:12`.
 pub(super) fn caller(file: &str, line: u32) -> String {
     let path = match file.rsplit_once("/src/") {
         Some((directory, file)) => {
@@ -147,6 +157,7 @@ pub(super) fn caller(file: &str, line: u32) -> String {
             format!("{directory}/{file}")
         }
         None => {
+            // Of any other path, the last directory and the file remain.
             let start = file
                 .rmatch_indices('/')
                 .nth(1)

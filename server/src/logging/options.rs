@@ -1,4 +1,5 @@
-//! The options of the log.
+//! The options of the log, and the errors with which they can be rejected. The module `config`
+//! builds the options from the flags, and `logging::start` opens the log with them.
 
 use std::path::PathBuf;
 
@@ -39,7 +40,7 @@ pub struct LogOptions {
     pub format: Format,
     /// The destinations; nothing is logged if it is empty.
     pub outputs: Vec<OutputOption>,
-    /// Rotation of the one file among them.
+    /// How the file among the destinations is rotated, if rotation is enabled.
     pub rotation: Option<RotationOptions>,
 }
 
@@ -57,7 +58,7 @@ impl Default for LogOptions {
 /// Errors of the log options, with etcd's messages.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// A logger that etcd has removed.
+    /// The flag names a logger that etcd has removed.
     #[error("--logger=capnslog is removed in v3.5")]
     Capnslog,
     #[error("unknown logger option {0:?}")]

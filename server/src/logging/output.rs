@@ -1,4 +1,5 @@
-//! Writes lines to the standard streams, files and systemd's journal.
+//! Opens the destinations of the log, and writes lines to them: the standard streams, files and
+//! systemd's journal. A write can block, so the logger gives each output a thread of its own.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -22,6 +23,7 @@ pub(super) enum Output {
     Journal(UnixDatagram),
 }
 
+/// Opens the outputs, in the order of the options.
 pub(super) fn open(options: &LogOptions) -> Result<Vec<Output>, Error> {
     options
         .outputs
@@ -62,7 +64,7 @@ fn open_journal() -> Result<Output, Error> {
 }
 
 impl Output {
-    /// Writes a complete line, which may block without a limit.
+    /// Writes a complete line. The call may block for an unlimited time.
     pub(super) fn write(&mut self, line: &EncodedLine) -> io::Result<()> {
         let bytes = line.text.as_bytes();
         match self {
@@ -78,7 +80,8 @@ impl Output {
     }
 }
 
-/// Sends one entry in the journal's own protocol; follows `client/pkg/logutil/zap_journal.go`.
+/// Sends one entry in the journal's own protocol. This follows etcd's
+/// `client/pkg/logutil/zap_journal.go`.
 fn send(socket: &UnixDatagram, level: Level, caller: &str, line: &str) -> io::Result<()> {
     let priority = match level {
         Level::Debug => 7,
@@ -87,6 +90,7 @@ fn send(socket: &UnixDatagram, level: Level, caller: &str, line: &str) -> io::Re
         Level::Error => 3,
         Level::Panic | Level::Fatal => 2,
     };
+
     let package = caller
         .rsplit_once('/')
         .map_or(".", |(directory, _)| directory);
@@ -94,6 +98,7 @@ fn send(socket: &UnixDatagram, level: Level, caller: &str, line: &str) -> io::Re
         "PRIORITY={priority}\nPACKAGE={package}\nSYSLOG_IDENTIFIER=metastore\nMESSAGE={}\n",
         line.trim_end()
     );
+
     if socket.send(entry.as_bytes()).is_err() {
         // As in etcd, a line that the journal does not accept goes to standard error.
         return io::stderr().lock().write_all(line.as_bytes());

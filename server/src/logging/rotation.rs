@@ -1,9 +1,10 @@
-//! A log file that is renamed when it is full, as lumberjack does for etcd.
+//! A log file that is renamed when it is full, as the library lumberjack does for etcd. The log
+//! writes to such a file if `--enable-log-rotation` is set.
 //!
 //! `etcd.log` becomes `etcd-2026-11-23T20-40-52.419.log`. Old files are deleted if there are too
-//! many or they are too old. The others are compressed to `.log.gz` in the background if that is
-//! enabled. Guarantees that later files have the permissions of the first, and that no line is lost
-//! when an operation on old files fails.
+//! many or if they are too old. The remaining ones are compressed to `.log.gz` in the background,
+//! if that is enabled. This module guarantees that later files have the permissions of the first,
+//! and that no line is lost when an operation on old files fails.
 
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -33,7 +34,7 @@ pub(super) struct RotatingFile {
 }
 
 impl RotatingFile {
-    /// Opens the file for appending; creates its directory.
+    /// Opens the file for appending, and creates its directory if necessary.
     pub(super) fn open(path: &Path, options: RotationOptions) -> io::Result<Self> {
         create_parent(path)?;
         let file = append_to(path)?;
@@ -58,6 +59,7 @@ impl RotatingFile {
         Ok(())
     }
 
+    /// Renames the full file, starts a new one, and tidies the old files.
     fn rotate(&mut self, now: SystemTime) -> io::Result<()> {
         match fs::rename(&self.path, self.free_name(now)) {
             // The file or its directory was deleted from outside.
@@ -66,7 +68,8 @@ impl RotatingFile {
         }
         self.file = append_like(&self.path, &self.file.metadata()?)?;
         self.bytes = 0;
-        // The next rotation retries what fails.
+
+        // If the deletion or the compression fails, the next rotation tries again.
         let _ = self.remove_old(now);
         if self.options.compress {
             let _ = self.compress_old();
@@ -74,7 +77,8 @@ impl RotatingFile {
         Ok(())
     }
 
-    /// Returns the name of a file that is full at `time`; a slightly later time if the name exists.
+    /// Returns the new path for a file that has become full at `time`. If that path is taken, the
+    /// name gets a slightly later time.
     fn free_name(&self, mut time: SystemTime) -> PathBuf {
         let (stem, extension) = self.name_parts();
         loop {
@@ -87,7 +91,7 @@ impl RotatingFile {
         }
     }
 
-    /// Skips the compression while the previous one is still running.
+    /// Starts a thread that compresses the old files, unless the previous one is still running.
     fn compress_old(&mut self) -> io::Result<()> {
         if self
             .compressing
@@ -96,29 +100,34 @@ impl RotatingFile {
         {
             return Ok(());
         }
+
         let mut old = self.old_files()?;
         old.retain(|path| !path.to_string_lossy().ends_with(COMPRESSED));
         let compressing = thread::Builder::new().name("log-compression".to_owned());
         self.compressing = Some(compressing.spawn(move || {
-            // A failed file stays unchanged, and the next rotation retries it.
+            // A file whose compression fails stays unchanged, and the next rotation retries it.
             old.iter().for_each(|path| drop(compress(path)));
         })?);
         Ok(())
     }
 
+    /// Deletes the old files that exceed the maximum number or the maximum age.
     fn remove_old(&self, now: SystemTime) -> io::Result<()> {
         let mut old = self.old_files()?;
-        // The names contain the time; newest first.
+        // The names contain the time, so this puts the newest file first.
         old.sort();
         old.reverse();
+
         let max_age = DAY * u32::try_from(self.options.max_age_days).unwrap_or(u32::MAX);
         let is_old = |path: &Path| {
             let modified = fs::metadata(path).and_then(|file| file.modified());
             modified.is_ok_and(|modified| modified < now - max_age)
         };
+
         for (index, path) in old.iter().enumerate() {
             let too_many = self.options.max_backups > 0 && index >= self.options.max_backups;
-            if too_many || self.options.max_age_days > 0 && is_old(path) {
+            let too_old = self.options.max_age_days > 0 && is_old(path);
+            if too_many || too_old {
                 // A failure for one file must not prevent the deletion of others.
                 let _ = fs::remove_file(path);
             }
@@ -126,6 +135,7 @@ impl RotatingFile {
         Ok(())
     }
 
+    /// Returns the files that earlier rotations have left, whether compressed or not.
     fn old_files(&self) -> io::Result<Vec<PathBuf>> {
         let (stem, extension) = self.name_parts();
         let start = format!("{stem}-");
@@ -134,6 +144,7 @@ impl RotatingFile {
             .parent()
             .filter(|directory| !directory.as_os_str().is_empty())
             .unwrap_or(Path::new("."));
+
         let mut old = Vec::new();
         for entry in fs::read_dir(directory)? {
             let path = entry?.path();
@@ -143,7 +154,8 @@ impl RotatingFile {
                 .unwrap_or(&name)
                 .strip_prefix(&start)
                 .and_then(|suffix| suffix.strip_suffix(&extension));
-            // Only names in the format of this module: 2026-11-23T20-40-52.419.
+            // A file counts only if its name has a time in the format of this module, such as
+            // 2026-11-23T20-40-52.419.
             if middle.is_some_and(|time| time.len() == 23 && time.as_bytes()[10] == b'T') {
                 old.push(path);
             }
@@ -151,6 +163,7 @@ impl RotatingFile {
         Ok(old)
     }
 
+    /// Returns the stem of the file's name, and its extension with the dot.
     fn name_parts(&self) -> (String, String) {
         let part = |part: Option<&std::ffi::OsStr>| {
             part.unwrap_or_default().to_string_lossy().into_owned()
@@ -168,13 +181,15 @@ fn create_parent(path: &Path) -> io::Result<()> {
 /// Replaces a file with its compressed form.
 fn compress(path: &Path) -> io::Result<()> {
     let partial = path.with_extension("half");
-    // A partial file of a crashed process is rewritten.
+    // A crashed process may have left a partial file, which is written again.
     drop(fs::remove_file(&partial));
+
     let mut file = File::open(path)?;
     let compressing = append_like(&partial, &file.metadata()?)?;
     let mut encoder = GzEncoder::new(compressing, Compression::default());
     let written = io::copy(&mut file, &mut encoder).and_then(|_| encoder.finish());
-    // Synced before the original is deleted.
+
+    // The compressed file is synced before the original is deleted.
     match written.and_then(|written| written.sync_all()) {
         Ok(()) => {
             fs::rename(&partial, compressed(path))?;
@@ -201,10 +216,11 @@ fn append_to(path: &Path) -> io::Result<File> {
         .open(path)
 }
 
-/// As [`append_to`], with the mode and owner of another file.
+/// Opens a file like [`append_to`], and gives it the mode and the owner of `original`.
 fn append_like(path: &Path, original: &Metadata) -> io::Result<File> {
     let file = append_to(path)?;
-    // Only root can change the owner, and some file systems have no modes.
+    // Errors are ignored, because only root can change the owner, and some file systems have no
+    // modes.
     let _ = fchown(&file, Some(original.uid()), Some(original.gid()));
     let _ = file.set_permissions(original.permissions());
     Ok(file)

@@ -1,5 +1,6 @@
-//! The `tracing` subscriber, which turns events into lines. Spans are ignored, because no output
-//! uses them.
+//! The subscriber that receives the events of the `tracing` macros from all crates, and passes them
+//! to the logger as lines. `logging::start` installs it. Spans are ignored, because no output uses
+//! them.
 
 use std::fmt::{self, Debug, Write};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -16,7 +17,8 @@ use super::{LOGGER, Level, timestamp};
 /// Longer texts of a field are shortened.
 const MAX_FIELD_BYTES: usize = 4096;
 const MESSAGE_FIELD: &str = "message";
-/// `tracing` has no type for times, so this field is given in microseconds since the Unix epoch.
+/// The name of the one field that is printed as a timestamp. `tracing` has no type for times, so
+/// its value is given as Unix time in microseconds.
 const TIME_FIELD: &str = "start time";
 
 /// Logs events of `level` and above.
@@ -47,13 +49,18 @@ impl Subscriber for LogSubscriber {
 
     fn event(&self, event: &Event<'_>) {
         let metadata = event.metadata();
-        let (Some(level), Some(logger)) = (level_of(metadata), LOGGER.get()) else {
+        let Some(level) = level_of(metadata) else {
             return;
         };
+        let Some(logger) = LOGGER.get() else {
+            return;
+        };
+
         let message = message_of(event);
         if !logger.should_log(level, &message) {
             return;
         }
+
         let mut fields = Fields::default();
         event.record(&mut fields);
         let caller = match (metadata.file(), metadata.line()) {
@@ -89,8 +96,9 @@ fn external_target(target: &str) -> Option<&str> {
     (!name.starts_with("metastore")).then_some(name)
 }
 
-/// Modules of openraft that log a warning for every failed call to a member. The member itself logs
-/// once when another one becomes inactive, and when it is active again.
+/// The modules of openraft that log a warning for every failed call to a member. These warnings get
+/// the level `debug`, because the member itself logs once when another member becomes inactive, and
+/// once when it is active again.
 const FAILED_CALLS: [&str; 4] = [
     "openraft::core::heartbeat::failure_log",
     "openraft::core::heartbeat::heartbeat_send",
@@ -98,7 +106,8 @@ const FAILED_CALLS: [&str; 4] = [
     "openraft::replication",
 ];
 
-/// Returns the level of the line; `None` for events of libraries below `warn`.
+/// Returns the level with which an event is logged. A library's errors become warnings, and its
+/// events below `warn` yield `None` and are not logged.
 fn level_of(metadata: &Metadata<'_>) -> Option<Level> {
     let level = match *metadata.level() {
         tracing::Level::ERROR => Level::Error,
@@ -106,6 +115,7 @@ fn level_of(metadata: &Metadata<'_>) -> Option<Level> {
         tracing::Level::INFO => Level::Info,
         _ => Level::Debug,
     };
+
     if external_target(metadata.target()).is_none() {
         return Some(level);
     }
@@ -129,6 +139,7 @@ fn message_of(event: &Event<'_>) -> String {
             }
         }
     }
+
     let mut message = Message(String::new());
     event.record(&mut message);
     message.0
@@ -141,9 +152,14 @@ fn shortened(text: fmt::Arguments<'_>) -> String {
         fn write_str(&mut self, part: &str) -> fmt::Result {
             let length = part.floor_char_boundary(MAX_FIELD_BYTES - self.0.len());
             self.0.push_str(&part[..length]);
-            (length == part.len()).then_some(()).ok_or(fmt::Error)
+            // The error stops the formatting of the rest.
+            if length < part.len() {
+                return Err(fmt::Error);
+            }
+            Ok(())
         }
     }
+
     let mut bounded = Bounded(String::new());
     if bounded.write_fmt(text).is_err() {
         bounded.0.push_str("...");
@@ -197,11 +213,13 @@ impl Visit for Fields {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         let text = shortened(format_args!("{value:?}"));
         // A list of strings that was logged with `?` becomes a list in the line.
-        let list = text
-            .starts_with('[')
-            .then(|| serde_json::from_str::<Vec<String>>(&text).ok())
-            .flatten();
-        self.put(field, list.map_or(Value::String(text), Value::from));
+        if text.starts_with('[')
+            && let Ok(list) = serde_json::from_str::<Vec<String>>(&text)
+        {
+            self.put(field, Value::from(list));
+        } else {
+            self.put(field, Value::String(text));
+        }
     }
 }
 

@@ -1,15 +1,17 @@
-//! Timestamps of the log, in UTC: `2026-11-23T20:40:52.419025Z` for a line, and milliseconds for
-//! the name of a file.
+//! Formats the timestamps of the log, in UTC. A line has microseconds, as in
+//! `2026-11-23T20:40:52.419025Z`. The name of a rotated file has milliseconds.
 
 use std::fmt::Write;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-const DAY: u64 = 86_400;
+const SECONDS_PER_DAY: u64 = 86_400;
 
 /// Appends the time of a line.
 pub(super) fn append(text: &mut String, time: SystemTime) {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
-    let (year, month, day, second) = civil(since.as_secs());
+    let Date { year, month, day } = date_of(since.as_secs());
+    let second = since.as_secs() % SECONDS_PER_DAY;
+
     // Writing to a string cannot fail.
     let _ = write!(
         text,
@@ -29,24 +31,41 @@ pub(super) fn of_file(time: SystemTime) -> String {
     text.replace(':', "-")
 }
 
-/// Returns year, month and day of the Gregorian calendar, and the second of that day.
-fn civil(seconds: u64) -> (u64, u64, u64, u64) {
-    // Days since 0000-03-01, so that the leap day is the last day of a year.
-    let days = seconds / DAY + 719_468;
+/// A day of the Gregorian calendar.
+struct Date {
+    year: u64,
+    month: u64,
+    day: u64,
+}
+
+/// Returns the date of a Unix time.
+fn date_of(seconds: u64) -> Date {
+    // The days are counted from 0000-03-01, so that the leap day is the last day of a year.
+    let days = seconds / SECONDS_PER_DAY + 719_468;
+
+    // An era is the period of 400 years after which the calendar repeats.
     let era = days / 146_097;
     let day_of_era = days % 146_097;
     let year_of_era =
         (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let year = era * 400 + year_of_era;
+
+    // From March on, every five months have 153 days.
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted + 2) / 5 + 1;
-    let month = if shifted < 10 {
-        shifted + 3
+    let months_since_march = (5 * day_of_year + 2) / 153;
+    let day = day_of_year - (153 * months_since_march + 2) / 5 + 1;
+
+    if months_since_march < 10 {
+        let month = months_since_march + 3;
+        Date { year, month, day }
     } else {
-        shifted - 9
-    };
-    let year = era * 400 + year_of_era + u64::from(month <= 2);
-    (year, month, day, seconds % DAY)
+        // January and February belong to the next calendar year.
+        Date {
+            year: year + 1,
+            month: months_since_march - 9,
+            day,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
-//! Converts a heap dump of jemalloc to a profile in pprof's format.
+//! Converts a heap dump of jemalloc to a profile in pprof's format. The parent module calls this
+//! when a client requests the heap profile.
 //!
-//! The crates for this purpose remove prost's limit for nested messages, for all decoders of the
-//! binary. Then one short message of another member would overflow the stack.
+//! The existing crates for this conversion are not used, because they remove prost's limit for
+//! nested messages from all decoders in the binary. One short message of another member could then
+//! overflow the stack.
 
 use std::collections::HashMap;
 use std::ffi::c_void;
@@ -14,7 +16,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use pprof::protos::{Function, Line, Location, Message, Profile, Sample, ValueType};
 
-/// The allocations with the same stack that were not released.
+/// The memory that was allocated with the same call stack, and has not been released.
 #[derive(Debug, PartialEq)]
 struct StackUsage {
     /// Return addresses, innermost first.
@@ -36,15 +38,16 @@ pub(super) fn to_pprof(dump: &str) -> anyhow::Result<Vec<u8>> {
     Ok(compressed.finish()?)
 }
 
-/// Parses a dump: the average number of bytes between two samples, then a line `@` with the
-/// addresses of each stack, and its usage in the next line. Lines `t*` are sums over all threads,
-/// with the number of the sampled objects and their bytes.
+/// Parses a dump. Its first line has the average number of bytes between two samples. Each stack
+/// then has a line `@` with its addresses, followed by a line `t*`. That line has the number of the
+/// sampled objects and their bytes, summed over all threads.
 fn parse(dump: &str) -> anyhow::Result<Vec<StackUsage>> {
     let mut lines = dump.lines();
     let first = lines.next().and_then(|line| line.strip_prefix("heap_v2/"));
     let interval: f64 = first
         .context("jemalloc has written no heap dump")?
         .parse()?;
+
     let mut usages = Vec::new();
     let mut stack = None;
     for line in lines {
@@ -85,11 +88,15 @@ fn estimate_bytes(objects: f64, bytes: f64, interval: f64) -> i64 {
     (bytes / probability) as i64
 }
 
-/// Collects samples. In the profile, strings, functions and locations are referred to by number.
+/// Builds a profile from samples. A profile stores each string, function and location once, and
+/// refers to it by a number.
 struct ProfileBuilder {
     profile: Profile,
+    /// The index of each string in the profile's table.
     strings: HashMap<String, i64>,
+    /// The id of each function, by the index of its name.
     functions: HashMap<i64, u64>,
+    /// The id of each location, by its address.
     locations: HashMap<u64, u64>,
 }
 
@@ -101,7 +108,7 @@ impl ProfileBuilder {
             functions: HashMap::new(),
             locations: HashMap::new(),
         };
-        // The first string is always empty.
+        // The format requires the first string to be empty.
         builder.string("");
         let unit = builder.string("bytes");
         let [used, space] = ["inuse_space", "space"].map(|name| builder.string(name));
@@ -127,6 +134,7 @@ impl ProfileBuilder {
         self.profile
     }
 
+    /// Returns the index of a string, and adds the string if it is new.
     fn string(&mut self, text: &str) -> i64 {
         if let Some(number) = self.strings.get(text) {
             return *number;
@@ -137,6 +145,7 @@ impl ProfileBuilder {
         number
     }
 
+    /// Returns the id of a function, and adds the function if it is new.
     fn function(&mut self, name: &str) -> u64 {
         let name = self.string(name);
         let next = self.functions.len() as u64 + 1;
@@ -152,12 +161,13 @@ impl ProfileBuilder {
         id
     }
 
-    /// Returns the location of a return address. It has several functions if some were inlined
-    /// there.
+    /// Returns the id of the location of a return address, and adds the location if it is new. A
+    /// location has several functions if some were inlined there.
     fn location(&mut self, address: u64) -> u64 {
         if let Some(id) = self.locations.get(&address) {
             return *id;
         }
+
         let mut line = Vec::new();
         backtrace::resolve(address as *mut c_void, |symbol| {
             if let Some(name) = symbol.name() {
@@ -167,6 +177,7 @@ impl ProfileBuilder {
                 });
             }
         });
+
         let id = self.locations.len() as u64 + 1;
         self.locations.insert(address, id);
         self.profile.location.push(Location {

@@ -1,4 +1,6 @@
-//! The ports for clients, and those for metrics: gRPC, HTTP and the JSON gateway.
+//! Serves the ports for clients, with gRPC, HTTP and the JSON gateway, and the ports for metrics.
+//! The parent module binds these ports early in the start, and calls [`serve_clients`] once the
+//! node runs. This module also translates the configuration into the options of the client API.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,12 +28,12 @@ use crate::jwt::{self, Jwt};
 use crate::profiles::ProcessProfiler;
 use crate::trace_export::TraceExporter;
 
-/// Time in which a client must read one MiB of a large response or a snapshot, if others wait for
-/// it.
+/// The time in which a client must read one MiB of a large response or a snapshot, if other clients
+/// are waiting for it.
 const RESPONSE_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The opened ports. Clients can connect before the member is ready, as with etcd, and wait for it
-/// to serve them.
+/// The ports that are bound but not served yet. As with etcd, clients can connect before the member
+/// is ready, and wait until it serves them.
 pub(super) struct BoundPorts {
     pub(super) metrics: Vec<BoundListener>,
     pub(super) client: Vec<BoundListener>,
@@ -39,8 +41,8 @@ pub(super) struct BoundPorts {
 }
 
 impl BoundPorts {
-    /// Opens all ports, so that one that is in use prevents the start before the member joins a
-    /// cluster.
+    /// Binds all ports. This happens early, so that a port that is in use prevents the start before
+    /// the member joins a cluster.
     pub(super) fn open(config: &Config) -> Result<Self, listen::Error> {
         let open = |urls: &[Url]| listen::bind_all(urls, config.listen.reuse_port);
         Ok(Self {
@@ -51,8 +53,9 @@ impl BoundPorts {
     }
 }
 
-/// Serves metrics and health until `stop`, and clients as soon as the member is ready. So a member
-/// can be monitored while it waits for the others.
+/// Serves the ports until `stop` is cancelled. The metrics ports are served at once, so that a
+/// member can be monitored while it waits for the others. The client ports are served as soon as
+/// the member is ready.
 pub(super) async fn serve_clients(
     config: &Config,
     bound_ports: BoundPorts,
@@ -69,12 +72,18 @@ pub(super) async fn serve_clients(
         .transpose()?;
     let options = client_api_options(config, tokens, trace_exporter.as_ref());
     let client_api = ClientApi::new(node.clone(), options)?;
+
     let resizing = super::memory::follow_limit(config.memory, node.clone(), client_api.clone());
     let _resizing = AbortOnDropHandle::new(tokio::spawn(resizing));
+
     let mut ports = JoinSet::new();
     let mut serve = |listeners: Vec<BoundListener>, traffic| {
         for opened in listeners {
-            let tls = tls.clone().filter(|_| opened.accepts_tls());
+            let tls = if opened.accepts_tls() {
+                tls.clone()
+            } else {
+                None
+            };
             let urls = opened.urls.clone();
             let limit = match traffic {
                 ListenerRole::Metrics => &files.metrics,
@@ -91,19 +100,20 @@ pub(super) async fn serve_clients(
             }
         }
     };
+
     serve(bound_ports.metrics, ListenerRole::Metrics);
     let advertised = url::to_strings(&config.advertise.client);
     stop.run_until_cancelled(node.wait_ready(&config.name, &advertised))
         .await;
-    let split = !bound_ports.client_http.is_empty();
-    let calls = if split {
-        ListenerRole::Grpc
-    } else {
+
+    let client_role = if bound_ports.client_http.is_empty() {
         ListenerRole::Both
+    } else {
+        ListenerRole::Grpc
     };
-    // A member that has failed meanwhile may have wrong data.
+    // A member that has failed during the wait may have wrong data, and must not serve it.
     if !node.is_stopped() && !stop.is_cancelled() {
-        serve(bound_ports.client, calls);
+        serve(bound_ports.client, client_role);
         serve(bound_ports.client_http, ListenerRole::Http);
         tracing::info!("ready to serve client requests");
         init_daemon::notify_ready();
@@ -113,6 +123,7 @@ pub(super) async fn serve_clients(
             config.data.location.directory.display()
         ));
     }
+
     ports.join_all().await;
     if let Some(trace_exporter) = trace_exporter {
         trace_exporter.close().await;
@@ -120,7 +131,7 @@ pub(super) async fn serve_clients(
     Ok(())
 }
 
-/// Follows `server/embed/serve.go`.
+/// Logs that a URL is served, with the lines of etcd's `server/embed/serve.go`.
 fn log_serving(url: &Url, role: ListenerRole) {
     let traffic = match role {
         ListenerRole::Both => "grpc+http",
@@ -128,6 +139,7 @@ fn log_serving(url: &Url, role: ListenerRole) {
         ListenerRole::Http => "http",
         ListenerRole::Metrics => return tracing::info!(address = url.as_str(), "serving metrics"),
     };
+
     let address = if url.is_unix() {
         url.as_str()
     } else {
@@ -141,6 +153,7 @@ fn log_serving(url: &Url, role: ListenerRole) {
     tracing::info!(traffic, address, "serving client traffic {security}");
 }
 
+/// Returns all URLs that use the TLS options for clients, including those for metrics.
 pub(super) fn client_urls(config: &Config) -> Vec<Url> {
     [
         &config.listen.client,
@@ -153,9 +166,10 @@ pub(super) fn client_urls(config: &Config) -> Vec<Url> {
     .collect()
 }
 
-/// The certificates of a client port, which are checked at each connection.
+/// The TLS configuration of a client port. Its files are checked for changes at each connection.
 struct ClientTls {
     tls: Arc<ServerTls>,
+    /// Whether the port also accepts connections without TLS.
     is_optional: bool,
 }
 
@@ -177,6 +191,8 @@ impl TlsSource for ClientTls {
     }
 }
 
+/// Converts a bound socket to a listener of the client API. For a Unix socket it also returns the
+/// guard that removes the socket's file when it is dropped.
 fn port(
     opened: BoundListener,
     tls: Option<Arc<ServerTls>>,
@@ -218,7 +234,8 @@ pub(super) fn access_control(config: &Config) -> AccessControl {
     }
 }
 
-/// Reads the keys of signed tokens, so that invalid ones prevent the start.
+/// Returns the provider of authentication tokens. It reads the keys of signed tokens now, so that
+/// invalid keys prevent the start.
 pub(super) fn tokens(config: &Config) -> Result<TokenProvider, jwt::Error> {
     Ok(match &config.auth.token {
         AuthToken::Simple => TokenProvider::Simple,
@@ -269,7 +286,8 @@ fn features(config: &Config) -> Vec<Feature> {
     GATES.iter().filter(is_reported).map(feature).collect()
 }
 
-/// Follows `NewURLs` of `client/pkg/types/urls.go`.
+/// Validates and sorts the peer URLs in a client's request. Returns none if a URL is invalid, or if
+/// there is none. This follows `NewURLs` in etcd's `client/pkg/types/urls.go`.
 fn read_peer_urls(texts: &[String]) -> Option<Vec<String>> {
     let urls: Result<Vec<Url>, _> = texts.iter().map(|url| Url::parse(url)).collect();
     let mut urls = urls.ok().filter(|urls| !urls.is_empty())?;

@@ -1,9 +1,11 @@
-//! Selects the exit code and the advice for a member that stops because of its data.
+//! Selects the exit code and the advice for a member that stops because of its data. The parent
+//! module calls this before the process exits. The module `repair` asks it whether an error can be
+//! repaired.
 //!
-//! Corruption means only files that MetaStore has written and that have changed since. Then a
-//! restart does not help, and an operator may replace the data directory if the others have a
-//! quorum. Not corruption: a full, read-only or failing disk, missing permissions, inconsistent
-//! flags, a directory in use, and data of a later version or of another program.
+//! Data counts as corrupt only if files that MetaStore has written have changed since. A restart
+//! does not help then, and an operator may replace the data directory if the other members have a
+//! quorum. These causes are not corruption: a full, read-only or failing disk, missing permissions,
+//! inconsistent flags, a directory in use, and data of a later version or of another program.
 
 use std::path::Path;
 
@@ -19,8 +21,8 @@ pub(super) const REPAIR_HINT: &str =
 
 /// Logs what to do about the error that stopped a member, and returns the exit code.
 ///
-/// Corrupt files cannot tell whether the member is alone, so the advice covers both cases, and
-/// never is to delete them.
+/// With corrupt files it is unknown whether the cluster has other members. So the advice covers
+/// both cases, and it never says to delete the files.
 pub(super) fn log_advice(error: &Error, data_dir: &Path) -> u8 {
     let Some(data) = error.data_state() else {
         return ERROR_CODE;
@@ -29,17 +31,17 @@ pub(super) fn log_advice(error: &Error, data_dir: &Path) -> u8 {
         return ERROR_CODE;
     }
 
-    let (code, first_step) = match data {
-        DataState::Corrupt | DataState::Outdated => (
-            DATA_CORRUPT_CODE,
-            "the data of this member is corrupt or incomplete, and another start does not help",
-        ),
-        DataState::MayBeOnlyCopy | DataState::Missing | DataState::Rejected => (
-            ERROR_CODE,
-            "correct the cause of the following error, such as the disk, permissions, flags or version, and start \
-             again. Only if the files cannot be used any more",
-        ),
+    let code = match data {
+        DataState::Corrupt | DataState::Outdated => DATA_CORRUPT_CODE,
+        DataState::MayBeOnlyCopy | DataState::Missing | DataState::Rejected => ERROR_CODE,
     };
+    let first_step = if code == DATA_CORRUPT_CODE {
+        "the data of this member is corrupt or incomplete, and another start does not help"
+    } else {
+        "correct the cause of the following error, such as the disk, permissions, flags or version, and start \
+         again. Only if the files cannot be used any more"
+    };
+
     tracing::error!(
         "{first_step}: keep the data directory, which may hold the only copy of a write. If the other members have a \
          quorum, replace this member by one with a new directory. Otherwise recover from an intact member, or restore \
@@ -49,11 +51,14 @@ pub(super) fn log_advice(error: &Error, data_dir: &Path) -> u8 {
     code
 }
 
-/// Returns why `--auto-repair` may cure an error.
+/// Returns the cause for which `--auto-repair` may cure an error, or none if a repair is no remedy
+/// for it.
 pub(super) fn repair_cause(error: &Error) -> Option<Cause> {
     Cause::of(error.data_state()?)
 }
 
+/// Returns whether `--auto-repair` would replace the files that have caused an error. The log then
+/// recommends that flag.
 pub(super) fn is_repairable(error: &Error) -> bool {
     repair_cause(error) == Some(Cause::Files) && !error.is_without_data()
 }

@@ -1,4 +1,5 @@
-//! The errors that end a member, and what each proves about its data.
+//! The errors that end a member, and what each of them proves about the member's data. The module
+//! `corruption` derives the exit code from that, and whether a repair may replace the data.
 
 use metastore_data_dir::{self as data_dir, IdentityError};
 use metastore_node::{DataState, Failure, StartError};
@@ -7,8 +8,8 @@ use super::identity;
 use super::lost_data::LostData;
 use crate::discovery;
 
-/// Why a member could not start, or has failed. No conversion from `anyhow::Error` exists, so that
-/// each caller says whether its error is about the member's data.
+/// Why a member could not start, or has failed. There is deliberately no conversion from
+/// `anyhow::Error`, so that each caller has to say whether its error is about the member's data.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error(transparent)]
@@ -23,7 +24,7 @@ pub(super) enum Error {
     Discovery(#[from] discovery::Error),
     #[error(transparent)]
     LostData(LostData),
-    /// An import or a repair has failed. They wrap the errors of the data directory in their own.
+    /// An import or a repair has failed. Its error may wrap an error of the data directory.
     #[error("{0:#}")]
     Conversion(anyhow::Error),
     /// The cause is not the member's data, but for example a port, a certificate or a flag.
@@ -36,12 +37,14 @@ impl Error {
         Self::Other(error.into())
     }
 
-    /// Returns none if the error is not about the member's data.
+    /// Returns what the error proves about the member's data, or none if the error is not about
+    /// that data.
     pub(super) fn data_state(&self) -> Option<DataState> {
         match self {
             Self::Directory(error) => Some(error.data_state()),
             Self::Identity(identity::Error::File(error)) => Some(error.data_state()),
-            // The flags of a member are outdated once other members have joined.
+            // These errors need not be a mistake, because the flags of a member are outdated once
+            // other members have joined.
             Self::Identity(identity::Error::Joining(_) | identity::Error::Flags(_)) => {
                 Some(DataState::Rejected)
             }
@@ -53,7 +56,8 @@ impl Error {
         }
     }
 
-    /// Returns whether the error itself says that the member has no data, and what to do.
+    /// Returns whether the member has no data. Such an error needs no advice about the data,
+    /// because its own message says what to do.
     pub(super) fn is_without_data(&self) -> bool {
         matches!(
             self,

@@ -1,4 +1,6 @@
-//! Lets a member continue with the data of a stopped etcd, which is imported at the first start.
+//! Lets a member continue with the data of a stopped etcd, which it imports at its first start. The
+//! parent module calls [`use_etcd_data`] before it opens the data directory, and [`start`] directly
+//! before it starts raft.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -16,9 +18,11 @@ use crate::signal::{Signal, Signals};
 /// Interval between log messages about the progress.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// If the data directory is one of etcd, imports it unless that has been done, and changes the
-/// configuration to the location of the imported data. Returns the directory, which must stay open
-/// while the member runs, or the signal that has cancelled the import.
+/// Imports the data directory if it is one of etcd and has not been imported yet, and changes the
+/// configuration to the location of the imported data.
+///
+/// Returns etcd's directory, which must stay open while the member runs, or none if the data
+/// directory is not etcd's. If a signal cancels the import, the result is `Break` with that signal.
 pub(super) async fn use_etcd_data(
     config: &mut Config,
     signals: &Signals,
@@ -27,12 +31,14 @@ pub(super) async fn use_etcd_data(
     let Some(mut directory) = EtcdDirectory::open(&config.data.location)? else {
         return Ok(ControlFlow::Continue(None));
     };
+
     if !directory.is_imported() {
         let data_dir = config.data.location.directory.display().to_string();
         tracing::info!(
             data_dir,
             "importing the data of etcd; etcd's files are not changed"
         );
+
         let ttl = min_lease_ttl(config.raft.heartbeat, config.raft.election);
         let is_cancelled = Arc::new(AtomicBool::new(false));
         let mut observe = log_progress(is_cancelled.clone());
@@ -41,15 +47,17 @@ pub(super) async fn use_etcd_data(
             let imported = directory.import(ttl, &mut observe)?;
             anyhow::Ok((directory, imported, started.elapsed()))
         });
+
         let (imported_directory, imported, duration) = tokio::select! {
             imported = &mut import => imported??,
             signal = signals.received() => {
                 is_cancelled.store(true, Ordering::Relaxed);
-                // The import deletes its files.
+                // The member waits until the cancelled import has deleted its files.
                 let _ = import.await;
                 return Ok(ControlFlow::Break(signal));
             }
         };
+
         tracing::info!(
             data_dir,
             revision = imported.revision,
@@ -60,6 +68,7 @@ pub(super) async fn use_etcd_data(
         );
         directory = imported_directory;
     }
+
     config.data.location = directory.location().clone();
     Ok(ControlFlow::Continue(Some(directory)))
 }
@@ -78,7 +87,8 @@ pub(super) fn start(directory: &mut EtcdDirectory) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns a callback that logs the progress, and cancels the import when the flag is set.
+/// Returns a callback for the import. It logs the progress, keeps systemd waiting, and cancels the
+/// import once `is_cancelled` is set.
 fn log_progress(
     is_cancelled: Arc<AtomicBool>,
 ) -> impl FnMut(ImportProgress) -> ControlFlow<()> + Send + 'static {

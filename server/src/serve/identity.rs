@@ -1,5 +1,6 @@
-//! Determines the identity of a member: derived once from the flags of a new cluster, as in etcd,
-//! or assigned by the cluster that the member joins, and then stored with its data.
+//! Determines the identity of a member, before its node starts. A founder derives it from the
+//! flags, as in etcd, and a member that joins gets it from its cluster. The identity is then stored
+//! with the data, and every later start reads it from there.
 
 use metastore_data_dir::{Identity, IdentityError};
 use metastore_node::Connect;
@@ -26,6 +27,7 @@ pub(super) async fn load_or_create_identity(
     if let Some(stored) = Identity::load(data_dir)? {
         return Ok(stored);
     }
+
     let identity = match config.cluster.state {
         ClusterState::New => config.identity_in_new_cluster()?,
         ClusterState::Existing => joining::join_existing_cluster(config, connect).await?,

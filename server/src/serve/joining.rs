@@ -1,6 +1,9 @@
-//! Determines the identity of a member that joins an existing cluster. Follows
-//! `bootstrapExistingClusterNoWAL` of `server/etcdserver/bootstrap.go` and
-//! `ValidateClusterAndAssignIDs` of `server/etcdserver/api/membership/cluster.go`.
+//! Determines the identity of a member that joins an existing cluster, at its first start with
+//! `--initial-cluster-state=existing`. The member must already have been added to that cluster. It
+//! fetches the list of members, and finds its own ID there by its peer URLs.
+//!
+//! This follows `bootstrapExistingClusterNoWAL` in etcd's `server/etcdserver/bootstrap.go`, and
+//! `ValidateClusterAndAssignIDs` in `server/etcdserver/api/membership/cluster.go`.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +15,8 @@ use super::identity::Error;
 use crate::config::{Config, Members, resolve_to_same_addresses};
 use crate::version;
 
-/// How long to wait for a leader. Without one, the cluster may not know the new member yet.
+/// How long the member waits for a leader of the cluster. Without a leader, the member that
+/// responds may not know the new member yet.
 const LEADER_WAIT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -39,7 +43,8 @@ pub(crate) enum JoinError {
     TooManyLearners,
 }
 
-/// Requests the members of the cluster from those in `--initial-cluster`.
+/// Asks the other members in `--initial-cluster` for their cluster, and returns this member's
+/// identity in it.
 pub(super) async fn join_existing_cluster(
     config: &Config,
     connect: &Connect,
@@ -52,6 +57,9 @@ pub(super) async fn join_existing_cluster(
         .flat_map(|(_, urls)| urls.iter().map(|url| url.as_str().to_owned()))
         .collect();
     urls.sort();
+
+    // A list that does not match the flags is final only if a leader has confirmed it as the
+    // newest.
     let started = Instant::now();
     let (existing, identity) = loop {
         let existing = fetch_existing_cluster(connect, &urls).await;
@@ -64,6 +72,7 @@ pub(super) async fn join_existing_cluster(
             Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
         }
     };
+
     if !is_compatible_with_cluster(version::ETCD, &existing.version) {
         tracing::warn!(
             cluster_version = existing.version,
@@ -72,6 +81,7 @@ pub(super) async fn join_existing_cluster(
         );
         return Err(JoinError::NewerCluster.into());
     }
+
     let learners = existing
         .members
         .iter()
@@ -90,7 +100,8 @@ fn is_compatible_with_cluster(server: &str, cluster: &str) -> bool {
     Version::read(server) >= Version::read(cluster)
 }
 
-/// Matches the cluster's members with the given ones by their URLs, which yields this member's id.
+/// Matches each member of the cluster with one in `--initial-cluster` by its peer URLs. The member
+/// that matches `name` is this one, which yields the identity.
 fn match_members(
     name: &str,
     configured_members: &Members,
@@ -99,6 +110,7 @@ fn match_members(
     if existing.members.len() != configured_members.len() {
         return Err(JoinError::MemberCountMismatch(format_cluster(existing)));
     }
+
     let mut members = Vec::new();
     for member in &existing.members {
         let configured_name =
@@ -115,6 +127,7 @@ fn match_members(
             peer_urls: member.peer_urls.clone(),
         });
     }
+
     let local = members.iter().find(|member| member.name == name);
     let local = local.ok_or_else(|| JoinError::MemberCountMismatch(format_cluster(existing)))?;
     Ok(Identity {
@@ -125,14 +138,15 @@ fn match_members(
     })
 }
 
-/// Returns the given name of the member at these URLs. Host names are resolved only if the strings
-/// differ.
+/// Returns the name that `--initial-cluster` gives to the member with these URLs. Host names are
+/// resolved only if no member has literally the same URLs.
 fn find_member_name<'a>(configured_members: &'a Members, peer_urls: &[String]) -> Option<&'a str> {
     let mut urls: Vec<Url> = peer_urls
         .iter()
         .filter_map(|url| Url::parse(url).ok())
         .collect();
     urls.sort();
+
     let identical = configured_members
         .iter()
         .find(|(_, configured_urls)| **configured_urls == urls);
@@ -156,6 +170,7 @@ fn format_cluster(cluster: &ExistingCluster) -> String {
             member.client_urls.join(" ")
         )
     };
+
     let members: Vec<String> = cluster.members.iter().map(format_member).collect();
     format!(
         "{{ClusterID:{:x} Members:[{}] RemovedMemberIDs:[]}}",

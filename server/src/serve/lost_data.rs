@@ -1,7 +1,8 @@
-//! Keeps a member that has lost its data from founding an empty cluster beside its own backups.
+//! Keeps a member that has lost its data from founding an empty cluster beside its own backups. The
+//! parent module calls [`check`] at each start, after it has opened the data directory.
 //!
-//! A member with other founders learns from them that it has run before. One that founds its
-//! cluster alone has only its backups to tell it.
+//! If a cluster has several founders, an emptied member learns from the others that it has run
+//! before. A member that founds its cluster alone can learn that only from its backups.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use metastore_files::shell_word;
 use super::error::Error;
 use crate::config::{ClusterState, Config, parse_members};
 
-/// The directory of the backups may be on a file system that hangs.
+/// Reading the backups has a timeout, because their directory may be on a file system that hangs.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
@@ -31,7 +32,8 @@ pub(super) struct LostData {
     revision: i64,
 }
 
-/// Returns the directory, unless the member must not start with it.
+/// Returns `data` if the member may start with it. Fails if the member is the only founder and has
+/// no data, although `--backup-dir` has backups.
 pub(super) async fn check(config: &Config, data: DataDirectory) -> Result<DataDirectory, Error> {
     let Some(backups) = &config.backups else {
         return Ok(data);
@@ -43,13 +45,14 @@ pub(super) async fn check(config: &Config, data: DataDirectory) -> Result<DataDi
         return Ok(data);
     };
 
-    // A restore needs the directory without `member`.
+    // Opening the directory has created the folder `member`. It is removed again, because the
+    // restore that the error recommends needs a directory without it.
     let data_dir = &config.data.location.directory;
     drop(data);
     if let Err(error) = DataDirectory::remove_if_unused(data_dir) {
         tracing::warn!(%error, "failed to empty the data directory; move its folder `member` away before a restore");
     }
-    // This fails if the folder has files.
+    // This deletes no data, because it fails if the folder has files.
     let _ = std::fs::remove_dir(data_dir.join("member"));
 
     Err(Error::LostData(LostData {
@@ -67,7 +70,8 @@ fn is_sole_founder(config: &Config) -> bool {
     members.is_ok_and(|members| members.len() == 1)
 }
 
-/// Returns none if the directory has no backup, or cannot be read: that proves no loss.
+/// Returns a summary of the backups. Returns none if the directory has no backup or cannot be read,
+/// because neither case proves that data was lost.
 async fn read_backups(directory: &Path) -> Option<Summary> {
     let path = directory.to_owned();
     let reading = tokio::task::spawn_blocking(move || summarize(&path));
@@ -77,6 +81,7 @@ async fn read_backups(directory: &Path) -> Option<Summary> {
         Ok(Err(error)) => error.to_string(),
         Err(_) => "the directory does not respond".to_owned(),
     };
+
     tracing::warn!(
         error,
         path = %directory.display(),

@@ -1,4 +1,6 @@
-//! Resizes the caches, queues and budgets of a member when its memory limit changes.
+//! Resizes the caches, queues and budgets of a member when its memory limit changes, for example
+//! because its container was resized. The module `client_ports` runs this as a task while it
+//! serves.
 
 use std::sync::Arc;
 
@@ -8,7 +10,8 @@ use metastore_node::Node;
 use crate::freed_memory::Purger;
 use crate::memory_limit::MemoryBudget;
 
-/// Runs until it is dropped. The member was started with `budget`.
+/// Applies each change of the limit, until the future is dropped. `budget` is the one with which
+/// the member was started. Meanwhile a [`Purger`] returns freed memory to the kernel.
 pub(super) async fn follow_limit(mut budget: MemoryBudget, node: Node, client_api: Arc<ClientApi>) {
     let purger = Purger::start(budget.limit);
     loop {

@@ -1,4 +1,6 @@
-//! The options of the node, from the configuration.
+//! Translates the configuration into the options of the node, which runs raft and the store. This
+//! module also creates the dialer with which a member connects to the others. The parent module
+//! calls both directly before it starts the node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +18,8 @@ use crate::version;
 /// Interval between checkpoints of the leases' remaining TTLs (etcd: leaseCheckpointInterval).
 const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
 
+/// Returns the options of the node. At the first start this also determines and stores the member's
+/// identity, for which it may call other members.
 pub(super) async fn node_options(
     config: &Config,
     directory: &DataDirectory,
@@ -27,6 +31,7 @@ pub(super) async fn node_options(
         memory_budget_bytes: config.memory.store_sizes().engine_bytes,
         ..metastore_engine::Options::default()
     };
+
     Ok(Options {
         access: Access::ReadWrite,
         member_id: identity.member_id,
@@ -93,13 +98,15 @@ fn store_options(config: &Config) -> metastore_mvcc::Options {
         ..
     } = config.compaction;
     let sizes = config.memory.store_sizes();
+
     metastore_mvcc::Options {
         value_cache_bytes: sizes.value_cache_bytes,
         pending_bytes: sizes.pending_bytes,
         grouping: metastore_mvcc::Grouping::Resources(config.data.group_depth),
         compaction_rows: batch_limit.unwrap_or(defaults.compaction_rows),
         compaction_pause: sleep_interval.unwrap_or(defaults.compaction_pause),
-        // Values that are compared must be hashed, regardless of the cost.
+        // If the members compare their hashes of compactions, all values must be hashed, regardless
+        // of the cost.
         hashed_bytes: match config.checks.compactions {
             Some(_) => u64::MAX,
             None => defaults.hashed_bytes,
@@ -110,8 +117,8 @@ fn store_options(config: &Config) -> metastore_mvcc::Options {
 
 /// Creates the dialer for other members, with TLS if their URLs require it.
 pub(super) fn dialer(config: &Config) -> anyhow::Result<Dialer> {
-    // After a restart the configuration does not contain the discovered members, and others may
-    // have switched to TLS.
+    // With discovery the dialer always supports TLS. After a restart the configuration does not
+    // contain the discovered members, and they may have switched to TLS.
     let mut urls = config.listen.peer.iter().chain(&config.advertise.peer);
     let secure = urls.any(Url::is_secure)
         || config.cluster.initial.contains("https://")
@@ -121,6 +128,7 @@ pub(super) fn dialer(config: &Config) -> anyhow::Result<Dialer> {
     } else {
         None
     };
+
     let timeouts = Timeouts {
         connect: Duration::from_secs(1) + config.raft.election,
         write: config.peer_dial.write_timeout,
@@ -128,6 +136,7 @@ pub(super) fn dialer(config: &Config) -> anyhow::Result<Dialer> {
     Ok(Dialer::new(tls, config.peer_dial.local_address, timeouts))
 }
 
+/// Wraps a dialer in the function with which the node opens a connection to a peer URL.
 pub(super) fn connector(dialer: Dialer) -> metastore_node::Connect {
     let dialer = dialer.with_known_addresses();
     Arc::new(move |url: String| {

@@ -1,5 +1,8 @@
-//! The port for other members: their connections and gRPC calls, and etcd's `/version` and
-//! `/members`.
+//! Serves a peer port, at which the other members call this one. Besides their gRPC calls, the port
+//! answers etcd's `/version` and `/members`.
+//!
+//! A running member serves the routes of [`router`]. A member without a running node, such as one
+//! that waits for a switch or a repair, passes other routes to [`serve`].
 
 mod usage;
 
@@ -34,10 +37,13 @@ const HTTP2_SETTINGS: ListenerSettings = ListenerSettings {
     keepalive_timeout: Duration::from_secs(20),
 };
 
+/// Returns the routes of a member whose node runs.
 pub(super) fn router(node: &Node) -> Router {
+    // Each of these handlers owns a clone of the node.
     let members = node.clone();
     let version = node.clone();
     let switch = node.clone();
+
     node.peer_routes()
         .into_axum_router()
         .route(
@@ -55,7 +61,8 @@ pub(super) fn router(node: &Node) -> Router {
         })
 }
 
-/// Follows peerMembersHandler of `server/etcdserver/api/etcdhttp/peer.go`.
+/// Returns the response to `/members`, like `peerMembersHandler` in etcd's
+/// `server/etcdserver/api/etcdhttp/peer.go`.
 fn members_page(node: &Node) -> Response {
     let members = Vec::from_iter(node.view().members().iter().map(Member::from));
     let cluster = format!("{:x}", node.header(0).cluster_id);
@@ -93,6 +100,7 @@ pub(super) async fn serve(
         tls,
         limit,
     };
+
     let serving = acceptor.serve(|connection| {
         let router = router.clone();
         let usage = Arc::new(Usage::default());
@@ -106,7 +114,8 @@ pub(super) async fn serve(
     serving.await;
 }
 
-/// Serves a connection until it ends or has to be closed.
+/// Serves a connection until it ends, or until `usage` shows that it has to make room because no
+/// member uses it.
 async fn serve_until_closed(
     limit: Arc<ConnectionLimit>,
     usage: Arc<Usage>,
@@ -127,10 +136,12 @@ where
     let routes = TowerToHyperService::new(router);
     let service = service_fn(move |mut request: Request<Incoming>| {
         usage.record(request.headers());
-        // Messages about a copy of a member name its address.
+        // The handlers get the sender's address, so that a message about a twin of a member can
+        // name it.
         request.extensions_mut().insert(source);
         routes.call(request)
     });
+
     let result = HTTP2_SETTINGS
         .server()
         .serve_connection_with_upgrades(TokioIo::new(stream), service)

@@ -1,5 +1,6 @@
-//! Runs a member that only serves reads of its data directory. It has no peer port, and connects to
-//! nothing.
+//! Runs a member that only serves reads of its data directory. The command
+//! `metastore snapshot serve` uses it to show the content of a backup. Such a member has no peer
+//! port, and connects to nothing.
 
 use std::io;
 use std::pin::pin;
@@ -33,6 +34,7 @@ pub(crate) fn serve_read_only(
     let result = runtime.block_on(async {
         let data = DataDirectory::open(&config.data.location)?;
         let node = start_node(config, &data, &files).await?;
+
         let stop = CancellationToken::new();
         let mut serving = pin!(serve(config, &node, &files, on_ready, &stop));
         let result = tokio::select! {
@@ -43,6 +45,7 @@ pub(crate) fn serve_read_only(
                 serving.await
             }
         };
+
         stop_after_error(&node).await;
         result
     });
@@ -63,6 +66,7 @@ async fn start_node(
     Ok(Node::start(options).await?)
 }
 
+/// Waits until the node is ready, and only then opens the client ports and serves them.
 async fn serve(
     config: &Config,
     node: &Node,

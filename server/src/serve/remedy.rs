@@ -1,15 +1,18 @@
-//! The remedies for everyday causes of a failed start, which need no advice about the data.
+//! Suggests remedies for everyday causes of a failed start, such as a port that is in use. The
+//! parent module logs such a remedy instead of the general advice about the member's data.
 //!
-//! They are recognised by the text of the error, because RocksDB reports nothing else. So they
-//! select only the advice, never an exit code or a repair.
+//! The causes are recognised by the text of the error, because RocksDB reports nothing else. A text
+//! is weak evidence, so it selects only the advice, and never an exit code or a repair.
 
 use metastore_node::DataState;
 
 use super::error::Error;
 use crate::config::AUTH_TOKEN_FORMS;
 
+/// Returns the remedy for an error, or none if its cause is not an everyday one.
 pub(super) fn find(error: &Error) -> Option<String> {
-    // Discovery has messages of its own, and a firewall can deny a permission too.
+    // Discovery has advice of its own. Its "permission denied" can also come from a firewall
+    // instead of a file.
     if matches!(error, Error::Discovery(_)) {
         return None;
     }
@@ -21,6 +24,7 @@ pub(super) fn find(error: &Error) -> Option<String> {
 
 fn for_text(error: &str) -> Option<String> {
     let error = error.to_lowercase();
+
     let remedy = if error.ends_with("is in use by another process") {
         "stop the member or the command that uses the directory, or give this member another one"
     } else if error.contains("bind: address already in use") {

@@ -1,4 +1,9 @@
-//! Runs a member with `--auto-repair`.
+//! Runs a member with `--auto-repair`. The parent module calls [`run`] instead of starting the
+//! member directly.
+//!
+//! The `Repairer` of the crate `metastore_repair` makes the decisions. This module gives it the
+//! member to run, tells it whether the member's end calls for a repair, and serves the peer ports
+//! while the stopped member waits for an offer.
 
 use std::io;
 use std::sync::Arc;
@@ -20,11 +25,14 @@ use crate::file_budget::FileBudget;
 use crate::init_daemon;
 use crate::signal::Signals;
 
-/// The tasks of a stopped node close its ports a little later.
+/// Binding is retried, because the tasks of a stopped node close its ports a little later.
 const BIND_ATTEMPTS: usize = 50;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// How often systemd is told that the member is still starting.
 const NOTIFY_INTERVAL: Duration = Duration::from_secs(20);
 
+/// Runs the member, and lets it be repaired if it ends because of its files or because its cluster
+/// rejects it.
 pub(super) async fn run(
     config: Config,
     files: FileBudget,
@@ -39,29 +47,32 @@ pub(super) async fn run(
             && config.listen.peer.iter().all(Url::is_secure),
     };
     let repairer = Repairer::open(options).map_err(Error::Conversion)?;
+
     let member = run_member(config.clone(), files.clone(), signals, Some(&repairer));
     let cause_of = |ended: &Result<ExitReason, Error>| match ended {
         Ok(ExitReason::Removed) => Some(Cause::Rejected),
         Ok(_) => None,
-        Err(error) => corruption::repair_cause(error).inspect(|cause| {
-            corruption::log_repair(error, *cause, &config.data.location.directory)
-        }),
+        Err(error) => {
+            let cause = corruption::repair_cause(error)?;
+            corruption::log_repair(error, cause, &config.data.location.directory);
+            Some(cause)
+        }
     };
     let serve = |router| serve_peers(&config, &files, signals, router);
-    match repairer
-        .run(Box::pin(member), cause_of, serve)
-        .await
-        .map_err(Error::Conversion)?
-    {
+    let outcome = repairer.run(Box::pin(member), cause_of, serve).await;
+
+    match outcome.map_err(Error::Conversion)? {
         Outcome::Ended(ended) => ended,
-        Outcome::Restart => Ok(signals
-            .received()
-            .now_or_never()
-            .map_or(ExitReason::Restart, ExitReason::Signal)),
+        // A signal that has arrived during the repair takes precedence over the restart.
+        Outcome::Restart => match signals.received().now_or_never() {
+            Some(signal) => Ok(ExitReason::Signal(signal)),
+            None => Ok(ExitReason::Restart),
+        },
     }
 }
 
-/// Resolves no name and rejects nothing, because a member with data ignores its `--initial-` flags.
+/// Returns what the repairer needs to know of the flags. This resolves no host name and rejects no
+/// value, because a member with data ignores its `--initial-` flags.
 fn flags(config: &Config) -> Flags {
     let mut members = parse_members(&config.cluster.initial).unwrap_or_default();
     if config.cluster.discovery.is_some() {
@@ -83,8 +94,8 @@ fn flags(config: &Config) -> Flags {
     }
 }
 
-/// Reads the certificates for each connection, so that only a member without an identity needs them
-/// here.
+/// Returns a function that connects to other members. It reads the certificates only when it makes
+/// a connection, so that only a member without an identity needs them at this point of the start.
 fn connect_on_demand(config: Config) -> Connect {
     Arc::new(move |url| match node_options::dialer(&config) {
         Ok(dialer) => node_options::connector(dialer)(url),
@@ -103,6 +114,7 @@ async fn serve_peers(
     let fixtures = config.data.location.directory.join("fixtures/peer");
     let tls = server_tls("peer", &config.peer_tls, &config.listen.peer, &fixtures)
         .map_err(Error::Other)?;
+
     let serve = |port| peer_port::serve(port, tls.clone(), router.clone(), files.peers.clone());
     let mut serving = join_all(ports.iter().map(serve));
     loop {

@@ -1,5 +1,9 @@
-//! Lets a member that has imported the data of etcd wait until a majority runs MetaStore, and stops
-//! one that should have imported it.
+//! The steps of a member's start that concern the switch from etcd. The crate `metastore_switch`
+//! contains the protocol, and this module connects it to the member's flags and ports.
+//!
+//! A member that has imported the data of etcd waits here until a majority runs MetaStore. A member
+//! without an import is stopped here if it should have had one, or if it tries to join a cluster of
+//! etcd. The command `metastore check` uses this module to try a switch in advance.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -31,12 +35,13 @@ use crate::config::{ClusterState, Config};
 use crate::file_budget::{FileBudget, proxy_clients};
 use crate::{init_daemon, process};
 
+/// The timeouts for connections to the client ports of other members, which may still run etcd.
 const ETCD_TIMEOUTS: Timeouts = Timeouts {
     connect: Duration::from_secs(2),
     write: Duration::from_secs(20),
 };
 
-/// The ports of the member, which it keeps after the wait.
+/// The ports of the member. The wait only borrows them, so that they stay bound afterwards.
 pub(super) struct Ports<'p> {
     pub(super) peers: &'p [BoundListener],
     pub(super) peer_tls: Option<Arc<ServerTls>>,
@@ -44,6 +49,7 @@ pub(super) struct Ports<'p> {
     pub(super) client_tls: Option<Arc<ServerTls>>,
 }
 
+/// Saves the progress of the wait in the data directory, and tells systemd when clients are served.
 struct Observer<'d>(&'d mut EtcdDirectory);
 
 impl WaitObserver for Observer<'_> {
@@ -58,8 +64,9 @@ impl WaitObserver for Observer<'_> {
     }
 }
 
-/// Returns when the member may take part in raft, or has been removed. The connections of the wait
-/// are then closed.
+/// Serves the ports as a waiting member. Returns `Continue` when the member may take part in raft,
+/// and `Break` if it has been removed. The connections that were accepted during the wait are
+/// closed then.
 pub(super) async fn wait_for_majority(
     config: &Config,
     directory: &mut EtcdDirectory,
@@ -79,6 +86,7 @@ pub(super) async fn wait_for_majority(
         );
         return Ok(ControlFlow::Continue(()));
     }
+
     check_owner(config, &record)?;
     match serve_and_wait(config, record, directory, ports, files).await? {
         Outcome::Start => {
@@ -97,8 +105,8 @@ pub(super) async fn wait_for_majority(
     }
 }
 
-/// Returns an error if the name and a peer URL in the flags are those of another member of the
-/// record.
+/// Returns an error if the name and a peer URL in the flags belong to another member than the
+/// imported data does. `record` lists the members that etcd had.
 pub(crate) fn check_owner(config: &Config, record: &WaitRecord) -> anyhow::Result<()> {
     let is_advertised = |url: &str| config.advertise.peer.iter().any(|own| own.as_str() == url);
     anyhow::ensure!(
@@ -121,6 +129,7 @@ pub(super) async fn check_founder(
     if matches!(config.cluster.state, ClusterState::Existing) || Identity::exists(data_dir) {
         return Ok(());
     }
+
     let identity = config.identity_in_new_cluster()?;
     let founders = identity.members.into_iter().map(|founder| Member {
         id: founder.id,
@@ -128,7 +137,9 @@ pub(super) async fn check_founder(
         ..Member::default()
     });
     let founders: Vec<_> = founders.collect();
-    // Members that start together would otherwise wait for each other's answers.
+
+    // The peer ports answer "unavailable" during the search. Members that start together would
+    // otherwise wait for each other's answers.
     let unavailable = Router::new().fallback(async || StatusCode::SERVICE_UNAVAILABLE);
     let serve =
         |port| peer_port::serve(port, tls.cloned(), unavailable.clone(), files.peers.clone());
@@ -137,6 +148,7 @@ pub(super) async fn check_founder(
         found = find_former_cluster(dialer, identity.cluster_id, identity.member_id, &founders) => found,
         _ = join_all(ports.iter().map(serve)), if !ports.is_empty() => anyhow::bail!("the ports have closed"),
     };
+
     if let Some(url) = found {
         anyhow::bail!(
             "member {:x} {ALREADY_BOOTSTRAPPED}: {url} knows that it has run as etcd, but {} holds no data. Start it \
@@ -148,8 +160,9 @@ pub(super) async fn check_founder(
     Ok(())
 }
 
-/// Returns the error of a failed start. If the member has tried to join etcd, the error says so,
-/// and the directory is left to etcd.
+/// Returns the error to report for a failed start. That is `error`, unless the member has tried to
+/// join a cluster that runs etcd. Then the result says so, and the unused data directory is emptied
+/// so that etcd can start in it.
 pub(super) async fn reject_join_of_etcd(
     config: &Config,
     dialer: &Dialer,
@@ -159,12 +172,14 @@ pub(super) async fn reject_join_of_etcd(
     let Error::Identity(identity::Error::Joining(JoinError::NoResponse)) = error else {
         return error;
     };
+
     let members = config.members_of_new_cluster().unwrap_or_default();
     let others = members.iter().filter(|(name, _)| **name != config.name);
     let urls: Vec<_> = others.flat_map(|(_, urls)| urls).map(Url::as_str).collect();
     let Some(url) = find_etcd_cluster(dialer, &urls).await else {
         return error;
     };
+
     drop(data);
     if let Err(error) = DataDirectory::remove_if_unused(&config.data.location.directory) {
         tracing::warn!(%error, "failed to empty the data directory; a later import does that");
@@ -175,6 +190,7 @@ pub(super) async fn reject_join_of_etcd(
     ))
 }
 
+/// Serves all ports as a waiting member, until the wait has an outcome.
 async fn serve_and_wait(
     config: &Config,
     record: WaitRecord,
@@ -188,11 +204,13 @@ async fn serve_and_wait(
     let options = options(config)?;
     let client_limit = options.client_limit.clone();
     let member = WaitingMember::new(record, options);
+
     let serve_peers = ports.peers.iter().map(|port| {
         let tls = ports.peer_tls.clone();
         let limit = files.peers.clone();
         peer_port::serve(port, tls, member.peer_routes(), limit)
     });
+
     let client_ports = [
         (&ports.clients.client, PortRole::Clients, &client_limit),
         (&ports.clients.client_http, PortRole::Http, &client_limit),
@@ -209,6 +227,7 @@ async fn serve_and_wait(
             member.serve(port, role)
         }));
     }
+
     let mut observer = Observer(directory);
     let serving = join(join_all(serve_peers), join_all(serve_clients));
     tokio::select! {
@@ -217,7 +236,7 @@ async fn serve_and_wait(
     }
 }
 
-/// Tries what the member would do after an import with this record.
+/// Tests whether the member could forward its clients to etcd after an import with this record.
 pub(crate) async fn try_forwarding(
     config: &Config,
     record: WaitRecord,
@@ -225,32 +244,41 @@ pub(crate) async fn try_forwarding(
     let urls = config.advertise.client.iter().chain(&config.listen.client);
     let urls = urls.filter(|url| url.is_secure());
     let hosts: Vec<_> = urls.map(|url| url.host().to_owned()).collect();
+
     let unverified = TlsOptions {
         insecure_skip_verify: true,
         ..config.client_tls.clone()
     };
     let dialer = client_dialer(config, unverified)?;
-    // No client can verify a generated certificate.
+    // Only a certificate from a file is checked, because no client can verify a generated one.
     let file = config.client_tls.cert_file.clone();
     let expected = file.map(|file| ExpectedCertificate {
         file,
         hosts,
         dialer,
     });
+
     let member = WaitingMember::new(record, options(config)?);
     Ok(member.try_forwarding(expected.as_ref()).await?)
 }
 
+/// Creates the dialer with which a waiting member connects to the client ports of other members.
 fn client_dialer(config: &Config, mut tls: TlsOptions) -> anyhow::Result<Dialer> {
     // These rules are for clients, not for the members that this one connects to.
     tls.crl_file = None;
     tls.allowed_cns.clear();
     tls.allowed_hostnames.clear();
+
     let has_tls = client_urls(config).iter().any(Url::is_secure);
-    let tls = has_tls.then(|| PeerClientTls::open(&tls)).transpose()?;
+    let tls = if has_tls {
+        Some(PeerClientTls::open(&tls)?)
+    } else {
+        None
+    };
     Ok(Dialer::new(tls, None, ETCD_TIMEOUTS))
 }
 
+/// Returns the options of a waiting member.
 fn options(config: &Config) -> anyhow::Result<Options> {
     let connections = connections(config);
     Ok(Options {
@@ -267,7 +295,8 @@ fn options(config: &Config) -> anyhow::Result<Options> {
         guards: Guards {
             access: access_control(config),
             tls: config.client_tls.clone(),
-            // With separate ports for HTTP, those that are forwarded have no gateway.
+            // If HTTP has ports of its own, the forwarded client ports serve only gRPC, and so have
+            // no gateway.
             has_gateway: config.grpc.gateway && config.listen.client_http.is_empty(),
             has_profiles: config.profiles,
         },

@@ -1,4 +1,6 @@
-//! Notices a `--data-dir` that is not the one that was meant.
+//! Stops the start of a member whose `--data-dir` is probably not the directory that was meant. One
+//! check runs before the directory is opened, and finds a path that is one level too deep. The
+//! other runs after the node has started, and finds the directory of another member.
 
 use std::path::Path;
 
@@ -7,17 +9,18 @@ use metastore_transport::url;
 
 use crate::config::Config;
 
-/// Files in the directory `member` of MetaStore, and of etcd.
+/// The files by which a directory `member` is recognised: one of MetaStore, and one of etcd.
 const MEMBER_FILES: [&str; 2] = ["METASTORE", "snap/db"];
 
-/// Returns an error if the data directory is itself a directory `member`. An empty member would be
-/// created in it.
+/// Returns an error if the data directory is itself the directory `member` of a data directory.
+/// Otherwise a new, empty member would be created inside it.
 pub(super) fn check_level(data_dir: &Path) -> anyhow::Result<()> {
-    // After `import finish`, only the import is left.
+    // After `metastore import finish` has deleted etcd's files, `member` contains only the import.
     let has_import = data_dir.ends_with("member") && data_dir.join("metastore/member").is_dir();
     let has_files = MEMBER_FILES
         .iter()
         .any(|name| data_dir.join(name).is_file());
+
     anyhow::ensure!(
         !(has_import || has_files) || data_dir.join("member").exists(),
         "{0} holds files that belong in {0}/member: pass the directory that contains `member` as --data-dir, or move the files there",
@@ -26,15 +29,18 @@ pub(super) fn check_level(data_dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns an error if the flags are those of another member than the data. A copy would vote under
-/// the ID of its original, and take over its connections.
+/// Returns an error if the flags are those of another member than the one that owns the data, which
+/// is `member_id`. A member that runs on a copy of another member's directory would vote under that
+/// member's ID, and take over its connections.
 pub(super) fn check_owner(config: &Config, node: &Node, member_id: u64) -> anyhow::Result<()> {
     let members = node.view().members();
     let urls = url::to_strings(&config.advertise.peer);
     let is_other = members.iter().any(|member| {
+        // A member that has never served clients has no name yet.
         let has_name = member.name.is_empty() || member.name == config.name;
         member.id != member_id && has_name && member.peer_urls == urls
     });
+
     if is_other && let Some(owner) = members.get(member_id) {
         anyhow::bail!(
             "{} holds the data of member {member_id:x} ({}), but the flags are those of the member {}: start each member with \

@@ -1,6 +1,8 @@
-//! Tracks the purpose of a connection to the peer port, and decides when it is closed.
+//! Tracks whether a member uses a connection to the peer port, and decides when any other
+//! connection is closed. The parent module keeps one [`Usage`] for each connection.
 //!
-//! Guarantees that connections of other clients do not prevent members from connecting for long.
+//! The port has a connection limit. This module guarantees that the connections of other clients do
+//! not keep members from connecting for long.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -10,9 +12,9 @@ use metastore_proto::peerpb::SENDER_KEY;
 use metastore_transport::connection_limit::ConnectionLimit;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-/// Timeout for the first request. A member sends it immediately.
+/// The timeout for the first request of a connection. A member sends that request immediately.
 pub(super) const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same timeout while the port has reached its connection limit.
+/// The timeout for the first request while the port has reached its connection limit.
 const FIRST_REQUEST_TIMEOUT_AT_LIMIT: Duration = Duration::from_secs(1);
 /// How long a connection without a member's request stays open while the port has reached its
 /// connection limit.
@@ -35,23 +37,28 @@ impl Usage {
         }
     }
 
-    /// Resolves when the connection has to be closed.
+    /// Resolves when the connection has to be closed. That never happens once a member has used it.
     pub(super) async fn wait_for_timeout(&self, limit: &ConnectionLimit) {
         let started = Instant::now();
         let mut checks = interval(CHECK_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         while !self.is_member.load(Relaxed) {
             checks.tick().await;
-            let timeout = match (self.has_request.load(Relaxed), limit.is_reached()) {
+            let has_request = self.has_request.load(Relaxed);
+            let is_port_full = limit.is_reached();
+            let timeout = match (has_request, is_port_full) {
                 (false, false) => FIRST_REQUEST_TIMEOUT,
                 (false, true) => FIRST_REQUEST_TIMEOUT_AT_LIMIT,
                 (true, true) => OTHER_CLIENTS_TIMEOUT_AT_LIMIT,
+                // Another client may stay connected while there is room.
                 (true, false) => continue,
             };
             if started.elapsed() >= timeout {
                 return;
             }
         }
+
         std::future::pending().await
     }
 }
