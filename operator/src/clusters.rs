@@ -32,7 +32,7 @@ use crate::failpoint;
 use crate::metrics::Metrics;
 use crate::namespace_lease::{CHECK_INTERVAL, NamespaceLeases};
 use crate::observe::{
-    Caches, Certificates, ClusterEvents, KnownObjects, Observation, Reader, cluster, observe,
+    Caches, ClusterEvents, KnownObjects, Observation, Reader, cluster, observe, read_certificates,
     requeue_after,
 };
 use crate::reconcile_cache::{MemberInputs, ReconcileCache, Trigger};
@@ -203,7 +203,7 @@ async fn reconcile_cluster(
 
     let reader = Reader::current(client.clone(), context.caches.clone());
     let desired = context.desired_cluster(&object);
-    let tls = Certificates::read(&reader, &desired).await;
+    let tls = read_certificates(&reader, &desired).await;
     let mut tls = tls.map_err(Error::Certificates)?;
     // This must come before the first request to the members, because after a long downtime the
     // operator's certificate has expired.

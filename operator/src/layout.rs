@@ -1,4 +1,5 @@
-//! Checks that the modules that observe do not write to the API server.
+//! Checks that the modules that observe do not write to the API server, and that those which
+//! interpret an observation do no I/O.
 
 use std::path::{Path, PathBuf};
 
@@ -38,5 +39,17 @@ fn what_observes_does_not_write() {
     for (path, code) in files {
         let written = WRITES.iter().find(|write| code.contains(**write));
         assert_eq!(written, None, "{}", path.display());
+    }
+}
+
+#[test]
+fn what_interprets_does_not_read() {
+    let mut files = Vec::new();
+    sources(&Path::new(SOURCES).join("observe/interpret"), &mut files);
+    assert!(files.len() > 10);
+    for (path, code) in files {
+        for sign_of_io in ["async fn", "read::", "Reader"] {
+            assert!(!code.contains(sign_of_io), "{}", path.display());
+        }
     }
 }

@@ -2,101 +2,91 @@
 //! its members, and combines both into an [`Observation`], from which the plan is made. Nothing
 //! here writes to the API server. An unreachable member is a value in the observation, not an
 //! error.
+//!
+//! The work is divided between two folders:
+//!
+//! - `read` sends all requests, to the API server and to the members, and has the caches.
+//! - `interpret` turns objects and responses into the form that the plan needs. It sends no
+//!   requests, and does not depend on `read`.
 
-mod addresses;
-mod applied;
-mod assigned_ids;
-mod backup_schedules;
-mod ca_rotation;
-mod caches;
-mod certificates;
-mod cluster;
-mod compact_cache;
-mod conflicts;
-mod deletion_protection;
-mod domain;
-mod extra_metadata;
-mod issuer_change;
-mod jobs;
-mod kinds;
-mod kubelet;
-mod maintenance;
-mod member_metrics;
-mod members;
-mod migration;
-mod named_clusters;
-mod nodes;
-mod operator_user;
-mod password_port;
-mod pods;
-mod reader;
-mod refused_pods;
-mod restart;
-mod restore;
-mod secrets;
-mod tasks;
-mod tls_rollout;
-mod tls_support;
-mod token_key;
-mod triggers;
-mod versions;
-mod volumes;
-mod warnings;
-mod workload;
+mod interpret;
+mod read;
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use kube::ResourceExt as _;
 use metastore_crd::{MetaStoreCluster, MetaStoreTask};
-use metastore_plan::build::{HALTED_ANNOTATION, TEMPLATE_ANNOTATION, VERSION_LABEL, template_hash};
+use metastore_plan::build::template_hash;
 use metastore_plan::object_conflict::blocking_reason;
-use metastore_plan::rollout::SpecState;
+use metastore_plan::rollout::{self, SpecState};
 use metastore_plan::task::recover_quorum;
 use metastore_plan::writes::ObservedObjects;
 use metastore_plan::{
     ClusterObject, ConditionUpdate, LastLogId, ObservedCluster, Ordinal, RecordedState,
-    StatefulSetState, rollout,
 };
 use metastore_proto::etcdserverpb::StatusResponse;
 
 use crate::members::MemberClient;
 
-pub(crate) use applied::KnownObjects;
-pub(crate) use assigned_ids::cluster_for_jobs;
-pub(crate) use backup_schedules::ScheduleSummary;
-pub(crate) use caches::Caches;
-pub(crate) use certificates::{
-    CLIENT_TRUST, Certificates, ISSUER_ANNOTATIONS, is_issued_by, operator_identity, requeue_after,
-    rotation_request,
-};
-pub(crate) use cluster::{cluster, created, ordinal, reachable_members, recorded_state};
-pub(crate) use conflicts::identity;
-pub(crate) use issuer_change::{combined_trust, copied_client_certificate};
-pub(crate) use jobs::{job_state, next_pod as next_job_pod};
-pub(crate) use kubelet::is_ready;
-pub(crate) use maintenance::revision_status;
-pub(crate) use members::lag;
-pub(crate) use nodes::NodeCache;
-pub(crate) use operator_user::{missing_secret, operator_user, restored_operator_user};
-pub(crate) use password_port::is_password_port_open;
-pub(crate) use reader::{Reader, api_and_name};
-pub(crate) use restore::{completed_backup_file, initial_data_objects, restore_task};
-pub(crate) use tasks::{active_task, finished_at, history_of, rejection, task_state};
-pub(crate) use tls_rollout::reachable_cluster;
-pub(crate) use token_key::TOKEN_KEY;
-pub(crate) use triggers::{Change, ClusterEvents, Urgency};
-pub(crate) use versions::ObjectVersions;
+use interpret::addresses::mark_copied;
+use interpret::assigned_ids::has_assigned_ids;
+use interpret::cluster::is_same_spec;
+use interpret::conflicts::had_conflicts;
+use interpret::members::{cluster_id, member_ordinals};
+use interpret::pods::{isolation_pod, pod_states, versions};
+use interpret::restart::observe_restart;
+use interpret::restore::selected_backup;
+use interpret::stateful_set::stateful_set_state;
+use interpret::tls_rollout::tls_state_from_pods;
+use interpret::volumes::{claim_metadata, claim_states};
+use read::ca_rotation::observe_cas;
+use read::conflicts::find_conflicts;
+use read::deletion_protection::protection_condition;
+use read::domain::actual_domain;
+use read::extra_metadata::secret_metadata;
+use read::in_place_restore::in_place_restore;
+use read::issuer_change::observe_issuer_change;
+use read::maintenance::observe_maintenance;
+use read::member_metrics::last_log_ids;
+use read::members::query_members;
+use read::nodes::observe_nodes;
+use read::password_port::has_enabled_auth;
+use read::refused_pods::refused_pods;
+use read::requests::{backups_of, tasks_of_cluster};
+use read::restore::{restore_jobs, restore_progress};
+use read::token_key::{TokenKeyState, token_key_state};
+use read::warnings::observe_warnings;
+use read::workload::{Workload, min_available};
 
-use addresses::mark_copied;
-use assigned_ids::has_assigned_ids;
-use cluster::{incarnation, is_same_spec};
-use conflicts::{find_conflicts, had_conflicts};
-use members::{cluster_id, member_ordinals, query_members};
-use pods::pod_states;
-use token_key::{TokenKeyState, token_key_state};
-use workload::Workload;
+pub(crate) use interpret::backup_schedules::ScheduleSummary;
+pub(crate) use interpret::certificates::{
+    CLIENT_TRUST, Certificates, ISSUER_ANNOTATIONS, is_issued_by, requeue_after, rotation_request,
+};
+pub(crate) use interpret::cluster::{cluster, created, ordinal, reachable_members, recorded_state};
+pub(crate) use interpret::conflicts::identity;
+pub(crate) use interpret::issuer_change::{combined_trust, copied_client_certificate};
+pub(crate) use interpret::kubelet::is_ready;
+pub(crate) use interpret::maintenance::revision_status;
+pub(crate) use interpret::members::lag;
+pub(crate) use interpret::next_objects::next_job_pod;
+pub(crate) use interpret::operator_user::{missing_secret, restored_operator_user};
+pub(crate) use interpret::restore::initial_data_objects;
+pub(crate) use interpret::tasks::{
+    active_task, finished_at, history_of, rejection, restore_task, task_state,
+};
+pub(crate) use read::applied::KnownObjects;
+pub(crate) use read::cache::Caches;
+pub(crate) use read::cache::nodes::NodeCache;
+pub(crate) use read::cache::triggers::{Change, ClusterEvents, Urgency};
+pub(crate) use read::certificates::{operator_identity, operator_user, read_certificates};
+pub(crate) use read::cluster::{cluster_for_jobs, reachable_cluster};
+pub(crate) use read::jobs::job_state;
+pub(crate) use read::password_port::is_password_port_open;
+pub(crate) use read::reader::{Reader, api_and_name};
+pub(crate) use read::restore::completed_backup_file;
+pub(crate) use read::token_key::TOKEN_KEY;
+pub(crate) use read::versions::ObjectVersions;
 
 /// The version of this operator.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -139,28 +129,28 @@ pub(crate) async fn observe(
     let (conflicts, workload, tasks, backups, restoration) = tokio::try_join!(
         find_conflicts(reader, object, &cluster),
         Workload::read(reader, &cluster, record.is_bootstrapped()),
-        tasks::tasks_of_cluster(reader, &cluster, &record),
-        backup_schedules::backups_of(reader, &cluster),
-        restore::restore_progress(reader, &cluster, &record)
+        tasks_of_cluster(reader, &cluster, &record),
+        backups_of(reader, &cluster),
+        restore_progress(reader, &cluster, &record)
     )?;
     let set = workload.set;
     let pods = workload.pods;
     let terminating = workload.terminating;
-    let in_place_restore = restore::in_place_restore(reader, &cluster, &record, &tasks).await?;
+    let in_place_restore = in_place_restore(reader, &cluster, &record, &tasks).await?;
 
     // The pods determine how the members are reached, so this comes before the first request to
     // them.
-    cluster.tls_rollout = tls_rollout::tls_state_from_pods(object, set.as_ref(), &pods);
+    cluster.tls_rollout = tls_state_from_pods(object, set.as_ref(), &pods);
     cluster.has_assigned_ids = has_assigned_ids(cluster.has_assigned_ids, set.as_ref(), &pods);
     let ordinals = member_ordinals(&pods, &terminating, &record);
     let responses = query_members(reader, &mut cluster, ordinals.clone(), &record, tls).await;
     let has_quorum = responses.list.is_some();
     let quorum = has_quorum.then_some(&responses.members);
     observe_template(&mut cluster, set.as_ref(), &pods, &record, quorum).await;
-    let maintenance = maintenance::observe_maintenance(object, &cluster, &responses).await;
+    let maintenance = observe_maintenance(object, &cluster, &responses).await;
 
-    let restore_jobs = restore::restore_jobs(reader, &cluster, &record, &tasks).await?;
-    let task = tasks::active_task(&tasks).map(tasks::task_state);
+    let restore_jobs = restore_jobs(reader, &cluster, &record, &tasks).await?;
+    let task = active_task(&tasks).map(task_state);
     let survivor = |task: &_| recover_quorum::requested_survivor(&cluster, task);
 
     let silent = (!has_quorum && record.is_bootstrapped()).then_some(ordinals);
@@ -168,13 +158,13 @@ pub(crate) async fn observe(
 
     let states = pod_states(&cluster, &pods, &terminating, &responses.statuses);
     let observed = ObservedCluster {
-        selected_backup: restore::selected_backup(&cluster, &restore_jobs, &tasks),
+        selected_backup: selected_backup(&cluster, &restore_jobs, &tasks),
         restore_jobs,
         template: template_hash(&cluster),
         record,
         set: set.as_ref().map(stateful_set_state),
         pods: mark_copied(states, &responses.foreign),
-        claims: volumes::claim_states(&cluster, &workload.claims),
+        claims: claim_states(&cluster, &workload.claims),
         nodes: None,
         members: responses.named,
         last_log_ids,
@@ -183,7 +173,7 @@ pub(crate) async fn observe(
         task,
         min_available,
         maintenance,
-        isolation_pod: workload.isolation_pod.as_ref().map(pods::isolation_pod),
+        isolation_pod: workload.isolation_pod.as_ref().map(isolation_pod),
         restoration,
         in_place_restore,
         conflicts,
@@ -192,10 +182,10 @@ pub(crate) async fn observe(
     };
 
     let mut observed = with_rollout_record(observed, object, set.as_ref(), &pods);
-    nodes::observe_nodes(reader, &mut observed, set.as_ref(), &pods, &workload.claims).await?;
+    observe_nodes(reader, &mut observed, set.as_ref(), &pods, &workload.claims).await?;
     observe_causes(reader, &mut observed, &pods, &workload.claims).await;
     let mut objects = observe_objects(reader, object, &mut observed, tls).await?;
-    objects.claim_metadata = volumes::claim_metadata(&observed.cluster, workload.claims);
+    objects.claim_metadata = claim_metadata(&observed.cluster, workload.claims);
     objects.current = known.applied.current(reader, &observed, runbooks).await?;
     objects.is_template_verified = known.sets.is_verified(set.as_ref());
 
@@ -209,7 +199,7 @@ pub(crate) async fn observe(
         tasks,
         objects,
         backups,
-        protection: deletion_protection::protection_condition(reader, object).await,
+        protection: protection_condition(reader, object).await,
     })
 }
 
@@ -220,7 +210,7 @@ fn with_rollout_record(
     set: Option<&StatefulSet>,
     pods: &BTreeMap<Ordinal, Pod>,
 ) -> ObservedCluster {
-    restart::observe_restart(&mut observed, set, pods);
+    observe_restart(&mut observed, set, pods);
 
     let spec = if is_same_spec(object) {
         SpecState::Unchanged
@@ -237,9 +227,9 @@ async fn observe_causes(
     pods: &BTreeMap<Ordinal, Pod>,
     claims: &[PersistentVolumeClaim],
 ) {
-    warnings::observe_warnings(reader, observed, pods, claims).await;
+    observe_warnings(reader, observed, pods, claims).await;
     if observed.members.is_none() && !observed.cluster.spec.hibernated {
-        observed.actual_domain = domain::actual_domain(&observed.cluster).await;
+        observed.actual_domain = actual_domain(&observed.cluster).await;
     }
 }
 
@@ -252,7 +242,7 @@ async fn observe_template(
     record: &RecordedState,
     quorum: Option<&MemberClient>,
 ) {
-    cluster.has_enabled_auth = password_port::has_enabled_auth(cluster, set, pods, quorum).await;
+    cluster.has_enabled_auth = has_enabled_auth(cluster, set, pods, quorum).await;
     let current = set.map(|set| stateful_set_state(set).template);
     cluster.template_revision =
         rollout::template_revision(cluster, current.as_deref(), &record.rollout);
@@ -266,7 +256,7 @@ async fn observe_objects(
     tls: &Certificates,
 ) -> kube::Result<ObservedObjects> {
     let request = rotation_request(object);
-    let (cas, conflicts) = ca_rotation::observe_cas(observed, &tls.cas, request).await;
+    let (cas, conflicts) = observe_cas(observed, &tls.cas, request).await;
 
     let mut lacks_token_key = false;
     if !observed.cluster.spec.paused && blocking_reason(&*observed).is_none() {
@@ -277,7 +267,7 @@ async fn observe_objects(
         }
     }
     observed.conflicts.extend(conflicts);
-    let refused = refused_pods::refused_pods(reader, observed).await?;
+    let refused = refused_pods(reader, observed).await?;
     observed.conflicts.extend(refused);
 
     let mut objects = ObservedObjects {
@@ -294,11 +284,10 @@ async fn observe_objects(
     // from a backup of its Kubernetes objects is new, and its Secrets have no owner.
     let may_be_outdated = objects.may_have_obsolete || !observed.record.is_bootstrapped();
     if may_be_outdated || !observed.cluster.spec.extra_metadata.secrets.is_empty() {
-        objects.secret_metadata =
-            extra_metadata::secret_metadata(reader, &observed.cluster).await?;
+        objects.secret_metadata = secret_metadata(reader, &observed.cluster).await?;
     }
 
-    issuer_change::observe_issuer_change(reader, observed, &mut objects, tls).await;
+    observe_issuer_change(reader, observed, &mut objects, tls).await;
     Ok(objects)
 }
 
@@ -317,49 +306,6 @@ async fn remaining_logs(
     let Some(ordinals) = without_quorum else {
         return Ok((BTreeMap::new(), 0));
     };
-    let logs = member_metrics::last_log_ids(cluster, ordinals).await;
-    Ok((
-        logs,
-        workload::min_available(reader, object, cluster).await?,
-    ))
-}
-
-/// Returns the version of MetaStore in each pod, according to its label.
-fn versions(pods: &BTreeMap<Ordinal, Pod>) -> BTreeMap<Ordinal, String> {
-    let version = |pod: &Pod| pod.labels().get(VERSION_LABEL).cloned();
-    let versions = pods
-        .iter()
-        .filter_map(|(ordinal, pod)| Some((*ordinal, version(pod)?)));
-    versions.collect()
-}
-
-fn stateful_set_state(set: &StatefulSet) -> StatefulSetState {
-    let spec = set.spec.clone().unwrap_or_default();
-    let annotations = spec
-        .template
-        .metadata
-        .and_then(|metadata| metadata.annotations)
-        .unwrap_or_default();
-    let (storage, class) = volumes::template_size_and_class(set);
-    let first = spec
-        .ordinals
-        .and_then(|ordinals| ordinals.start)
-        .unwrap_or(0);
-
-    StatefulSetState {
-        first,
-        storage,
-        class,
-        records_class: volumes::records_class(set),
-        claim_metadata: volumes::template_metadata(set),
-        halted: annotations
-            .get(HALTED_ANNOTATION)
-            .and_then(|name| ordinal(name, &set.name_any())),
-        replicas: first + spec.replicas.unwrap_or(1),
-        incarnation: incarnation(&annotations),
-        template: annotations
-            .get(TEMPLATE_ANNOTATION)
-            .cloned()
-            .unwrap_or_default(),
-    }
+    let logs = last_log_ids(cluster, ordinals).await;
+    Ok((logs, min_available(reader, object, cluster).await?))
 }

@@ -18,7 +18,7 @@ use super::{Context, Error, unix_seconds};
 use crate::apply::{Outcome, execute_writes};
 use crate::members::MemberClient;
 use crate::observe::{
-    Certificates, ObjectVersions, Observation, Reader, active_task, observe, requeue_after,
+    ObjectVersions, Observation, Reader, active_task, observe, read_certificates, requeue_after,
 };
 use crate::status::{has_status_changes, write_cluster_status};
 
@@ -153,7 +153,7 @@ pub(super) async fn check_idle(
     }
 
     let desired = context.desired_cluster(object);
-    let tls = Certificates::read(&reader, &desired).await;
+    let tls = read_certificates(&reader, &desired).await;
     let tls = tls.map_err(Error::Certificates)?;
     let known = &context.known;
     let runbooks = &context.runbooks;
