@@ -1,5 +1,5 @@
 //! Serves the ports for clients, with gRPC, HTTP and the JSON gateway, and the ports for metrics.
-//! The parent module binds these ports early in the start, and calls [`serve_clients`] once the
+//! The module `member` binds these ports early in the start, and calls [`serve_clients`] once the
 //! node runs. This module also translates the configuration into the options of the client API.
 
 use std::sync::Arc;

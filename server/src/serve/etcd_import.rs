@@ -1,6 +1,6 @@
 //! Lets a member continue with the data of a stopped etcd, which it imports at its first start. The
-//! parent module calls [`use_etcd_data`] before it opens the data directory, and [`start`] directly
-//! before it starts raft.
+//! module `member` calls [`use_etcd_data`] before it opens the data directory, and [`start`]
+//! directly before it starts raft.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;

@@ -30,7 +30,10 @@ pub(super) async fn load_or_create_identity(
 
     let identity = match config.cluster.state {
         ClusterState::New => config.identity_in_new_cluster()?,
-        ClusterState::Existing => joining::join_existing_cluster(config, connect).await?,
+        ClusterState::Existing => {
+            let members = config.members_of_new_cluster()?;
+            joining::join_existing_cluster(config, &members, connect).await?
+        }
     };
     identity.save(data_dir)?;
     Ok(identity)

@@ -11,7 +11,6 @@ use metastore_data_dir::Identity;
 use metastore_node::{Connect, ExistingCluster, InitialMember, Version, fetch_existing_cluster};
 use metastore_transport::url::Url;
 
-use super::identity::Error;
 use crate::config::{Config, Members, resolve_to_same_addresses};
 use crate::version;
 
@@ -47,9 +46,9 @@ pub(crate) enum JoinError {
 /// identity in it.
 pub(super) async fn join_existing_cluster(
     config: &Config,
+    configured_members: &Members,
     connect: &Connect,
-) -> Result<Identity, Error> {
-    let configured_members = config.members_of_new_cluster()?;
+) -> Result<Identity, JoinError> {
     let peers = configured_members
         .iter()
         .filter(|(name, _)| **name != config.name);
@@ -64,10 +63,10 @@ pub(super) async fn join_existing_cluster(
     let (existing, identity) = loop {
         let existing = fetch_existing_cluster(connect, &urls).await;
         let existing = existing.ok_or(JoinError::NoResponse)?;
-        match match_members(&config.name, &configured_members, &existing) {
+        match match_members(&config.name, configured_members, &existing) {
             Ok(identity) => break (existing, identity),
             Err(error) if existing.is_newest || started.elapsed() > LEADER_WAIT => {
-                return Err(error.into());
+                return Err(error);
             }
             Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
         }
@@ -79,7 +78,7 @@ pub(super) async fn join_existing_cluster(
             server_version = version::ETCD,
             "cluster version of remote member is not compatible; too high"
         );
-        return Err(JoinError::NewerCluster.into());
+        return Err(JoinError::NewerCluster);
     }
 
     let learners = existing
@@ -88,7 +87,7 @@ pub(super) async fn join_existing_cluster(
         .filter(|member| member.is_learner)
         .count();
     if learners > config.cluster.member_rules.learners_max {
-        return Err(JoinError::TooManyLearners.into());
+        return Err(JoinError::TooManyLearners);
     }
     Ok(identity)
 }

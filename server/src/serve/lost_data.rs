@@ -1,5 +1,5 @@
 //! Keeps a member that has lost its data from founding an empty cluster beside its own backups. The
-//! parent module calls [`check`] at each start, after it has opened the data directory.
+//! module `member` calls [`detect`] at each start, after it has opened the data directory.
 //!
 //! If a cluster has several founders, an emptied member learns from the others that it has run
 //! before. A member that founds its cluster alone can learn that only from its backups.
@@ -8,10 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use metastore_backup::catalog::{Summary, summarize};
-use metastore_data_dir::DataDirectory;
+use metastore_data_dir::{self as data_dir, DataDirectory};
 use metastore_files::shell_word;
 
-use super::error::Error;
 use crate::config::{ClusterState, Config, parse_members};
 
 /// Reading the backups has a timeout, because their directory may be on a file system that hangs.
@@ -32,34 +31,40 @@ pub(super) struct LostData {
     revision: i64,
 }
 
-/// Returns `data` if the member may start with it. Fails if the member is the only founder and has
-/// no data, although `--backup-dir` has backups.
-pub(super) async fn check(config: &Config, data: DataDirectory) -> Result<DataDirectory, Error> {
+/// Returns the error with which the member must stop if it is the only founder and has no data,
+/// although `--backup-dir` has backups. Returns none if the member may start.
+pub(super) async fn detect(
+    config: &Config,
+    data: &DataDirectory,
+) -> Result<Option<LostData>, data_dir::Error> {
     let Some(backups) = &config.backups else {
-        return Ok(data);
+        return Ok(None);
     };
     if !is_sole_founder(config) || !data.is_empty(config.data.location.engine)? {
-        return Ok(data);
+        return Ok(None);
     }
     let Some(summary) = read_backups(&backups.directory).await else {
-        return Ok(data);
+        return Ok(None);
     };
 
-    // Opening the directory has created the folder `member`. It is removed again, because the
-    // restore that the error recommends needs a directory without it.
+    Ok(Some(LostData {
+        data_dir: config.data.location.directory.clone(),
+        backups: backups.directory.clone(),
+        revision: summary.highest_revision,
+    }))
+}
+
+/// Closes the empty data directory, and removes the folder `member` that opening it has created.
+/// The restore that [`LostData`] recommends needs a directory without that folder.
+pub(super) fn prepare_restore(config: &Config, data: DataDirectory) {
     let data_dir = &config.data.location.directory;
     drop(data);
+
     if let Err(error) = DataDirectory::remove_if_unused(data_dir) {
         tracing::warn!(%error, "failed to empty the data directory; move its folder `member` away before a restore");
     }
     // This deletes no data, because it fails if the folder has files.
     let _ = std::fs::remove_dir(data_dir.join("member"));
-
-    Err(Error::LostData(LostData {
-        data_dir: data_dir.clone(),
-        backups: backups.directory.clone(),
-        revision: summary.highest_revision,
-    }))
 }
 
 fn is_sole_founder(config: &Config) -> bool {

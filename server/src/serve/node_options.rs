@@ -1,5 +1,5 @@
 //! Translates the configuration into the options of the node, which runs raft and the store. This
-//! module also creates the dialer with which a member connects to the others. The parent module
+//! module also creates the dialer with which a member connects to the others. The module `member`
 //! calls both directly before it starts the node.
 
 use std::sync::Arc;

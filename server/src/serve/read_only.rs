@@ -15,7 +15,8 @@ use metastore_transport::url;
 use tokio_util::sync::CancellationToken;
 
 use super::client_ports::{BoundPorts, serve_clients};
-use super::{node_options, stop_after_error};
+use super::member::stop_after_error;
+use super::node_options;
 use crate::config::Config;
 use crate::file_budget::FileBudget;
 use crate::process;

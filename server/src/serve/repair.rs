@@ -19,7 +19,9 @@ use metastore_transport::listen::{self, BoundListener};
 use metastore_transport::url::{self, Url};
 
 use super::error::Error;
-use super::{ExitReason, corruption, node_options, peer_port, run_member, server_tls};
+use super::exit_reason::ExitReason;
+use super::member::{run_member, server_tls};
+use super::{corruption, node_options, peer_port};
 use crate::config::{ClusterState, Config, parse_members};
 use crate::file_budget::FileBudget;
 use crate::init_daemon;

@@ -29,8 +29,9 @@ use metastore_transport::url::Url;
 
 use super::client_ports::{BoundPorts, access_control, client_urls, connections};
 use super::error::Error;
+use super::exit_reason::ExitReason;
 use super::joining::JoinError;
-use super::{ExitReason, identity, node_options, peer_port};
+use super::{identity, node_options, peer_port};
 use crate::config::{ClusterState, Config};
 use crate::file_budget::{FileBudget, proxy_clients};
 use crate::{init_daemon, process};
