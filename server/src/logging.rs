@@ -18,7 +18,9 @@ mod buffer;
 mod deferred_event;
 #[cfg(test)]
 mod exit_tests;
+mod level;
 mod line;
+mod logger;
 mod options;
 mod output;
 mod rotation;
@@ -27,78 +29,23 @@ mod subscriber;
 pub(crate) mod timestamp;
 
 use std::backtrace::Backtrace;
-use std::fmt;
 use std::io::{self, IsTerminal};
 use std::panic;
 use std::sync::{Arc, OnceLock};
 
 pub use deferred_event::DeferredEvent;
+pub use level::Level;
 pub use options::{Error, Format, LogOptions, OutputOption, RotationOptions};
 
 use buffer::Buffer;
-use line::{EncodedLine, Line};
+use line::EncodedLine;
+use logger::{LOGGER, Logger};
 use output::Output;
 use sampler::Sampler;
 use subscriber::LogSubscriber;
 
-/// The level of an event, with zap's names.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Level {
-    Debug,
-    Info,
-    Warn,
-    Error,
-    Panic,
-    Fatal,
-}
-
-impl Level {
-    /// Returns the name that the level has in a line.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Debug => "debug",
-            Self::Info => "info",
-            Self::Warn => "warn",
-            Self::Error => "error",
-            Self::Panic => "panic",
-            Self::Fatal => "fatal",
-        }
-    }
-}
-
-impl fmt::Display for Level {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
-
-/// The logger of the process. [`start`] sets it.
-static LOGGER: OnceLock<Logger> = OnceLock::new();
-
 /// The buffer for the standard error of a member, if that is a terminal.
 static TERMINAL: OnceLock<Arc<Buffer>> = OnceLock::new();
-
-struct Logger {
-    level: Level,
-    format: Format,
-    /// One buffer for each output, in the order of the options.
-    buffers: Vec<Arc<Buffer>>,
-    sampler: Sampler,
-}
-
-impl Logger {
-    /// Returns whether the next line with this level and message is written, and counts it.
-    fn should_log(&self, level: Level, message: &str) -> bool {
-        level >= self.level && self.sampler.should_log(level, message)
-    }
-
-    fn write(&self, line: &Line<'_>) {
-        let line = Arc::new(EncodedLine::new(line, self.format));
-        for buffer in &self.buffers {
-            buffer.push(line.clone());
-        }
-    }
-}
 
 /// Starts logging for the process. Only the first call has an effect.
 ///
@@ -215,14 +162,6 @@ pub fn end_process_on_panic() {
         close();
         std::process::abort();
     }));
-}
-
-fn write(line: &Line<'_>) {
-    if let Some(logger) = LOGGER.get()
-        && logger.should_log(line.level, line.message)
-    {
-        logger.write(line);
-    }
 }
 
 #[cfg(test)]

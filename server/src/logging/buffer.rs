@@ -7,13 +7,14 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use std::{io, thread};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use super::line::EncodedLine;
-use super::{DeferredEvent, Format, Level};
+use super::level::Level;
+use super::line::{self, EncodedLine, Line};
+use super::options::Format;
 
 const MAX_BUFFER_BYTES: usize = 1 << 20;
 /// How long an exit waits for the outputs.
@@ -147,8 +148,17 @@ pub(super) fn close(buffers: &[Arc<Buffer>]) {
 }
 
 fn dropped_lines_warning(count: u64, format: Format) -> EncodedLine {
-    let event = DeferredEvent::warn("dropped log lines; the output was too slow or failed");
-    EncodedLine::new(&event.with("dropped-lines", count).line(), format)
+    let caller = line::caller(file!(), line!());
+    let fields = [("dropped-lines".to_owned(), serde_json::Value::from(count))];
+    let warning = Line {
+        level: Level::Warn,
+        time: SystemTime::now(),
+        logger: None,
+        caller: &caller,
+        message: "dropped log lines; the output was too slow or failed",
+        fields: &fields,
+    };
+    EncodedLine::new(&warning, format)
 }
 
 #[cfg(test)]

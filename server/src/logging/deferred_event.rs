@@ -8,8 +8,10 @@ use std::time::SystemTime;
 
 use serde_json::Value;
 
+use super::level::Level;
 use super::line::{self, Line};
-use super::{Format, Level};
+use super::logger;
+use super::options::Format;
 
 /// An event with the time and the source location of its creation. Nothing is written until
 /// [`Self::log`] is called.
@@ -103,10 +105,10 @@ impl DeferredEvent {
 
     /// Writes the event to the log, with the time at which it was created.
     pub fn log(&self) {
-        super::write(&self.line());
+        logger::write(&self.line());
     }
 
-    pub(super) fn line(&self) -> Line<'_> {
+    fn line(&self) -> Line<'_> {
         Line {
             level: self.level,
             time: self.time,

@@ -8,7 +8,9 @@ use std::time::SystemTime;
 use metastore_files::printable_lines;
 use serde_json::Value;
 
-use super::{Format, Level, timestamp};
+use super::level::Level;
+use super::options::Format;
+use super::timestamp;
 
 /// The content of a line before it is formatted.
 pub(super) struct Line<'a> {

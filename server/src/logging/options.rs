@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use super::Level;
+use super::level::Level;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use metastore_transport::go_errors;
 
-use super::Level;
+use super::level::Level;
 use super::line::EncodedLine;
 use super::options::{Error, LogOptions, OutputOption};
 use super::rotation::RotatingFile;

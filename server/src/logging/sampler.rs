@@ -7,7 +7,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use super::Level;
+use super::level::Level;
 
 /// In each second, this many equal lines are all written.
 const FIRST: u64 = 100;

@@ -11,8 +11,10 @@ use tracing::level_filters::LevelFilter;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
+use super::level::Level;
 use super::line::{self, Line};
-use super::{LOGGER, Level, timestamp};
+use super::logger::LOGGER;
+use super::timestamp;
 
 /// Longer texts of a field are shortened.
 const MAX_FIELD_BYTES: usize = 4096;
