@@ -20,6 +20,7 @@ mod load;
 mod log_config;
 mod log_options;
 mod quota;
+mod source;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -10,7 +10,7 @@ use metastore_data_dir::Location;
 use metastore_node::{ConsistencyChecks, MemberRules, RaftSettings};
 use metastore_transport::tls::{self, TlsOptions};
 
-use super::load::Source;
+use super::source::Source;
 use super::{
     Advertise, Auth, Cluster, ClusterState, Compaction, Config, ConfigError, DataStorage,
     Discovery, Grpc, Http, Keepalive, Limits, Listen, Members, PeerDial, Tracing, advertise, auth,

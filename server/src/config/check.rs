@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use metastore_transport::tls::cipher;
 use metastore_transport::url::{Url, reject_passwords};
 
-use super::load::Source;
+use super::source::Source;
 use super::{ConfigError, compaction, discovery};
 use crate::flag::values::Values;
 

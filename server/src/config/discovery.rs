@@ -8,7 +8,7 @@ use std::time::Duration;
 use metastore_transport::remote::{ClientTimeouts, ClusterAccess};
 use metastore_transport::tls::TlsOptions;
 
-use super::load::Source;
+use super::source::Source;
 use crate::flag::values::Values;
 
 /// gRPC for Go never sends pings more often than this, and an etcd server closes the connections of

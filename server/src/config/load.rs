@@ -4,6 +4,7 @@
 
 use std::path::Path;
 
+use super::source::Source;
 use super::{Config, ConfigError, build, check, warnings};
 use crate::flag::command_line::CommandLine;
 use crate::flag::values::Values;
@@ -16,14 +17,6 @@ pub struct LoadError {
     pub invalid: Box<ConfigError>,
     /// The log options of the flags, if they are valid; otherwise the defaults.
     pub log: LogOptions,
-}
-
-/// Where the values of the flags come from. As in etcd, a few values mean something else in a file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Source {
-    /// The values come from the arguments and the environment.
-    CommandLine,
-    File,
 }
 
 /// Loads and validates the configuration of the member and the options of its log. Warnings are

@@ -7,25 +7,24 @@
 //! keys are ignored, and MetaStore warns about them.
 
 mod encoding;
+mod error;
 mod field;
 mod suggestion;
 mod yaml_path;
 
-use std::collections::BTreeMap;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+pub use error::Error;
+
+use error::MAX_BRACKETS;
 use field::Field;
-use metastore_transport::{go_errors, url};
 use yaml_path::Section;
 
 use super::table::{self, FLAGS};
 use super::value::Value;
 use super::values::Values;
-use super::yaml_value::YamlValue;
+use super::yaml_value::{Map, YamlValue};
 use crate::logging::DeferredEvent;
-
-type Map = BTreeMap<String, YamlValue>;
 
 /// The keys that etcd knows but that belong to no flag. They have no effect here, and cause no
 /// warning.
@@ -37,10 +36,6 @@ const KEYS_WITHOUT_FLAG: [&str; 3] = [
 
 /// The file is limited because the parser needs up to four hundred times its size in memory.
 const MAX_FILE_BYTES: u64 = 1 << 20;
-/// The number of `[` and `{` is limited because the parser visits all open ones for each token, and
-/// checks their depth only at the end. Only the parser can tell which of them are open, so all of
-/// them count.
-const MAX_BRACKETS: usize = 4096;
 /// A section with a longer path is unknown, and the warning names it as a whole. Otherwise the
 /// warning would repeat that path for each key of the section.
 const MAX_SECTION_PATH_BYTES: usize = 128;
@@ -50,50 +45,6 @@ const MAX_KEY_LIST_BYTES: usize = 4096;
 const MAX_EXPANSION_FACTOR: usize = 4;
 /// A document may grow by this size in addition, so that a short one can use aliases too.
 const EXPANSION_RESERVE: usize = 4 << 10;
-
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error("{}", go_errors::path_error(operation_of(.error), .path, .error))]
-    Read { path: PathBuf, error: io::Error },
-    #[error("error converting YAML to JSON: yaml: {0}")]
-    Yaml(serde_yaml::Error),
-    #[error("error converting YAML to JSON: yaml: more than {MAX_BRACKETS} opening brackets")]
-    TooManyBrackets,
-    /// A value has the wrong type.
-    #[error(
-        "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {actual} into Go {yaml_path} of type {expected}"
-    )]
-    Type {
-        actual: String,
-        yaml_path: String,
-        expected: &'static str,
-    },
-    #[error("invalid peer-transport-security")]
-    EmptySection,
-    #[error("invalid value {value:?} for {key}: {error}")]
-    Value {
-        key: &'static str,
-        value: String,
-        error: super::value::Error,
-    },
-    #[error(transparent)]
-    Gates(super::feature_gates::Error),
-    #[error("unexpected error setting up {key}: {error}")]
-    Url {
-        key: &'static str,
-        error: url::Error,
-    },
-}
-
-/// Returns the operation that Go's message would name. For a directory it is the read that fails,
-/// because a directory can be opened.
-fn operation_of(error: &io::Error) -> &'static str {
-    if error.kind() == io::ErrorKind::IsADirectory {
-        "read"
-    } else {
-        "open"
-    }
-}
 
 /// Returns the values from the file at `path`; all other flags have their defaults. Warnings are
 /// appended to `events`.

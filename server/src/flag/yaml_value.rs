@@ -13,6 +13,8 @@ use super::value::Kind;
 use super::{number, table};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
+pub(super) type Map = BTreeMap<String, YamlValue>;
+
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum YamlValue {
     Null,
@@ -21,7 +23,7 @@ pub(super) enum YamlValue {
     Float(f64),
     Text(String),
     Sequence(Vec<YamlValue>),
-    Map(BTreeMap<String, YamlValue>),
+    Map(Map),
     /// The values of all occurrences of a key of [`Kind::Limits`].
     Repeated(Vec<YamlValue>),
 }
@@ -197,7 +199,7 @@ impl<'de> Visitor<'de> for ValueReader<'_> {
 
 /// Adds an entry to a map. It replaces an earlier entry of the same key, unless the key is that of
 /// a flag for limits.
-fn insert(nodes: &mut BTreeMap<String, YamlValue>, key: String, node: YamlValue) {
+fn insert(nodes: &mut Map, key: String, node: YamlValue) {
     let name = key.to_ascii_lowercase();
     let has_limits = table::position(&name).is_some_and(|at| table::FLAGS[at].kind == Kind::Limits);
     if !has_limits {

@@ -5,7 +5,7 @@
 use super::super::value::{self, Kind, Value};
 use super::super::yaml_value::YamlValue;
 use super::super::{FileKey, Flag, limits};
-use super::Error;
+use super::error::Error;
 use super::yaml_path::{self, YamlPath};
 use crate::duration::GoDuration;
 

@@ -3,9 +3,8 @@
 //! wrong type with the same message as etcd.
 
 use super::super::value::Kind;
-use super::super::yaml_value::YamlValue;
+use super::super::yaml_value::{Map, YamlValue};
 use super::super::{FileKey, Flag};
-use super::Map;
 
 /// A top-level key of the file whose value is a map of further keys.
 pub(super) struct Section {
