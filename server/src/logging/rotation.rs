@@ -126,8 +126,7 @@ impl RotatingFile {
 
         for (index, path) in old.iter().enumerate() {
             let too_many = self.options.max_backups > 0 && index >= self.options.max_backups;
-            let too_old = self.options.max_age_days > 0 && is_old(path);
-            if too_many || too_old {
+            if too_many || (self.options.max_age_days > 0 && is_old(path)) {
                 // A failure for one file must not prevent the deletion of others.
                 let _ = fs::remove_file(path);
             }
