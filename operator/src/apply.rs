@@ -9,6 +9,7 @@ mod claims;
 mod conflicts;
 mod crds;
 mod detach;
+mod error;
 mod jobs;
 mod maintenance;
 mod membership;
@@ -19,7 +20,9 @@ mod recovery;
 mod restore;
 mod stateful_set;
 mod status;
+mod stored_templates;
 mod templates;
+mod volume_records;
 mod writes;
 
 use kube::api::PatchParams;
@@ -27,30 +30,14 @@ use metastore_plan::Step;
 
 pub(crate) use certificates::renew_operator_certificate;
 pub(crate) use crds::adopt_crds;
+pub(crate) use error::Error;
 pub(crate) use jobs::{change_job, create_job};
 pub(crate) use objects::{apply, ignore_not_found, patch_secret, precondition_uid};
 pub(crate) use pass::{Outcome, Pass};
 pub(crate) use status::write_status;
 pub(crate) use writes::execute_writes;
 
-use crate::events::error_text;
 use crate::failpoint;
-
-/// Why a step or a write has failed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Error {
-    #[error("{}", error_text(.0))]
-    Kubernetes(#[from] kube::Error),
-    #[error("{}: {}", .0.code(), .0.message())]
-    Members(#[from] tonic::Status),
-    /// A key or certificate could not be generated or parsed.
-    #[error("{0}")]
-    Issue(#[from] rcgen::Error),
-    /// An object that the step or write needs was not observed, or no longer exists. The next pass
-    /// observes the cluster again.
-    #[error("the cluster has changed since it was observed")]
-    Outdated,
-}
 
 /// Executes one step of the plan.
 #[allow(clippy::too_many_lines, reason = "one line or two for each step")]
@@ -66,10 +53,10 @@ pub(crate) async fn execute_step(pass: &Pass<'_>, step: &Step) -> Result<(), Err
             stateful_set::create(pass, *replicas).await?;
         }
         Step::RecordInitialVolumes { volumes } => {
-            status::record_initial_volumes(pass, volumes).await?;
+            volume_records::record_initial_volumes(pass, volumes).await?;
         }
         Step::RecordVolume { ordinal, volume } => {
-            status::record_volume(pass, *ordinal, volume).await?;
+            volume_records::record_volume(pass, *ordinal, volume).await?;
         }
         Step::AssignVolume {
             ordinal,
@@ -131,7 +118,7 @@ pub(crate) async fn execute_step(pass: &Pass<'_>, step: &Step) -> Result<(), Err
         }
         Step::SwitchOver { pod } => restore::switch_over(pass, pod).await?,
         Step::RecordRestoredVolume { volume } => {
-            status::record_volume(pass, 0, volume).await?;
+            volume_records::record_volume(pass, 0, volume).await?;
         }
         Step::TryRestore { incarnation } => {
             restore::try_restore(pass, *incarnation).await?;

@@ -19,7 +19,7 @@ use metastore_plan::certificates::ca_rotation::RotationPhase;
 use metastore_plan::names::secrets;
 use serde_json::json;
 
-use super::Error;
+use super::error::Error;
 use super::objects::{apply, ignore_not_found, patch_secret, precondition_uid};
 use super::pass::Pass;
 use crate::observe::{

@@ -7,12 +7,13 @@ use metastore_plan::volumes::copied::{copied_volumes, is_copy};
 use serde_json::json;
 
 use super::certificates::replace_cas;
+use super::error::Error;
 use super::jobs::create_job;
 use super::objects::patch_secret;
 use super::pass::Pass;
 use super::restore::operator_user;
 use super::writes::random_token_key;
-use super::{Error, claims, stateful_set};
+use super::{claims, stateful_set};
 use crate::observe::{TOKEN_KEY, active_task};
 
 /// Creates the Job that gives the first member's data a new identity.

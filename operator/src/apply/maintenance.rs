@@ -9,7 +9,7 @@ use metastore_plan::build::client_url;
 use metastore_plan::{Alarm, AlarmKind, Ordinal, RevisionAt};
 use metastore_proto::etcdserverpb::{AlarmMember, AlarmType};
 
-use super::Error;
+use super::error::Error;
 use super::pass::Pass;
 use super::status::update_status;
 use crate::observe::revision_status;

@@ -11,7 +11,7 @@ use metastore_plan::budget::other_pods;
 use metastore_plan::build::{budget_after_removal, peer_url, secure_peer_url};
 use metastore_plan::names::CLUSTER_LABEL;
 
-use super::Error;
+use super::error::Error;
 use super::objects::apply;
 use super::pass::Pass;
 

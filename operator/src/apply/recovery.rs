@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::objects::{apply, ignore_not_found, precondition_uid};
 use super::pass::Pass;
-use super::templates::last_stable_template;
+use super::stored_templates::last_stable_template;
 
 /// Records from which member the cluster is recovered, and which claims of the others are retained.
 pub(super) async fn record_survivor(

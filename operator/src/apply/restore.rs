@@ -12,10 +12,11 @@ use metastore_plan::volumes::copied::is_copy;
 use metastore_plan::{BackupFile, InPlaceRestore, RestoreProgress};
 use serde_json::{Value, json};
 
+use super::error::Error;
 use super::jobs::create_job;
 use super::objects::apply;
 use super::pass::Pass;
-use super::{Error, stateful_set};
+use super::stateful_set;
 use crate::observe::{initial_data_objects, restore_task, restored_operator_user};
 
 /// Creates the first member's claim, and the Job that restores or migrates data into it.

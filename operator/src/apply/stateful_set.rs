@@ -7,10 +7,10 @@ use metastore_plan::build::{HALTED_ANNOTATION, set_halted_pod, set_incarnation, 
 use metastore_plan::{ObservedCluster, Ordinal};
 use serde_json::{Value, json};
 
-use super::Error;
+use super::error::Error;
 use super::objects::apply;
 use super::pass::Pass;
-use super::templates::last_stable_template;
+use super::stored_templates::last_stable_template;
 
 /// Creates the StatefulSet, from the template that all members ran last if there is one.
 pub(super) async fn create(pass: &Pass<'_>, replicas: i32) -> kube::Result<()> {

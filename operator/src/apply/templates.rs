@@ -1,9 +1,7 @@
-//! Stores the last pod template that all members of a cluster have run, and returns to it after a
-//! failed rollout. The steps and writes of a reconcile pass call this.
-//!
-//! A template is stored under its hash as a ControllerRevision, which is immutable. The cluster's
-//! status names the current one (docs/decisions/0033-last-stable-template.md). A parameter
-//! `template: &str` is such a hash.
+//! Executes the steps and writes that concern a cluster's pod template: storing the one that all
+//! members have run, returning to it after a failed rollout, and reverting the changes of other
+//! clients. A parameter `template: &str` is the hash of a template, under which
+//! `stored_templates.rs` finds it.
 
 use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet};
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
@@ -12,14 +10,13 @@ use kube::{Api, Client, ResourceExt as _};
 use metastore_crd::FailedTemplate;
 use metastore_plan::build::{object_meta, stateful_set};
 use metastore_plan::rollout::TemplateSource;
-use metastore_plan::rollout::restart::{RESTART_ANNOTATION, is_request};
-use metastore_plan::{ClusterObject, ObservedCluster};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::Error;
+use super::error::Error;
 use super::objects::ignore_not_found;
 use super::pass::Pass;
 use super::stateful_set::{set_template, with_template};
+use super::stored_templates::{last_stable_template, load_template, revision_name, revisions};
 use crate::observe::{KnownObjects, Observation};
 use crate::runtime::FIELD_MANAGER;
 
@@ -63,17 +60,6 @@ pub(super) async fn restore_template(
     Ok(Some(stored))
 }
 
-/// Returns the template that all members ran last, if it is stored.
-pub(super) async fn last_stable_template(
-    client: Client,
-    observed: &ObservedCluster,
-) -> kube::Result<Option<Value>> {
-    match &observed.record.rollout.template {
-        Some(template) => load_template(client, &observed.cluster, template).await,
-        None => Ok(None),
-    }
-}
-
 /// Stores the StatefulSet's template as the one that all members have run, names it in the status,
 /// and deletes the previous one.
 pub(super) async fn record(
@@ -87,7 +73,7 @@ pub(super) async fn record(
 
     let revisions = revisions(pass.client(), cluster);
     let revision = ControllerRevision {
-        metadata: object_meta(cluster, &name(cluster, template)),
+        metadata: object_meta(cluster, &revision_name(cluster, template)),
         data: Some(RawExtension(json!(spec.template))),
         revision: 0,
     };
@@ -107,7 +93,7 @@ pub(super) async fn record(
 
     match &pass.observed().record.rollout.template {
         Some(former) if former != template => {
-            let former = name(cluster, former);
+            let former = revision_name(cluster, former);
             let deleted = revisions.delete(&former, &DeleteParams::default()).await;
             Ok(ignore_not_found(deleted)?)
         }
@@ -140,56 +126,5 @@ pub(super) async fn revert(
     match former {
         Some(former) => set_template(pass, Some(former)).await,
         None => Ok(()),
-    }
-}
-
-async fn load_template(
-    client: Client,
-    cluster: &ClusterObject,
-    template: &str,
-) -> kube::Result<Option<Value>> {
-    let revision = revisions(client, cluster)
-        .get_opt(&name(cluster, template))
-        .await?;
-    let data = revision.and_then(|revision| revision.data);
-    Ok(data.map(|data| without_restart_request(cluster, data.0)))
-}
-
-/// Removes the request for a restart that a template had when it was stored. Otherwise that old
-/// request would replace a later one in the StatefulSet, and count as a new request.
-fn without_restart_request(cluster: &ClusterObject, mut template: Value) -> Value {
-    if let Some(annotations) = template["metadata"]["annotations"].as_object_mut() {
-        annotations.retain(|name, value| {
-            name != RESTART_ANNOTATION || !is_request(cluster, value.as_str().unwrap_or_default())
-        });
-    }
-    template
-}
-
-fn revisions(client: Client, cluster: &ClusterObject) -> Api<ControllerRevision> {
-    Api::namespaced(client, &cluster.namespace)
-}
-
-/// Returns the name of the ControllerRevision for a template. It cannot collide with the
-/// StatefulSet's own revisions, because those have shorter hashes.
-fn name(cluster: &ClusterObject, template: &str) -> String {
-    format!("{}-{template}", cluster.name)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::default_cluster;
-
-    #[test]
-    fn a_stored_template_requests_no_restart() {
-        let template = |annotations: Value| json!({ "metadata": { "annotations": annotations } });
-        let stored = template(json!({ RESTART_ANNOTATION: "monday", "team": "shop" }));
-        let mut cluster = default_cluster();
-        let loaded = without_restart_request(&cluster, stored.clone());
-        assert_eq!(loaded, template(json!({ "team": "shop" })));
-        let from_spec = &mut cluster.spec.pod.annotations;
-        from_spec.insert(RESTART_ANNOTATION.into(), "monday".into());
-        assert_eq!(without_restart_request(&cluster, stored.clone()), stored);
     }
 }

@@ -18,11 +18,12 @@ use rand::distr::{Alphanumeric, SampleString as _};
 use super::certificates::{
     copy_client_certificate, create_ca, issue_certificate, rotate_ca, store_trust,
 };
+use super::claims;
 use super::conflicts::conflict_from_error;
+use super::error::Error;
 use super::objects::{apply_if_known, apply_object, patch_secret, remove};
 use super::pass::Outcome;
 use super::templates::restore_template;
-use super::{Error, claims};
 use crate::observe::{Certificates, KnownObjects, Observation, TOKEN_KEY, identity};
 use crate::secret::new_secret;
 
