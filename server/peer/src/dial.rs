@@ -1,4 +1,5 @@
-//! Opens byte streams to other members.
+//! Opens byte streams to other members, for all kinds of connections of this crate. The caller of
+//! the crate supplies the function [`Connect`], which decides about TLS, or simulates the network.
 
 use std::io;
 use std::sync::Arc;
@@ -10,7 +11,8 @@ use futures::stream::FuturesUnordered;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::transport::Uri;
 
-/// How long the next URL of a member waits for the earlier ones, whose lookups can take far longer.
+/// How long an attempt to connect may take before the next URL of the member is tried beside it.
+/// The lookup of a name can take far longer.
 const NEXT_URL_DELAY: Duration = Duration::from_secs(2);
 
 /// A byte stream to another member.
@@ -19,11 +21,11 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> PeerStream for T {}
 
 pub type PeerStreamFuture = BoxFuture<'static, io::Result<Box<dyn PeerStream>>>;
 
-/// Opens a byte stream to a peer URL (`http://host:port` or `https://host:port`), with a timeout of
-/// its own.
+/// A function that opens a byte stream to a peer URL (`http://host:port` or `https://host:port`).
+/// It must have a timeout of its own.
 pub type Connect = Arc<dyn Fn(String) -> PeerStreamFuture + Send + Sync>;
 
-/// Connects without TLS.
+/// Returns a function that connects with TCP, without TLS.
 pub fn plain_tcp() -> Connect {
     Arc::new(|url: String| {
         Box::pin(async move {
@@ -42,7 +44,8 @@ pub fn plain_tcp() -> Connect {
     })
 }
 
-/// Connects to the first of a member's URLs that accepts a connection.
+/// Connects to the first of a member's URLs that accepts a connection. The next URL is tried when
+/// an attempt fails or is slow; slow attempts continue meanwhile.
 pub(crate) async fn first_reachable(
     connect: &Connect,
     urls: &[String],

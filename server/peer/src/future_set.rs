@@ -1,4 +1,5 @@
-//! A set of futures that one task polls, each only when it is woken.
+//! A set of futures that one task polls, each only when it is woken. A connection keeps the
+//! requests that it is handling in such a set.
 
 use std::future::{Pending, pending};
 use std::task::{Context, Poll};
@@ -9,9 +10,9 @@ use futures::stream::FuturesUnordered;
 
 /// Any number of futures, which complete in any order.
 ///
-/// `FuturesUnordered` wakes its task once more after it has polled all its futures. A single future
-/// would be polled twice each time, and the second wake-up may wake a thread. A future that never
-/// completes avoids that.
+/// This wraps `FuturesUnordered`, which wakes its task once more whenever it has polled all its
+/// futures. A single future would so be polled twice each time, and the second wake-up may wake a
+/// thread. To avoid that, the set always contains one more future, which never completes.
 pub struct FutureSet<F: Future> {
     all: FuturesUnordered<Either<F, Pending<F::Output>>>,
 }
@@ -42,7 +43,7 @@ impl<F: Future> FutureSet<F> {
 
     /// Returns the output of the next future that completes; pending if there is none.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<F::Output> {
-        // The pending future is always in the set.
+        // The set never ends with `None`, because it always contains the pending future.
         match self.all.poll_next_unpin(context) {
             Poll::Ready(Some(output)) => Poll::Ready(output),
             Poll::Ready(None) | Poll::Pending => Poll::Pending,

@@ -1,4 +1,5 @@
-//! The decoder of the frames between members, for mutated input.
+//! The fuzz target for the frames between members. The fuzzer, and a test in this file, mutate
+//! valid frames and decode them, which must neither panic nor use too much memory.
 
 use bytes::BytesMut;
 use metastore_fuzzing::Decoder;
@@ -29,11 +30,13 @@ fn decode_all(input: &[u8]) -> Result<(), Malformed> {
             return Err(error);
         }
     }
+
     let missing = bytes_missing(&buffer);
     assert!(missing > 0, "an incomplete frame needs more bytes");
     Ok(())
 }
 
+/// Generates one valid input, with three requests, a response and a refusal.
 fn generate() -> Vec<Vec<u8>> {
     let mut buffer = BytesMut::new();
     let entry = vec![7; 300].into();
@@ -42,6 +45,7 @@ fn generate() -> Vec<Vec<u8>> {
     encode(&mut buffer, Kind::Ping, u64::MAX, &()).expect("short");
     let renewal = LeaseRenewRequest { id: -3 };
     encode(&mut buffer, Kind::LeaseRenew, 2, &renewal).expect("short");
+
     let matched = append_response::Result::Matched(AppendMatched::default());
     let response = AppendResponse {
         result: Some(matched),

@@ -1,5 +1,6 @@
-//! Every request names the cluster, its sender and its receiver. The receiver rejects requests with
-//! other ids.
+//! The headers with which a request between members names its cluster, its sender and its receiver.
+//! The sender adds them with [`PeerHeaders`]. The receiver checks them with [`PeerHeaderCheck`],
+//! and rejects a request for another cluster or member.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Once};
@@ -10,7 +11,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-/// Header: the process of the sender. Earlier versions do not send it.
+/// The header with the process ID of the sender. Earlier versions do not send it.
 pub(crate) const PROCESS_KEY: &str = "x-metastore-process";
 
 /// The ids under which this process calls other members.
@@ -26,14 +27,15 @@ pub struct LocalIds {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sender {
     pub member: u64,
-    /// 0 for all processes of earlier versions.
+    /// The process ID, which is 0 for all processes of earlier versions.
     pub process: u64,
-    /// The other end of the connection, if the server has put it into the request's extensions.
+    /// The address at the other end of the connection, if the server has put it into the request's
+    /// extensions.
     pub source: Option<IpAddr>,
 }
 
 impl Sender {
-    /// Returns none if the request names no member.
+    /// Reads the sender of a request. Returns `None` if the request names no member.
     pub fn of_request(headers: &HeaderMap, extensions: &Extensions) -> Option<Self> {
         Some(Self {
             member: number(headers, SENDER_KEY)?,
@@ -57,7 +59,8 @@ pub struct PeerHeaders {
 }
 
 impl PeerHeaders {
-    /// Creates the headers for queries, which a member answers whichever process asks.
+    /// Creates headers without a process ID. They are enough for queries, which a member answers
+    /// whichever process asks.
     pub fn new(cluster_id: u64, from: u64, to: u64) -> Self {
         Self {
             cluster: cluster_id.into(),
@@ -67,7 +70,7 @@ impl PeerHeaders {
         }
     }
 
-    /// Creates the headers for all calls.
+    /// Creates headers with the process ID, which are valid for all calls.
     pub(crate) fn of_process(local: LocalIds, to: u64) -> Self {
         Self {
             process: Some(local.process.into()),
@@ -107,7 +110,8 @@ impl PeerHeaderCheck {
         }
     }
 
-    /// Returns why a request with these ids (by metadata key) is rejected; none if it is accepted.
+    /// Returns why a request is rejected, or `None` if it is accepted. `number` returns the ID in
+    /// the request's header with a given name.
     pub fn mismatch(&self, number: impl Fn(&'static str) -> Option<u64>) -> Option<String> {
         match (number(CLUSTER_ID_KEY), number(RECEIVER_KEY)) {
             (Some(cluster), _) if cluster != self.cluster_id => Some(format!(
@@ -137,6 +141,7 @@ impl Interceptor for PeerHeaderCheck {
                 );
             });
         }
+
         match self.mismatch(number) {
             Some(reason) => Err(Status::failed_precondition(reason)),
             None => Ok(request),

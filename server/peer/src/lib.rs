@@ -1,4 +1,5 @@
-//! The connections between members, and the metrics of their traffic.
+//! The connections between members, and the metrics of their traffic. The crate `raft` sends and
+//! receives all its messages through this one; [`Peers`] is the place to start.
 //!
 //! Guarantees: a short message never waits for a long one, a request reaches only the member that
 //! it names, and the number of messages in flight is bounded. The crate does not depend on
@@ -22,12 +23,13 @@ pub use future_set::FutureSet;
 pub use identity::{LocalIds, PeerHeaderCheck, PeerHeaders, Sender};
 pub use peer_metrics::{PeerMetrics, SnapshotTransferMetrics};
 pub use peers::{
-    CHECK_INTERVAL, CallChannel, Client, IncomingPeer, MeteredService, PeerLinks, Peers,
-    client_without_identity, hello_request, serve,
+    CHECK_INTERVAL, CallChannel, Client, IncomingPeer, LinkTimeouts, MeteredService, PeerLinks,
+    Peers, client_without_identity, hello_request, serve,
 };
 
-/// Maximum size of one message between members: one command (in an entry, or as a row of a
-/// snapshot), up to a MiB of others in the same entry, and the fields around them.
+/// The maximum size of one message between members. It has room for the largest command (in an
+/// entry, or as a row of a snapshot), up to a MiB of other commands in the same entry, and the
+/// fields around them.
 pub const MAX_MESSAGE_BYTES: usize = 66 << 20;
 
 /// Why a message of another member cannot be decoded.

@@ -1,4 +1,7 @@
-//! Metrics of the traffic with one other member.
+//! The metrics of the traffic with one other member, under etcd's names.
+//!
+//! They also record whether that member is *active*, which means that it responds. raft uses this
+//! to decide which members are reachable.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -14,9 +17,10 @@ pub struct PeerMetrics {
     pub(crate) sent_bytes: Counter,
     pub(crate) received_bytes: Counter,
     pub(crate) send_failures: Counter,
-    /// Messages and responses that were interrupted.
+    /// The number of messages and responses whose arrival was interrupted.
     pub(crate) receive_failures: Counter,
-    /// Since when the member responds, in milliseconds after `start`; 0 while it does not.
+    /// The time since which the member responds, in milliseconds after `start`; 0 while it does not
+    /// respond.
     active_since: AtomicU64,
     start: Instant,
     disconnections: Counter,
@@ -27,9 +31,9 @@ pub struct PeerMetrics {
     round_trip: Histogram,
     /// The last round-trip time, and the moving average.
     round_trips: Mutex<Option<(Duration, Duration)>>,
-    /// Snapshots sent to it.
+    /// The snapshots that were sent to the member.
     pub states_sent: SnapshotTransferMetrics,
-    /// Snapshots received from it.
+    /// The snapshots that were received from the member.
     pub states_received: SnapshotTransferMetrics,
 }
 
@@ -42,7 +46,7 @@ pub struct SnapshotTransferMetrics {
     time: Histogram,
 }
 
-/// Reports the metrics of the other members, with their ids.
+/// Adds the metrics of the other members to a scrape. `peers` has the ID and the metrics of each.
 pub(crate) fn report(scrape: &mut Scrape, local_id: u64, peers: &[(u64, Arc<PeerMetrics>)]) {
     type Read = fn(&PeerMetrics) -> Option<Value>;
     let hex = |id: u64| format!("{id:x}");
@@ -70,7 +74,7 @@ pub(crate) fn report(scrape: &mut Scrape, local_id: u64, peers: &[(u64, Arc<Peer
 }
 
 impl PeerMetrics {
-    /// `on_lost` is notified when the member stops responding.
+    /// Creates the metrics for a member. `on_lost` is notified when that member stops responding.
     pub(crate) fn new(on_lost: Arc<Notify>) -> Self {
         Self {
             sent_bytes: Counter::new(),
@@ -142,8 +146,8 @@ impl PeerMetrics {
     /// Records a response and its round-trip time.
     pub fn record_round_trip(&self, duration: Duration) {
         let mut round_trips = self.round_trips.lock();
-        // The thresholds of alerts are made for etcd's average, in which one lost packet does not
-        // show.
+        // The histogram gets the moving average. The thresholds of alerts are made for etcd's
+        // average, in which one lost packet does not show.
         let average = round_trips.map_or(duration, |(_, average)| (average * 7 + duration) / 8);
         *round_trips = Some((duration, average));
         self.round_trip.observe_duration(average);
@@ -165,7 +169,8 @@ impl PeerMetrics {
         }
     }
 
-    /// Is omitted until the member has responded once.
+    /// Returns whether the member is active, for its gauge. The series is omitted until the member
+    /// has responded once.
     fn read_active(&self) -> Option<Value> {
         let is_active = self.active_for().is_some();
         let was_active = is_active || self.disconnections.get() > 0;
@@ -185,7 +190,8 @@ impl SnapshotTransferMetrics {
         }
     }
 
-    /// Is omitted until the first transfer.
+    /// Returns the number of running transfers, for its gauge. The series is omitted until the
+    /// first transfer.
     fn read_in_progress(&self) -> Option<Value> {
         let in_progress = self.in_progress.get();
         let begun = in_progress + self.successes.get() + self.failures.get();
@@ -193,6 +199,7 @@ impl SnapshotTransferMetrics {
     }
 }
 
+/// Counts one transfer as a success or a failure when it is dropped.
 pub struct SnapshotTransferGuard<'a> {
     transfers: &'a SnapshotTransferMetrics,
     since: Instant,

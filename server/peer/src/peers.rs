@@ -1,9 +1,16 @@
-//! Connections to the other members.
+//! [`Peers`], through which raft reaches the other members. It has the links to each member, and
+//! creates them at their first use.
 //!
-//! Two members share four links, so that a long message never delays a short one: the connections
-//! `control` (heartbeats, read index, forwarded commands, leases) and `log`, which carry requests
-//! in both directions, and over HTTP/2 `calls` (votes) and `bulk` (snapshots), one for each
-//! direction. All are kept open, whichever member leads.
+//! Two members share four links, so that a long message never delays a short one:
+//!
+//! - `control` carries heartbeats, requests for the read index, forwarded commands and leases.
+//! - `log` carries the entries of the log.
+//! - `calls` carries votes and Hello requests.
+//! - `bulk` carries snapshots.
+//!
+//! The first two are frame connections, each of which carries requests in both directions. The last
+//! two use gRPC, with one connection for each direction. All links are kept open, whichever member
+//! leads.
 
 mod call_channel;
 mod connection_monitor;
@@ -38,8 +45,8 @@ use metered_transport::MeteredClient;
 pub use metered_transport::MeteredService;
 use reconnector::Reconnector;
 
-/// The idle timeout for snapshots is so many times as long, because a ping waits behind the chunks
-/// that are on their way.
+/// The factor by which the idle timeout is longer on the link for snapshots, because a ping waits
+/// there behind the chunks that are on their way.
 const BULK_IDLE_FACTOR: u32 = 6;
 
 pub type Client = PeerClient<InterceptedService<MeteredClient<CallChannel>, PeerHeaders>>;
@@ -61,10 +68,20 @@ struct Peer {
     urls: Arc<ArcSwap<Vec<String>>>,
     links: PeerLinks,
     metrics: Arc<PeerMetrics>,
-    /// Set until it is started.
+    /// The task that keeps the links open, until [`Peers::keep_connected`] starts it.
     reconnector: Option<Reconnector>,
-    /// Ends the reconnector when the member is removed.
+    /// Holds the running reconnector, so that it ends when the member is removed.
     tasks: JoinSet<()>,
+}
+
+/// The timeouts of the connections to other members.
+#[derive(Clone, Copy, Debug)]
+pub struct LinkTimeouts {
+    /// How long a connection may receive nothing, not even the response to a ping, before it is
+    /// closed.
+    pub idle: Duration,
+    /// How long a response may be missing before another connection is used.
+    pub failover: Duration,
 }
 
 /// The links to all other members.
@@ -72,7 +89,6 @@ pub struct Peers {
     local: LocalIds,
     connect: Connect,
     idle_timeout: Duration,
-    /// How long a response may be missing before another connection is used.
     failover_timeout: Duration,
     runtime: Handle,
     handler: Arc<OnceLock<Weak<dyn RequestHandler>>>,
@@ -85,20 +101,13 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// `idle_timeout`: how long a connection may receive nothing, not even the response to a ping,
-    /// before it is closed. `failover_timeout`: how long a response may be missing before another
-    /// connection is used. Connections are served on `runtime`.
-    pub fn new(
-        local: LocalIds,
-        connect: Connect,
-        (idle_timeout, failover_timeout): (Duration, Duration),
-        runtime: Handle,
-    ) -> Self {
+    /// Creates the set without any links. Its connections will be served on `runtime`.
+    pub fn new(local: LocalIds, connect: Connect, timeouts: LinkTimeouts, runtime: Handle) -> Self {
         Self {
             local,
             connect,
-            idle_timeout,
-            failover_timeout,
+            idle_timeout: timeouts.idle,
+            failover_timeout: timeouts.failover,
             runtime,
             handler: Arc::default(),
             peers: Mutex::default(),
@@ -115,8 +124,8 @@ impl Peers {
         let _ = self.handler.set(Arc::downgrade(&handler));
     }
 
-    /// Returns the links to a member. The first call creates them; `urls` replace the previous
-    /// ones.
+    /// Returns the links to a member, and creates them at the first call. `urls` replace the
+    /// previous URLs of the member.
     pub fn links(&self, id: u64, urls: &[String]) -> PeerLinks {
         let mut peers = self.peers.lock();
         if let Some(peer) = peers.get(&id) {
@@ -125,6 +134,7 @@ impl Peers {
             }
             return peer.links.clone();
         }
+
         let urls = Arc::new(ArcSwap::from_pointee(urls.to_vec()));
         let metrics = Arc::new(PeerMetrics::new(self.on_lost.clone()));
         let [calls, bulk] = [1, BULK_IDLE_FACTOR].map(|factor| {
@@ -138,6 +148,7 @@ impl Peers {
             calls: self.client(id, &calls, &metrics),
             bulk: self.client(id, &bulk, &metrics),
         };
+
         let reconnector = Reconnector {
             peer_id: id,
             hello: hello_request(self.local.cluster, self.local.member),
@@ -147,6 +158,7 @@ impl Peers {
             bulk,
             metrics: metrics.clone(),
         };
+
         let peer = Peer {
             urls,
             links: links.clone(),
@@ -158,8 +170,9 @@ impl Peers {
         links
     }
 
-    /// Keeps all links to a member open from now on, while it responds. Has no effect before there
-    /// are links and a request handler, without which the member could not use the connections.
+    /// Keeps all links to a member open from now on, while that member responds. The call has no
+    /// effect before there are links and a request handler; without a handler, the other member
+    /// could not use the connections.
     pub fn keep_connected(&self, id: u64) {
         if self.handler.get().is_some()
             && let Some(peer) = self.peers.lock().get_mut(&id)
@@ -228,7 +241,8 @@ impl Peers {
         peer_metrics::report(scrape, self.local.member, &peers);
     }
 
-    /// Returns a client that opens a connection of its own, to whichever process is at the URL.
+    /// Returns a client that opens a connection of its own, and calls whichever process is at the
+    /// URL.
     pub fn client_without_identity(&self, url: String) -> PeerClient<CallChannel> {
         client_without_identity(self.connect.clone(), url, self.idle_timeout)
     }
@@ -330,7 +344,10 @@ mod tests {
     #[tokio::test]
     async fn forgets_removed_members() {
         let (idle_timeout, runtime) = (Duration::from_secs(5), Handle::current());
-        let times = (idle_timeout, idle_timeout / 20);
+        let times = LinkTimeouts {
+            idle: idle_timeout,
+            failover: idle_timeout / 20,
+        };
         let local = LocalIds {
             cluster: 1,
             member: 1,

@@ -1,4 +1,6 @@
-//! An append session: requests that are sent without waiting for responses, which arrive in order.
+//! The leader's side of an append session, with which it streams entries of the log to one
+//! follower. The leader sends its requests without waiting for the responses, and these arrive in
+//! the order of the requests.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,11 +17,13 @@ use super::requests::OpenConnection;
 /// Maximum number of requests without a response.
 pub(super) const MAX_IN_FLIGHT: usize = 64;
 
-/// The responses of a session, in the order of its requests; the last one may be an error. Polling
-/// the responses also sends the requests.
+/// A stream of the responses of a session, in the order of its requests. The last item may be an
+/// error. Polling the stream also sends the requests, which it takes from the stream `S`.
 pub struct AppendSession<S> {
     connection: Arc<OpenConnection>,
+    /// The number that all frames of this session have.
     number: u64,
+    /// The source of the requests, or `None` after it has ended.
     requests: Option<S>,
     responses: mpsc::Receiver<Frame>,
     unanswered: usize,
@@ -64,6 +68,8 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendSession<S> {
         Ok(())
     }
 
+    /// Sends the requests that are ready, and returns the next response. Returns `None` when all
+    /// requests are sent and answered.
     fn poll_response(
         &mut self,
         context: &mut Context<'_>,
@@ -71,6 +77,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendSession<S> {
         if let Err(error) = self.poll_send(context) {
             return Poll::Ready(Some(Err(error)));
         }
+
         match self.responses.poll_recv(context) {
             Poll::Ready(Some(frame)) => {
                 self.unanswered -= 1;

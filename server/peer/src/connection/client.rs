@@ -1,4 +1,5 @@
-//! Sends requests to one member, over whichever connection between the two works.
+//! [`FrameClient`], with which raft sends requests to one other member. The client uses whichever
+//! frame connection between the two members works, and opens one if there is none.
 //!
 //! A connection carries requests in both directions, so the member can be reached as long as either
 //! of the two can open a connection to the other.
@@ -30,9 +31,10 @@ pub enum CallError {
     /// The request was not sent.
     #[error("not connected: {0}")]
     NotSent(Arc<io::Error>),
-    /// The connection ended; whether the request arrived is unknown.
+    /// The connection has ended. It is unknown whether the request has arrived.
     #[error("the connection has ended")]
     Lost,
+    /// The member has answered with an error.
     #[error("{}", .0.text)]
     Rejected(Refusal),
     #[error(transparent)]
@@ -45,7 +47,8 @@ impl CallError {
     }
 }
 
-/// A connection with another member that has been established.
+/// A note that a connection with another member was established. raft collects these notes for its
+/// log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NewConnection {
     pub member: u64,
@@ -53,23 +56,24 @@ pub struct NewConnection {
     pub opener: Opener,
 }
 
-/// The member that has opened a connection.
+/// Which of the two members has opened a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Opener {
     Local,
     Remote,
 }
 
-/// Returns the handler of the requests that arrive over connections opened here; none before the
-/// member can handle requests.
+/// A function that returns the handler for the requests that arrive over connections which this
+/// member has opened. It returns `None` before this member can handle requests.
 pub(crate) type FindHandler = Arc<dyn Fn() -> Option<Arc<dyn RequestHandler>> + Send + Sync>;
 
-/// A connection that is being opened. It continues when the caller gives up, because a heartbeat's
-/// timeout may be shorter than a handshake.
+/// An attempt to open a connection, which all waiting callers share. The attempt continues when a
+/// caller gives up, because a heartbeat's timeout may be shorter than a handshake.
 pub(super) type ConnectFuture =
     Shared<BoxFuture<'static, Result<Arc<OpenConnection>, Arc<io::Error>>>>;
 
-/// Sends requests to one member. Opens a connection when there is none. A clone is another handle.
+/// Sends requests to one member, and opens a connection when there is none. All clones share the
+/// same connections.
 #[derive(Clone)]
 pub struct FrameClient(Arc<ClientInner>);
 
@@ -79,7 +83,7 @@ struct ClientInner {
     runtime: Handle,
     handler: FindHandler,
     selector: Mutex<ConnectionSelector>,
-    /// Notified when the member has opened a connection.
+    /// Notified when the other member has opened a connection.
     accepted: Notify,
     new_connections: Mutex<BTreeSet<NewConnection>>,
 }
@@ -95,7 +99,7 @@ impl ClientInner {
 }
 
 impl FrameClient {
-    /// The connection's task runs on `runtime`.
+    /// Creates a client, without connecting yet. The tasks of its connections run on `runtime`.
     pub(crate) fn new(
         dialer: PeerDialer,
         metrics: Arc<PeerMetrics>,
@@ -113,6 +117,7 @@ impl FrameClient {
         }))
     }
 
+    /// Sends one request, and waits for its response.
     pub async fn call<A: Message + Default>(
         &self,
         kind: Kind,
@@ -122,16 +127,16 @@ impl FrameClient {
         decode(response)
     }
 
-    /// Returns why the member at its peer URLs rejects a connection; none if it accepts one or is
-    /// unreachable.
+    /// Tries a new connection, and returns why the process at the member's peer URLs rejects it.
+    /// Returns `None` if that process accepts it or is unreachable.
     pub async fn rejection_reason(&self) -> Option<String> {
         let error = self.0.dialer.connect(false).await.err()?;
         let is_rejected = error.get_ref()?.is::<UpgradeRejected>();
         is_rejected.then(|| error.to_string())
     }
 
-    /// Returns whether the member responds over a connection that is already open. Waits until it
-    /// does, or until these connections have ended.
+    /// Returns whether the member responds to a ping over a connection that is already open. The
+    /// call waits until it does, or until all open connections have ended.
     pub async fn is_responding(&self) -> bool {
         loop {
             let Some(connection) = self.0.selector.lock().preferred().cloned() else {
@@ -156,12 +161,15 @@ impl FrameClient {
         self.0.selector.lock().preferred().is_some()
     }
 
-    /// Returns the preferred connection. If there is none, waits for the first that either member
-    /// opens.
+    /// Returns the preferred connection. If there is none, this starts to open one, and waits for
+    /// the first that either member opens.
     pub(crate) async fn connection(&self) -> Result<Arc<OpenConnection>, CallError> {
         if let Some(connection) = self.0.selector.lock().preferred() {
             return Ok(connection.clone());
         }
+
+        // Subscribe before the second look, so that no connection that is accepted meanwhile is
+        // missed.
         let accepted = self.0.accepted.notified();
         let opening = {
             let mut selector = self.0.selector.lock();
@@ -170,6 +178,7 @@ impl FrameClient {
             }
             selector.connect(|| self.start_connecting())
         };
+
         tokio::select! {
             opened = opening => opened.map_err(CallError::NotSent),
             () = accepted => {
@@ -179,7 +188,7 @@ impl FrameClient {
         }
     }
 
-    /// Adds a connection that the member has opened, and on which it responds to requests.
+    /// Adds a connection that the other member has opened, and on which it responds to requests.
     pub(crate) fn accept(&self, connection: Arc<OpenConnection>) {
         connection.set_metrics(self.0.metrics.clone(), true);
         self.0.selector.lock().accept(connection);
@@ -205,8 +214,9 @@ impl FrameClient {
         self.0.selector.lock().has_opened()
     }
 
-    /// Checks what has arrived since the previous check. A connection on which a request has had no
-    /// response for `limit` checks is not used while another one works.
+    /// Checks what has arrived since the previous check; the connection monitor calls this
+    /// regularly. A connection on which a request has had no response for `limit` checks is not
+    /// used while another one works.
     pub(crate) fn check(&self, limit: u32) -> Contact {
         self.0
             .selector
@@ -214,15 +224,17 @@ impl FrameClient {
             .check(limit, || self.start_connecting())
     }
 
+    /// Starts a task that opens a connection, and reports the result to the selector.
     fn start_connecting(&self) -> ConnectFuture {
         let inner = self.0.clone();
         let connecting = self.0.runtime.spawn(async move {
             let handler = (inner.handler)();
             let connection = inner.dialer.connect(handler.is_some()).await;
-            let connection = connection.map(|connection| {
+            let connection = connection.map(|(stream, read)| {
                 let task = ConnectionTask::for_outgoing(
                     inner.dialer.to,
-                    connection,
+                    stream,
+                    read,
                     handler,
                     inner.dialer.idle_timeout,
                 );
@@ -232,6 +244,7 @@ impl FrameClient {
                 inner.record_connection(Opener::Local);
                 connection
             });
+
             let connection = connection.map_err(|error| {
                 if inner.selector.lock().preferred().is_none() {
                     inner.metrics.mark_unreachable();
@@ -241,6 +254,7 @@ impl FrameClient {
             inner.selector.lock().finish_connecting(&connection);
             connection
         });
+
         let connecting = async move {
             let connection = connecting.await;
             connection.unwrap_or_else(|join_error| Err(Arc::new(io::Error::other(join_error))))

@@ -1,20 +1,23 @@
-//! The frames of a connection between members.
+//! Encodes and decodes the frames in which members exchange their frequent messages. The reader and
+//! the writer of a connection use these functions.
 //!
-//! A frame: length of the body (u32, little endian), kind (u8), number (u64, little endian), body
-//! (a message of `peer.proto`). A response has the number of its request. All requests of an append
-//! session have the same number, and get their responses in order.
+//! A frame consists of the length of its body (u32, little endian), its kind (u8), a number (u64,
+//! little endian), and the body, which is a message of `peer.proto`. A response has the number of
+//! its request. All requests of an append session, with which a leader streams entries to a
+//! follower, have the same number, and get their responses in order.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
 
 use crate::{MAX_MESSAGE_BYTES, Malformed};
 
-/// Bytes before the body.
+/// The size of the length, the kind and the number, which precede the body.
 pub(crate) const HEADER_BYTES: usize = 4 + 1 + 8;
-/// Longer bodies are invalid.
+/// A frame with a longer body is invalid.
 const MAX_BODY_BYTES: usize = MAX_MESSAGE_BYTES;
 
-/// The kind of a frame. The numbers are part of the protocol and never change.
+/// The kind of a frame, which determines the message in its body. The numbers are part of the
+/// protocol and never change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kind {
@@ -34,7 +37,7 @@ pub enum Kind {
     Ping = 7,
     /// The response message of the request; empty for a ping.
     Response = 8,
-    /// `Refusal`.
+    /// A `Refusal`, which replaces the response to a request.
     Error = 9,
 }
 
@@ -64,6 +67,7 @@ pub(crate) struct Frame {
 }
 
 impl Frame {
+    /// Returns the size of the encoded frame.
     pub(crate) fn bytes(&self) -> usize {
         HEADER_BYTES + self.body.len()
     }
@@ -72,7 +76,7 @@ impl Frame {
 /// Appends a frame to `buffer` and returns its length.
 ///
 /// # Errors
-/// The body is too long; nothing has been appended.
+/// Fails if the body is too long. Nothing is appended then.
 pub(crate) fn encode(
     buffer: &mut BytesMut,
     kind: Kind,
@@ -84,7 +88,7 @@ pub(crate) fn encode(
     Ok(bytes)
 }
 
-/// As [`encode`], for a message that is already encoded.
+/// Does the same as [`encode`], for a message that is already encoded.
 pub(crate) fn encode_raw(
     buffer: &mut BytesMut,
     kind: Kind,
@@ -105,6 +109,7 @@ fn put_header(
     if length > MAX_BODY_BYTES {
         return Err(Malformed(format!("a message of {length} bytes")));
     }
+
     buffer.reserve(HEADER_BYTES + length);
     buffer.put_u32_le(length as u32);
     buffer.put_u8(kind as u8);
@@ -115,11 +120,12 @@ fn put_header(
 /// Removes the first frame from `buffer`; returns none if it is incomplete.
 ///
 /// # Errors
-/// The buffer does not start with a frame.
+/// Fails if the buffer does not start with a valid frame.
 pub(crate) fn decode(buffer: &mut BytesMut) -> Result<Option<Frame>, Malformed> {
     let Some(header) = buffer.first_chunk::<HEADER_BYTES>() else {
         return Ok(None);
     };
+
     let mut header = &header[..];
     let length = header.get_u32_le();
     let kind = header.get_u8();
@@ -130,6 +136,7 @@ pub(crate) fn decode(buffer: &mut BytesMut) -> Result<Option<Frame>, Malformed> 
     }
     let kind =
         Kind::from_number(kind).ok_or_else(|| Malformed(format!("a frame of kind {kind}")))?;
+
     if buffer.len() < HEADER_BYTES + length {
         return Ok(None);
     }
@@ -138,13 +145,13 @@ pub(crate) fn decode(buffer: &mut BytesMut) -> Result<Option<Frame>, Malformed> 
     Ok(Some(Frame { kind, number, body }))
 }
 
-/// Returns the kind of the first frame in `buffer`, if that has arrived.
+/// Returns the kind of the first frame in `buffer`, if the byte for the kind has arrived.
 pub(crate) fn first_kind(buffer: &BytesMut) -> Option<Kind> {
     Kind::from_number(*buffer.get(size_of::<u32>())?)
 }
 
-/// Returns how many bytes are missing to complete the first frame in `buffer`, as far as its header
-/// is known.
+/// Returns how many bytes are missing to complete the first frame in `buffer`. If its length has
+/// not arrived yet, only the header is counted.
 pub(crate) fn bytes_missing(buffer: &BytesMut) -> usize {
     let length = match buffer.first_chunk::<4>() {
         Some(length) => HEADER_BYTES + u32::from_le_bytes(*length) as usize,

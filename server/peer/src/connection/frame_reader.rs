@@ -1,4 +1,6 @@
-//! Reads the frames that arrive on a connection.
+//! Reads the frames that arrive on a connection between two members. Only the connection's task
+//! uses the reader. It also reports the progress of a long frame, which shows that the other member
+//! is alive before the frame is complete.
 
 use std::io;
 use std::pin::pin;
@@ -15,13 +17,15 @@ use crate::dial::PeerStream;
 /// Buffer size for one read. The buffer for a longer frame grows as its bytes arrive, so that a
 /// length alone allocates nothing.
 const READ_BYTES: usize = 16 << 10;
+/// The most memory that is reserved at once for a long frame.
 const MAX_READ_BYTES: usize = 1 << 20;
+/// The least free space in the buffer with which a read is started.
 const MIN_READ_BYTES: usize = 1 << 10;
 
 /// The part of a frame that has arrived.
 #[derive(Clone, Copy, Debug)]
 pub struct PartialFrame {
-    /// None until the header has arrived.
+    /// The kind of the frame, or `None` until that part of the header has arrived.
     pub kind: Option<Kind>,
     pub bytes: usize,
     /// The time from the first of these bytes to the last.
@@ -40,7 +44,7 @@ pub(crate) struct FrameReader {
 }
 
 impl FrameReader {
-    /// `read` contains the bytes that have already arrived.
+    /// Creates a reader. `read` contains the bytes that have already arrived during the upgrade.
     pub(crate) fn new(half: ReadHalf<Box<dyn PeerStream>>, read: Bytes) -> Self {
         let buffer = BytesMut::from(read);
         let last_received = Instant::now();
@@ -81,6 +85,7 @@ impl FrameReader {
                 self.partial_since = None;
                 return Poll::Ready(Ok(Some(frame)));
             }
+
             self.reserve();
             let read = ready!(pin!(self.half.read_buf(&mut self.buffer)).poll(context))?;
             self.last_received = Instant::now();
@@ -95,8 +100,8 @@ impl FrameReader {
         }
     }
 
-    /// Reserves memory for the next read. Frames share the memory that they were read into, so the
-    /// rest of it is used first.
+    /// Reserves memory for the next read. Decoded frames share the allocation that they were read
+    /// into, so the rest of that allocation is used before a new one is made.
     fn reserve(&mut self) {
         let free_bytes = self.buffer.capacity() - self.buffer.len();
         let missing = frame::bytes_missing(&self.buffer).min(MAX_READ_BYTES);

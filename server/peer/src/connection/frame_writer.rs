@@ -1,4 +1,7 @@
-//! Writes frames to a connection, for many tasks. One task waits for the socket.
+//! Writes frames to a connection between two members.
+//!
+//! Any task can add a frame, and may write it at once if the socket accepts it. Only the
+//! connection's own task waits for the socket, and writes whatever is left in the buffer.
 
 use std::io;
 use std::pin::Pin;
@@ -15,7 +18,7 @@ use super::frame::{self, Kind};
 use crate::Malformed;
 use crate::dial::PeerStream;
 
-/// With more unwritten bytes than this, no frame should be added.
+/// With more unwritten bytes than this, [`FrameWriter::poll_capacity`] tells its caller to wait.
 const MAX_BACKLOG_BYTES: usize = 4 << 20;
 /// A larger buffer is released when it is empty.
 const MAX_IDLE_BUFFER_BYTES: usize = 64 << 10;
@@ -24,22 +27,25 @@ type PeerWriteHalf = WriteHalf<Box<dyn PeerStream>>;
 
 /// The writing half of one end of a connection.
 ///
-/// If there are unwritten bytes, the connection's task has been woken since they were added, or
-/// waits for the socket.
+/// Invariant: if there are unwritten bytes, the connection's task has been woken since they were
+/// added, or it waits for the socket.
 pub(crate) struct FrameWriter {
     state: Mutex<WriterState>,
+    /// Wakes the connection's task.
     task: AtomicWaker,
+    /// Wakes the sender that waits in [`Self::poll_capacity`].
     capacity: AtomicWaker,
 }
 
 struct WriterState {
-    /// None once the connection is closed.
+    /// The socket, or `None` once the connection is closed.
     half: Option<PeerWriteHalf>,
     buffer: BytesMut,
     /// Whether everything written has been flushed to the socket.
     flushed: bool,
     /// Whether the socket was full. When it accepts bytes again, the other host has received some.
     blocked: bool,
+    /// When the socket last accepted bytes after it was full.
     last_progress: Instant,
 }
 
@@ -62,7 +68,7 @@ impl FrameWriter {
     /// frames.
     ///
     /// # Errors
-    /// The connection is closed, or the frame is too long. It has not been added.
+    /// Fails if the connection is closed, or the frame is too long. The frame is not added then.
     pub(crate) fn put(&self, kind: Kind, number: u64, body: &impl Message) -> io::Result<usize> {
         let mut state = self.state.lock();
         let idle = state.is_idle();
@@ -74,8 +80,8 @@ impl FrameWriter {
         Ok(bytes)
     }
 
-    /// Adds a frame whose message is already encoded. Only for the connection's task, which is not
-    /// woken because it calls [`FrameWriter::poll_flush`] before it waits.
+    /// Adds a frame whose message is already encoded. Only the connection's task may call this.
+    /// That task is not woken, because it calls [`FrameWriter::poll_flush`] before it waits.
     pub(crate) fn put_encoded(&self, kind: Kind, number: u64, body: &[u8]) -> io::Result<usize> {
         let mut state = self.state.lock();
         state.add(|buffer| frame::encode_raw(buffer, kind, number, body))
@@ -84,30 +90,36 @@ impl FrameWriter {
     /// Adds a frame and returns its length. Writes it immediately if no other frame is waiting.
     ///
     /// # Errors
-    /// As for [`FrameWriter::put`]. A failed write is reported to the connection's task.
+    /// Fails like [`FrameWriter::put`]. A failed write is not returned here: the connection's task
+    /// is woken, and finds the error.
     pub(crate) fn send(&self, kind: Kind, number: u64, body: &impl Message) -> io::Result<usize> {
         let mut state = self.state.lock();
         let idle = state.is_idle();
         let bytes = state.add(|buffer| frame::encode(buffer, kind, number, body))?;
-        // The socket stores only one waker. While that is the task's, only the task writes.
+
+        // The socket stores only one waker. Unless the writer is idle, that is the waker of the
+        // connection's task, so then only that task may write.
         let is_written = idle && {
             let mut no_waker = Context::from_waker(Waker::noop());
             matches!(state.poll_write(&mut no_waker), Poll::Ready(Ok(())))
         };
         drop(state);
+
         if idle && !is_written {
             self.task.wake();
         }
         Ok(bytes)
     }
 
-    /// Writes all frames; ready when they have been written. Only for the connection's task.
+    /// Writes all frames, and is ready when they have been written. Only the connection's task may
+    /// call this.
     pub(crate) fn poll_flush(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.task.register(context.waker());
         let mut state = self.state.lock();
         if state.is_idle() {
             return Poll::Ready(Ok(()));
         }
+
         let drained = state.poll_write(context);
         let has_capacity = !state.is_over_limit();
         drop(state);
@@ -122,7 +134,8 @@ impl FrameWriter {
         self.state.lock().last_progress
     }
 
-    /// Returns whether more frames should be added. If not, wakes `context` when they should.
+    /// Returns whether the backlog is small enough for more frames. If not, `context` is woken when
+    /// it is.
     pub(crate) fn poll_capacity(&self, context: &Context<'_>) -> bool {
         if !self.state.lock().is_over_limit() {
             return true;
@@ -157,10 +170,12 @@ impl WriterState {
         encode(&mut self.buffer).map_err(io::Error::other)
     }
 
+    /// Writes the buffer to the socket, and flushes the socket.
     fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let Some(half) = &mut self.half else {
             return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
         };
+
         while !self.buffer.is_empty() {
             self.flushed = false;
             let write = Pin::new(&mut *half).poll_write(context, &self.buffer);
@@ -177,10 +192,12 @@ impl WriterState {
             }
             self.buffer.advance(written);
         }
+
         if !self.flushed {
             ready!(Pin::new(&mut *half).poll_flush(context))?;
             self.flushed = true;
         }
+
         self.blocked = false;
         if self.buffer.capacity() > MAX_IDLE_BUFFER_BYTES {
             self.buffer = BytesMut::new();

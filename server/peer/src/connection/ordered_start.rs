@@ -1,7 +1,9 @@
-//! Requests that are started, and whose responses are returned, in the order of their arrival.
+//! A queue of futures that are started, and whose outputs are returned, in the order in which they
+//! were added. A follower uses it for the requests of an append session, which must reach openraft
+//! in the order of their arrival.
 //!
-//! Guarantees that order as long as the receiver has free capacity: openraft's queue has 65,536
-//! places, far more than the requests that all connections can have in flight.
+//! The order holds as long as the channel to which the futures send has free capacity. openraft's
+//! queue has 65,536 places, far more than the requests that all connections can have in flight.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -10,11 +12,12 @@ use std::task::{Context, Poll};
 use futures::future::{MaybeDone, maybe_done};
 use tokio::task::coop::{Unconstrained, unconstrained};
 
-/// Futures that send something at their first poll, in order, and complete in any order.
+/// Futures that each send something to a channel at their first poll, and complete in any order.
 ///
-/// Guarantees that a first poll is never deferred. Tokio's channels make a task wait that has used
-/// up its budget, and a future that is added in the task's next turn would then overtake those that
-/// had to wait. After its first poll, only the oldest future is polled.
+/// Guarantees that a first poll is never deferred. tokio's channels make a task wait if it has used
+/// up its budget for one turn. A future that is added in the task's next turn would then overtake
+/// those that had to wait, so the futures are `Unconstrained`. After the first polls, only the
+/// oldest future is polled.
 pub(super) struct OrderedStart<F: Future + Unpin> {
     all: VecDeque<MaybeDone<Unconstrained<F>>>,
 }
@@ -28,7 +31,7 @@ impl<F: Future + Unpin> Default for OrderedStart<F> {
 }
 
 impl<F: Future + Unpin> OrderedStart<F> {
-    /// Polls `future` for the first time.
+    /// Adds `future`, and polls it for the first time.
     pub(super) fn push(&mut self, future: F, context: &mut Context<'_>) {
         let mut future = maybe_done(unconstrained(future));
         // The output is stored until all earlier futures have completed.
@@ -45,6 +48,7 @@ impl<F: Future + Unpin> OrderedStart<F> {
         if Pin::new(&mut *first).poll(context).is_pending() {
             return Poll::Pending;
         }
+
         let output = Pin::new(first).take_output();
         self.all.pop_front();
         output.map_or(Poll::Pending, Poll::Ready)

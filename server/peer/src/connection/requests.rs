@@ -1,5 +1,9 @@
-//! One open connection, as seen by the tasks that send requests over it. It does not matter which
-//! member opened it.
+//! One open frame connection, as the tasks see it that send requests over it. It does not matter
+//! which member has opened it.
+//!
+//! A caller writes its request here and waits. The connection's task reads the frames that arrive,
+//! and delivers each response to its request. The connection also notes whether frames arrive at
+//! all, for the regular *check* that decides whether it still works.
 
 use std::collections::HashMap;
 use std::io;
@@ -15,15 +19,17 @@ use super::frame::{Frame, Kind};
 use super::frame_writer::FrameWriter;
 use crate::peer_metrics::PeerMetrics;
 
-/// The number of the pings whose response no caller waits for.
+/// The frame number for pings whose response no caller waits for.
 const PING_NUMBER: u64 = 0;
 
 /// Writes requests and delivers their responses. The connection's task reads the responses.
 pub(crate) struct OpenConnection {
     frame_writer: FrameWriter,
     pending: Mutex<PendingCalls>,
+    /// The number for the next request or session.
     next: AtomicU64,
-    /// The metrics of the member, once it is known here, and whether it responds to requests.
+    /// The metrics for the other member, once that member is known here, and whether it responds to
+    /// requests over this connection.
     metrics: OnceLock<(Arc<PeerMetrics>, bool)>,
     closed: AtomicBool,
     /// Whether a frame has arrived since the last check.
@@ -42,18 +48,21 @@ struct PendingCalls {
     closed: bool,
 }
 
+/// The current append session, with which a leader streams entries to a follower.
 struct PendingSession {
     number: u64,
     responses: mpsc::Sender<Frame>,
+    /// The number of its requests that have no response yet.
     unanswered: usize,
     /// Whether the other member has responded to a ping since the session last had all its
-    /// responses.
+    /// responses. The member is then alive, and only slow.
     is_slow: bool,
 }
 
 /// What has happened on a connection since the last check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Activity {
+    /// A frame, or a part of one, has arrived.
     Received,
     /// No frame has arrived, and a request waits for its response.
     Unanswered,
@@ -79,8 +88,9 @@ impl OpenConnection {
         &self.frame_writer
     }
 
-    /// Sets where the traffic is counted. `responds`: the other member responds to requests, so
-    /// that a frame from it proves that it can be reached. Only the first call has an effect.
+    /// Sets where the traffic is counted. `responds` says that the other member responds to
+    /// requests over this connection, so that a frame from it proves that it can be reached. Only
+    /// the first call has an effect.
     pub(crate) fn set_metrics(&self, metrics: Arc<PeerMetrics>, responds: bool) {
         let _ = self.metrics.set((metrics, responds));
     }
@@ -102,10 +112,12 @@ impl OpenConnection {
             return Activity::Received;
         }
         if is_receiving {
-            // The other member's pings wait behind its long frame, so it gets their response now.
+            // The other member's pings are queued behind its long frame, so it gets a response to
+            // them in advance.
             let _ = self.frame_writer.put(Kind::Response, PING_NUMBER, &());
             return Activity::Received;
         }
+
         let is_unanswered = self.has_sent.load(Relaxed) || {
             let pending = self.pending.lock();
             let session = pending.session.as_ref();
@@ -118,8 +130,8 @@ impl OpenConnection {
         }
     }
 
-    /// Returns whether appends are waiting for a member that has shown that it is still receiving
-    /// or writing them.
+    /// Returns whether the requests of the append session wait for a member that has shown that it
+    /// is still receiving or writing them.
     pub(super) fn has_slow_session(&self) -> bool {
         let pending = self.pending.lock();
         let session = pending.session.as_ref();
@@ -128,10 +140,11 @@ impl OpenConnection {
 
     /// Sends a ping. Any frame that arrives counts as its response.
     pub(super) fn ping(&self) {
-        // A closed connection needs no ping.
+        // Writing fails if the connection is closed, and then no ping is needed.
         let _ = self.write(Kind::Ping, PING_NUMBER, &());
     }
 
+    /// Writes a request, and waits for the frame with its response.
     pub(super) async fn send_request(
         &self,
         kind: Kind,
@@ -150,13 +163,15 @@ impl OpenConnection {
             connection: self,
             number,
         };
+
         self.write(kind, number, request)?;
         receiver.await.map_err(|_| CallError::Lost)
     }
 
     fn write(&self, kind: Kind, number: u64, request: &impl Message) -> Result<(), CallError> {
         let result = match kind {
-            // Many of these are sent at the same time, so the task writes them together.
+            // Many of these requests are sent at the same time, so the connection's task writes
+            // them together.
             Kind::LeaseRenew | Kind::LeaseRemaining | Kind::Ping => {
                 self.frame_writer.put(kind, number, request)
             }
@@ -210,6 +225,7 @@ impl OpenConnection {
         self.is_receiving.store(true, Relaxed);
     }
 
+    /// Records that a complete frame has arrived.
     pub(super) fn received(&self, frame: &Frame) {
         self.has_received.store(true, Relaxed);
         self.has_sent.store(false, Relaxed);
@@ -267,7 +283,7 @@ impl OpenConnection {
     }
 }
 
-/// A request whose caller waits for the response.
+/// Removes a request from the pending ones when its caller stops waiting.
 struct PendingCall<'c> {
     connection: &'c OpenConnection,
     number: u64,

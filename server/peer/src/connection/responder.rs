@@ -1,4 +1,9 @@
-//! Responds to the requests that arrive on a connection.
+//! Responds to the requests that arrive on a frame connection. The connection's task passes each
+//! request to the [`Responder`], which lets raft's [`RequestHandler`] handle it and writes the
+//! response.
+//!
+//! Most requests are independent *calls*. The requests of an *append session*, with which a leader
+//! streams entries to this follower, are handled and answered in order.
 
 use std::collections::VecDeque;
 use std::io;
@@ -25,23 +30,24 @@ const MAX_WAITING_CALLS: usize = 64 << 10;
 /// Maximum size of the responses that the other member has not read yet.
 const MAX_UNWRITTEN_BYTES: usize = 4 << 20;
 
-/// Returns the number of a request and its encoded response.
+/// A future that resolves with the number of a request and its encoded response.
 pub type ResponseFuture = Pin<Box<dyn Future<Output = (u64, Result<Vec<u8>, Refusal>)> + Send>>;
-/// Returns the response to a request of an append session.
+/// A future that resolves with the response to a request of an append session.
 pub type AppendFuture = Pin<Box<dyn Future<Output = Result<AppendReply, Refusal>> + Send>>;
 
 /// A response to a request of an append session.
 pub struct AppendReply {
     pub response: AppendResponse,
-    /// Whether the session continues after it.
+    /// Whether the session continues after this response.
     pub continues: bool,
 }
 
+/// Handles the requests of other members. The crate `raft` implements it.
 pub trait RequestHandler: Send + Sync + 'static {
     /// Handles any request but those of an append session.
     fn handle_request(self: Arc<Self>, kind: Kind, number: u64, request: Bytes) -> ResponseFuture;
-    /// Handles a request of an append session. The first poll determines its place in the order of
-    /// requests.
+    /// Handles a request of an append session. The first poll of the future determines the
+    /// request's place in the order.
     fn handle_append(&self, request: Bytes) -> AppendFuture;
     /// Called when more bytes of a request of an append session have arrived, but not all.
     fn append_arriving(&self, _part: PartialFrame) {}
@@ -51,15 +57,17 @@ pub trait RequestHandler: Send + Sync + 'static {
 
 /// The requests of one connection that have no response yet.
 ///
-/// The connection also carries responses, which a request in progress may need. So reading stops
-/// only if a member behaves abnormally: it does not read its responses, or sends more requests than
-/// it has callers.
+/// The connection also carries the responses to this member's own requests, and a request in
+/// progress may need one of them. So the task stops reading only if the other member behaves
+/// abnormally: if it does not read its responses, or sends more requests than it has callers.
 pub(super) struct Responder {
     handler: Arc<dyn RequestHandler>,
     calls: FutureSet<ResponseFuture>,
+    /// The calls that wait because too many are in progress.
     waiting: VecDeque<Frame>,
-    /// The requests of the append session; openraft has received each.
+    /// The unanswered requests of the append session. openraft has already received each of them.
     appends: OrderedStart<AppendFuture>,
+    /// The number of the current append session.
     session: u64,
     /// Whether the session has ended with an error. Later requests of it are ignored.
     session_ended: bool,
@@ -79,7 +87,8 @@ impl Responder {
         }
     }
 
-    /// See [`RequestHandler::connection_ended`].
+    /// Drops the unanswered requests, and tells the handler that the connection with `member` has
+    /// ended.
     pub(super) fn end(self, member: u64) -> BoxFuture<'static, ()> {
         self.handler.connection_ended(member)
     }
@@ -108,7 +117,8 @@ impl Responder {
         match frame.kind {
             Kind::Append => self.append(frame, context),
             Kind::Ping => self.reply(connection, frame.number, Ok(Vec::new()))?,
-            // Never queued: other responses of a leader may wait for its heartbeats.
+            // A heartbeat is never queued, because other responses of a leader may wait for its
+            // heartbeats.
             Kind::Heartbeat => self.call(frame),
             _ if self.calls.len() >= MAX_CONCURRENT_CALLS => self.waiting.push_back(frame),
             _ => self.call(frame),
@@ -128,13 +138,16 @@ impl Responder {
             .push(handler.handle_request(frame.kind, frame.number, frame.body));
     }
 
+    /// Starts a request of an append session. A higher number begins a new session, and ends the
+    /// previous one.
     fn append(&mut self, frame: Frame, context: &mut Context<'_>) {
         if frame.number > self.session {
             self.session = frame.number;
             self.session_ended = false;
             self.appends.clear();
         }
-        // Requests of an older session are ignored, too.
+
+        // The requests of an ended or an older session are ignored.
         if !self.session_ended && frame.number == self.session {
             self.appends
                 .push(self.handler.handle_append(frame.body), context);
@@ -157,6 +170,7 @@ impl Responder {
                 self.call(frame);
             }
         }
+
         while let Poll::Ready(appended) = self.appends.poll_next(context) {
             let last = !appended.as_ref().is_ok_and(|appended| appended.continues);
             let response = appended.map(|appended| appended.response.encode_to_vec());

@@ -1,7 +1,10 @@
-//! The connections between this member and another one, and which of them to use.
+//! Keeps the frame connections of one client to another member, and selects the one to use.
 //!
-//! Usually there is one, and both members send their requests over it. If responses are missing on
-//! it, the member that waits for them opens another one.
+//! Usually there is one connection, and both members send their requests over it. If responses are
+//! missing on it, the member that waits for them opens another one. So there are at most two: the
+//! one that this member has *opened*, and the one that it has *accepted*.
+//!
+//! Time is counted in *checks*, which the connection monitor makes at a fixed interval.
 
 use std::io;
 use std::sync::Arc;
@@ -9,11 +12,12 @@ use std::sync::Arc;
 use super::client::ConnectFuture;
 use super::requests::{Activity, OpenConnection};
 
-/// How many times longer responses may be missing in a slow append session. Its frames are so far
-/// apart that one lost packet would exceed the usual limit, and sending the entries again would put
-/// the follower further behind.
+/// The factor by which the limit for missing responses is longer if a follower is alive, but slow
+/// to answer its entries. Its frames are then so far apart that one lost packet would exceed the
+/// usual limit, and sending the entries again would put the follower further behind.
 const SLOW_SESSION_FACTOR: u32 = 3;
 
+/// What the other member has done since the previous check, on all connections together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Contact {
     /// The member has sent something over a connection that carries requests to it.
@@ -28,7 +32,7 @@ pub(crate) enum Contact {
 #[derive(Default)]
 pub(super) struct ConnectionSelector {
     opened: OutgoingConnection,
-    /// Opened by the other member, which responds to requests on it.
+    /// The connection that the other member has opened, and on which it responds to requests.
     accepted: Option<ObservedConnection>,
     /// Whether frames arrive only on the accepted connection.
     prefers_accepted: bool,
@@ -48,9 +52,9 @@ enum OutgoingConnection {
 /// A connection and the results of its checks.
 struct ObservedConnection {
     connection: Arc<OpenConnection>,
-    /// Checks since a frame arrived.
+    /// The number of checks since a frame last arrived.
     quiet: u32,
-    /// Those of them in which a response was missing.
+    /// How many of those checks have found a request without its response.
     unanswered: u32,
 }
 
@@ -66,7 +70,10 @@ impl ObservedConnection {
     fn check(&mut self) -> Activity {
         let activity = self.connection.check();
         match activity {
-            Activity::Received => (self.quiet, self.unanswered) = (0, 0),
+            Activity::Received => {
+                self.quiet = 0;
+                self.unanswered = 0;
+            }
             Activity::Unanswered => {
                 self.quiet = self.quiet.saturating_add(1);
                 self.unanswered = self.unanswered.saturating_add(1);
@@ -81,7 +88,8 @@ impl ObservedConnection {
             || (self.unanswered >= limit && !self.connection.has_slow_session())
     }
 
-    /// Returns whether a frame has arrived here since the last one on `other`.
+    /// Returns whether a frame has arrived on this connection while `other` was already missing a
+    /// response.
     fn outlives(&self, other: &Self) -> bool {
         self.quiet < other.unanswered
     }
@@ -97,6 +105,7 @@ impl ConnectionSelector {
         let accepted = self.accepted.as_ref().map(|accepted| &accepted.connection);
         let opened = opened.filter(|connection| !connection.is_closed());
         let accepted = accepted.filter(|connection| !connection.is_closed());
+
         if self.prefers_accepted {
             accepted.or(opened)
         } else {
@@ -114,7 +123,7 @@ impl ConnectionSelector {
         }
     }
 
-    /// Returns the attempt to open a connection. Calls `start` if there is none.
+    /// Returns the running attempt to open a connection. If there is none, it calls `start`.
     pub(super) fn connect(&mut self, start: impl FnOnce() -> ConnectFuture) -> ConnectFuture {
         if let OutgoingConnection::Connecting(opening) = &self.opened {
             return opening.clone();
@@ -166,14 +175,17 @@ impl ConnectionSelector {
         matches!(&self.opened, OutgoingConnection::Connected(opened) if !opened.connection.is_closed())
     }
 
-    /// See [`FrameClient::check`](super::FrameClient::check).
+    /// Checks both connections, and decides which one to use. `limit` is the number of checks for
+    /// which a response may be missing. `start` is called if another connection is needed.
     pub(super) fn check(&mut self, limit: u32, start: impl FnOnce() -> ConnectFuture) -> Contact {
+        // Forget the connections that have ended.
         if matches!(&self.opened, OutgoingConnection::Connected(opened) if opened.connection.is_closed())
         {
             self.opened = OutgoingConnection::Disconnected;
         }
         self.accepted
             .take_if(|accepted| accepted.connection.is_closed());
+
         let is_opening = matches!(self.opened, OutgoingConnection::Connecting(_));
         let mut opened = match &mut self.opened {
             OutgoingConnection::Connected(opened) => Some(opened),
@@ -186,6 +198,8 @@ impl ConnectionSelector {
                 *activity = observed.check();
             }
         }
+
+        // After half of the limit without a response, ping both connections to see which one works.
         let suspect_limit = (limit / 2).max(1);
         let is_suspect = |observed: Option<&ObservedConnection>| {
             observed.is_some_and(|observed| observed.unanswered == suspect_limit)
@@ -196,6 +210,8 @@ impl ConnectionSelector {
                 observed.connection.ping();
             }
         }
+
+        // Prefer the connection that works, and fail the requests that are stuck on the other one.
         self.prefers_accepted = false;
         if let (Some(opened), Some(accepted)) = (opened.as_deref(), accepted) {
             self.prefers_accepted = opened.unanswered >= suspect_limit && accepted.outlives(opened);
@@ -205,12 +221,15 @@ impl ConnectionSelector {
                 }
             }
         }
+
+        // If the only connection is an accepted one that seems stuck, open another one.
         if opened.is_none()
             && !is_opening
             && accepted.is_some_and(|observed| observed.unanswered >= suspect_limit)
         {
             drop(self.connect(start));
         }
+
         let needs_connection = (is_opening || self.failed) && self.accepted.is_none();
         if activities.contains(&Activity::Received) {
             Contact::Received

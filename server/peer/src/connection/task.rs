@@ -1,5 +1,6 @@
-//! The task of one end of a connection: reads it, responds to requests, delivers responses, and
-//! writes what other tasks could not write immediately. Both ends run the same task.
+//! The task that serves one end of a frame connection. It reads the frames, responds to requests,
+//! delivers responses, and writes what other tasks could not write immediately. It also closes a
+//! connection on which nothing arrives. Both ends run the same task.
 
 use std::future::poll_fn;
 use std::io;
@@ -20,11 +21,12 @@ use super::requests::OpenConnection;
 use super::responder::{RequestHandler, Responder};
 use crate::dial::PeerStream;
 
-/// Offers a connection to the clients of the member that has opened it. Returns false while this
-/// member is not known here.
+/// A function that offers an incoming connection to this member's clients for the member that has
+/// opened it. It returns false while that member is not known here.
 pub(crate) type Offer = Box<dyn Fn(&Arc<OpenConnection>) -> bool + Send + Sync>;
 
-/// Serves a connection that the member `from` has opened, until it ends or is `revoked`.
+/// Serves a connection that the member `from` has opened, until the connection ends or `revoked`
+/// resolves. The latter means that another process is now accepted as that member.
 pub(crate) async fn serve_incoming(
     stream: Box<dyn PeerStream>,
     handler: Arc<dyn RequestHandler>,
@@ -33,8 +35,8 @@ pub(crate) async fn serve_incoming(
     idle_timeout: Duration,
     revoked: impl Future<Output = ()>,
 ) {
-    let stream = (stream, Bytes::new());
-    let mut task = ConnectionTask::new(from, stream, Some(handler.clone()), idle_timeout);
+    let read = Bytes::new();
+    let mut task = ConnectionTask::new(from, stream, read, Some(handler.clone()), idle_timeout);
     task.offer = Some(offer);
     task.offer_to_clients();
     let connection = task.connection().clone();
@@ -59,22 +61,26 @@ pub(super) struct ConnectionTask {
     member: u64,
     connection: Arc<OpenConnection>,
     frame_reader: FrameReader,
+    /// Handles the other member's requests. It is `None` if this member expects none.
     responder: Option<Responder>,
-    /// Set until the member that opened the connection is known here.
+    /// Hands the connection to the clients. It is tried again at each frame, until the member that
+    /// has opened the connection is known here.
     offer: Option<Offer>,
     idle_timeout: Duration,
     /// Wakes the task when the idle timeout has to be checked again.
     timer: Pin<Box<Sleep>>,
     /// Whether this member has opened the connection, so that it sends the pings.
     pings: bool,
+    /// When the ping was sent that has no response yet.
     pinged: Option<Instant>,
 }
 
 impl ConnectionTask {
-    /// `read` contains the bytes that have already arrived.
+    /// Creates a task. `read` contains the bytes that have already arrived on `stream`.
     fn new(
         member: u64,
-        (stream, read): (Box<dyn PeerStream>, Bytes),
+        stream: Box<dyn PeerStream>,
+        read: Bytes,
         handler: Option<Arc<dyn RequestHandler>>,
         idle_timeout: Duration,
     ) -> Self {
@@ -95,11 +101,12 @@ impl ConnectionTask {
     /// Creates the task of a connection that this member has opened.
     pub(super) fn for_outgoing(
         member: u64,
-        connection: (Box<dyn PeerStream>, Bytes),
+        stream: Box<dyn PeerStream>,
+        read: Bytes,
         handler: Option<Arc<dyn RequestHandler>>,
         idle_timeout: Duration,
     ) -> Self {
-        let mut task = Self::new(member, connection, handler, idle_timeout);
+        let mut task = Self::new(member, stream, read, handler, idle_timeout);
         task.pings = true;
         task.timer = Box::pin(sleep(idle_timeout / 5));
         task
@@ -126,7 +133,8 @@ impl ConnectionTask {
         self.offer.take_if(|offer| offer(connection));
     }
 
-    /// Returns the reason when the connection has ended.
+    /// Does all work that is possible now. It is ready when the connection has ended, with the
+    /// reason.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<io::Error> {
         loop {
             let mut is_full = false;
@@ -136,6 +144,7 @@ impl ConnectionTask {
                 }
                 is_full = responder.is_full();
             }
+
             if !is_full {
                 match self.frame_reader.poll_frame(context) {
                     Poll::Ready(Ok(Some(frame))) => match self.handle_frame(frame, context) {
@@ -149,6 +158,8 @@ impl ConnectionTask {
                     Poll::Pending => self.report_progress(),
                 }
             }
+
+            // Write what is buffered. That may make room to read more requests.
             match self.connection.frame_writer().poll_flush(context) {
                 Poll::Ready(Ok(())) => {
                     if self.responder.as_mut().is_some_and(Responder::written) {
@@ -158,6 +169,7 @@ impl ConnectionTask {
                 Poll::Ready(Err(error)) => return Poll::Ready(error),
                 Poll::Pending => {}
             }
+
             if self.timer.as_mut().poll(context).is_pending() {
                 return Poll::Pending;
             }
@@ -167,6 +179,7 @@ impl ConnectionTask {
         }
     }
 
+    /// Reports that a part of a long frame has arrived.
     fn report_progress(&mut self) {
         let Some(part) = self.frame_reader.take_progress() else {
             return;
@@ -182,6 +195,7 @@ impl ConnectionTask {
             self.offer_to_clients();
         }
         self.connection.received(&frame);
+
         match (&mut self.responder, frame.kind) {
             (_, Kind::Response | Kind::Error) => {
                 self.connection.deliver(frame);
@@ -195,10 +209,11 @@ impl ConnectionTask {
         }
     }
 
-    /// Sends a ping after a fifth of the idle timeout, and resets the timer.
+    /// Closes an idle connection, and resets the timer. The member that has opened the connection
+    /// sends a ping after a fifth of the idle timeout.
     ///
     /// # Errors
-    /// The idle timeout has passed.
+    /// Fails if the idle timeout has passed.
     fn check_idle_timeout(&mut self) -> io::Result<()> {
         // A full socket that accepts bytes again proves that the other side is alive, too.
         let alive = self
@@ -206,18 +221,22 @@ impl ConnectionTask {
             .last_received()
             .max(self.connection.frame_writer().last_progress());
         self.pinged.take_if(|pinged| *pinged <= alive);
+
         let now = Instant::now();
         let ping_interval = self.idle_timeout / 5;
         if self.pings && self.pinged.is_none() && now >= alive + ping_interval {
             self.pinged = Some(now);
             self.connection.ping();
         }
+
+        // The connection ends at `end`, and the timer should fire again at `next`.
         let (end, next) = match self.pinged {
             // The response may arrive soon, and then the next ping is due.
             Some(pinged) => (pinged + ping_interval * 4, now + ping_interval),
             None if self.pings => (alive + self.idle_timeout, alive + ping_interval),
             None => (alive + self.idle_timeout, alive + self.idle_timeout),
         };
+
         if end <= now {
             return Err(io::ErrorKind::TimedOut.into());
         }

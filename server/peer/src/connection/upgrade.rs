@@ -1,5 +1,6 @@
-//! Starts a connection: an HTTP/1.1 upgrade on the peer port, in which both members identify
-//! themselves.
+//! Starts a frame connection with an HTTP/1.1 upgrade on the peer port, in which both members are
+//! identified by their IDs. [`PeerDialer`] is the side that connects, and [`PeerUpgrade`] the side
+//! that accepts.
 
 use std::io;
 use std::sync::Arc;
@@ -24,11 +25,13 @@ pub const PATH: &str = "/raft/connection";
 /// number.
 pub(crate) const PROTOCOL: &str = "metastore-peer/1";
 
-/// The member responds, but rejects the connection.
+/// The error if the process at the member's address responds, but rejects the connection.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct UpgradeRejected(String);
 
+/// What a frame connection is used for. Each purpose has its own connection, so that long messages
+/// do not delay short ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
     /// Short requests: heartbeats, read index, forwarded commands, leases.
@@ -67,11 +70,11 @@ pub(crate) struct PeerDialer {
 }
 
 impl PeerDialer {
-    /// Opens a connection. Returns the stream, and the bytes that have already arrived on it.
-    /// `responds`: the other member may send requests as well.
+    /// Opens a connection, and returns the stream with the bytes that have already arrived on it.
+    /// `responds` says that this member answers requests over the connection, too.
     ///
     /// # Errors
-    /// The member is unreachable, or another one responds ([`UpgradeRejected`]).
+    /// Fails if the member is unreachable, or if another one responds ([`UpgradeRejected`]).
     pub(super) async fn connect(&self, responds: bool) -> io::Result<(Box<dyn PeerStream>, Bytes)> {
         let stream = first_reachable(&self.connect, &self.urls.load_full()).await?;
         tokio::time::timeout(self.idle_timeout, self.upgrade(stream, responds))
@@ -100,12 +103,14 @@ impl PeerDialer {
             request = request.header(PURPOSE_HEADER, self.purpose.name());
         }
         let request = request.body(String::new()).map_err(io::Error::other)?;
+
         let handshake = http1::handshake(TokioIo::new(stream));
         let (mut sender, connection) = handshake.await.map_err(io::Error::other)?;
         // The task ends with the upgrade or with the connection.
         tokio::spawn(connection.with_upgrades());
         let response = sender.send_request(request).await;
         let response = response.map_err(io::Error::other)?;
+
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {
             let reason = response
                 .headers()
@@ -115,6 +120,7 @@ impl PeerDialer {
             let reason = format!("{}: {reason}", response.status());
             return Err(io::Error::other(UpgradeRejected(reason)));
         }
+
         let upgraded = hyper::upgrade::on(response).await;
         let parts = upgraded.map_err(io::Error::other)?.downcast();
         let parts = parts
@@ -126,15 +132,16 @@ impl PeerDialer {
     }
 }
 
-/// Header: the longest time in milliseconds in which the requesting member sends nothing, not even
-/// a ping.
+/// The header with the longest time in milliseconds for which the requesting member sends nothing,
+/// not even a ping.
 const IDLE_TIMEOUT_HEADER: &str = "x-metastore-silence";
-/// Header: the requesting member responds to requests over this connection, too. The value is the
-/// purpose of the connection. Earlier versions do not send the header, and do not expect requests.
+/// The header that says that the requesting member responds to requests over this connection, too.
+/// The value is the purpose of the connection. Earlier versions do not send the header, and do not
+/// expect requests.
 const PURPOSE_HEADER: &str = "x-metastore-answers";
 /// Upper limit of the idle timeout that another member can request.
 const MAX_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
-/// Header: why an upgrade was rejected.
+/// The header of a response that says why an upgrade was rejected.
 const REASON_HEADER: &str = "x-metastore-refusal";
 
 /// An accepted upgrade request of another member.
@@ -143,7 +150,7 @@ pub struct PeerUpgrade {
     pub from: Sender,
     /// The idle timeout that the member has requested.
     pub idle_timeout: Duration,
-    /// Set if the member responds to requests, too.
+    /// The purpose of the connection, if the member responds to requests over it, too.
     pub purpose: Option<Purpose>,
 }
 
@@ -158,26 +165,30 @@ impl PeerUpgrade {
         if protocol.is_none_or(|protocol| protocol != PROTOCOL) {
             return reject(StatusCode::UPGRADE_REQUIRED, "unknown protocol");
         }
-        let (Some(_), Some(from), Some(_)) = (
-            number(CLUSTER_ID_KEY),
-            Sender::of_request(request.headers(), request.extensions()),
-            number(RECEIVER_KEY),
-        ) else {
-            return reject(
-                StatusCode::BAD_REQUEST,
-                "the cluster, sender or receiver id is missing",
-            );
+
+        let has_ids = number(CLUSTER_ID_KEY).is_some() && number(RECEIVER_KEY).is_some();
+        let from = match Sender::of_request(request.headers(), request.extensions()) {
+            Some(from) if has_ids => from,
+            _ => {
+                return reject(
+                    StatusCode::BAD_REQUEST,
+                    "the cluster, sender or receiver id is missing",
+                );
+            }
         };
         if let Some(reason) = check.mismatch(number) {
             return reject(StatusCode::PRECONDITION_FAILED, &reason);
         }
+
         let idle_timeout =
             number(IDLE_TIMEOUT_HEADER).map_or(Duration::ZERO, Duration::from_millis);
+
         let mut response = Response::new(String::new());
         *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
         let headers = response.headers_mut();
         headers.insert(CONNECTION, http::HeaderValue::from_static("upgrade"));
         headers.insert(UPGRADE, http::HeaderValue::from_static(PROTOCOL));
+
         let purpose = Purpose::from_headers(request.headers());
         let upgrade = hyper::upgrade::on(&mut request);
         let accepted = Self {
@@ -189,7 +200,8 @@ impl PeerUpgrade {
         (response, Some(accepted))
     }
 
-    /// Returns the response that replaces the one of [`Self::accept`].
+    /// Refuses the upgrade after all, and returns the response to send instead of that of
+    /// [`Self::accept`].
     pub fn refuse(self, reason: &str) -> Response<String> {
         let (response, _) = reject(StatusCode::CONFLICT, reason);
         response

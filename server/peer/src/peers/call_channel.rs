@@ -1,8 +1,9 @@
-//! One HTTP/2 connection for gRPC calls to a member, which is opened again when it has ended.
+//! One HTTP/2 connection for gRPC calls to another member, such as votes and snapshots. The
+//! connection is opened again when it has ended.
 //!
-//! Unlike tonic's channel it tells whether it is open, all waiting calls share one attempt to
-//! connect, and it does not stay with another server that has taken over the member's former
-//! address.
+//! This replaces tonic's channel, from which it differs in three ways: it tells whether it is open,
+//! all waiting calls share one attempt to connect, and it does not stay connected to another server
+//! that has taken over the member's former address.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
@@ -25,7 +26,7 @@ use tower::Service;
 
 use crate::dial::{Connect, first_reachable};
 
-/// Connects on first use. A clone is another handle.
+/// A channel to one member, which connects at its first use. All clones share the same connection.
 #[derive(Clone)]
 pub struct CallChannel(Arc<Inner>);
 
@@ -48,13 +49,13 @@ enum State {
 
 struct Connection {
     sender: SendRequest<Body>,
-    /// Whether the server has accepted a call, so that it is the member.
+    /// Whether the server has accepted a call, which shows that it is the expected member.
     is_confirmed: AtomicBool,
 }
 
 impl CallChannel {
-    /// `idle_timeout`: how long the connection may receive nothing before it is closed. It is
-    /// served on `runtime`.
+    /// Creates a channel that is served on `runtime`. `idle_timeout` is how long its connection may
+    /// receive nothing before it is closed.
     pub fn new(
         connect: Connect,
         urls: Arc<ArcSwap<Vec<String>>>,
@@ -87,10 +88,13 @@ impl CallChannel {
         uri.scheme = Some(Scheme::HTTP);
         uri.authority = Some(Authority::from_static("peer.metastore"));
         *request.uri_mut() = Uri::from_parts(uri).map_err(unavailable)?;
+
         let connection = self.connection().await?;
         let response = connection.sender.clone().send_request(request);
         let response = response.await.map_err(unavailable)?;
-        // Only a failed call has its status in the headers.
+
+        // Only a failed call has its gRPC status in the headers. If the server has never accepted a
+        // call, it may not be the member, so the next call connects again.
         if response.status().is_success() && !response.headers().contains_key(Status::GRPC_STATUS) {
             connection.is_confirmed.store(true, Relaxed);
         } else if !connection.is_confirmed.load(Relaxed) {
@@ -99,6 +103,7 @@ impl CallChannel {
         Ok(response.map(Body::new))
     }
 
+    /// Returns the open connection, or waits for the attempt to open one.
     async fn connection(&self) -> Result<Arc<Connection>, Status> {
         let connecting = {
             let mut state = self.0.state.lock();
@@ -134,15 +139,18 @@ impl Inner {
         let (sender, task) = handshake
             .await
             .inspect_err(|_| *self.state.lock() = State::Disconnected)?;
+
         let connection = Arc::new(Connection {
             sender,
             is_confirmed: AtomicBool::new(false),
         });
         *self.state.lock() = State::Connected(connection.clone());
+
         let channel = Arc::downgrade(&self);
         let served = Arc::downgrade(&connection);
         self.runtime.spawn(async move {
-            // The calls in progress report an error.
+            // An error of the connection can be ignored here, because the calls in progress report
+            // it.
             let _ = task.await;
             if let Some(channel) = channel.upgrade() {
                 channel.forget(&served);
@@ -155,7 +163,8 @@ impl Inner {
         let mut builder = Builder::new(TokioExecutor::new());
         builder
             .timer(TokioTimer::new())
-            // The ping is sent after two fifths of the time, and its response may take the rest.
+            // The ping is sent after two fifths of the idle timeout, and its response may take the
+            // rest.
             .keep_alive_interval(self.idle_timeout / 5 * 2)
             .keep_alive_timeout(self.idle_timeout / 5 * 3)
             .keep_alive_while_idle(true)
@@ -167,7 +176,7 @@ impl Inner {
         builder
     }
 
-    /// Sends no more calls over a connection, which ends after those in progress.
+    /// Stops sending calls over a connection. It then ends after the calls in progress.
     fn forget(&self, connection: &Weak<Connection>) {
         let mut state = self.state.lock();
         if matches!(&*state, State::Connected(current) if Arc::as_ptr(current) == connection.as_ptr())
@@ -192,8 +201,8 @@ impl Service<Request<Body>> for CallChannel {
     }
 }
 
-/// Reports the innermost error, which describes what the operating system or the other side has
-/// rejected.
+/// Converts an error to the status `Unavailable`. The text is that of the innermost cause, which
+/// describes what the operating system or the other side has rejected.
 fn unavailable(error: impl std::error::Error) -> Status {
     let mut cause: &dyn std::error::Error = &error;
     while let Some(source) = cause.source() {

@@ -1,4 +1,6 @@
-//! Connections that other members have opened.
+//! Serves a frame connection that another member has opened. raft calls [`serve`] after it has
+//! accepted the upgrade on the peer port. The connection is also offered to this member's clients,
+//! so that they can send their own requests over it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +11,11 @@ use crate::dial::PeerStream;
 
 /// A member that has opened a connection to this one.
 pub struct IncomingPeer {
-    /// Contains the clients that may use the connection.
+    /// The links to all members, whose clients may use the connection.
     pub peers: Arc<Peers>,
+    /// The ID of the member.
     pub from: u64,
-    /// Set if requests may be sent to the member over this connection.
+    /// The link for which this member may send its own requests over the connection, if any.
     pub purpose: Option<Purpose>,
 }
 

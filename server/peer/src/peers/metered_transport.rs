@@ -1,6 +1,8 @@
-//! Counts the bytes between members: requests and responses, in both directions.
+//! Counts the bytes of the gRPC calls between members, for requests and responses in both
+//! directions. It also notes whether a called member responds.
 //!
-//! Wraps the gRPC client of a member and the service that members call.
+//! [`MeteredClient`] wraps the client with which this member calls another one, and
+//! [`MeteredService`] wraps the service that other members call.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -50,11 +52,12 @@ where
         let response = self
             .inner
             .call(request.map(|body| counted(body, &metrics, Direction::Sent)));
+
         Box::pin(async move {
             match response.await {
                 Ok(response) => {
-                    // The port of a process that does not take part in raft responds with this
-                    // status.
+                    // A process that does not take part in raft responds with this status on its
+                    // peer port.
                     if response.status() == http::StatusCode::SERVICE_UNAVAILABLE {
                         metrics.mark_unreachable();
                     } else {
@@ -75,7 +78,7 @@ where
 #[derive(Clone)]
 pub struct MeteredService<S> {
     pub inner: S,
-    /// Contains the metrics of each member.
+    /// The links to the other members, which have the metrics of each.
     pub peers: Arc<Peers>,
 }
 
@@ -109,6 +112,7 @@ where
             let response = self.inner.call(request);
             return Box::pin(async move { Ok(response.await?.map(Body::new)) });
         };
+
         let response = self
             .inner
             .call(request.map(|body| counted(body, &metrics, Direction::Received)));
@@ -153,6 +157,7 @@ impl HttpBody for MeteredBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+
         match (&frame, self.direction) {
             (Some(Ok(frame)), direction) => {
                 let bytes = frame.data_ref().map_or(0, Bytes::len);

@@ -1,8 +1,9 @@
-//! Keeps all links to a member open, also those that only a future leader needs.
+//! The task that keeps all links to one other member open, including those that only a future
+//! leader needs.
 //!
 //! A new connection needs a name server, valid certificates and a file descriptor, and the fault
-//! that ends a leader may take these away, too. While all links are open, or the member does not
-//! respond, the task does not run.
+//! that ends a leader may take these away, too. So the links are opened in advance. The task sleeps
+//! while all links are open, or while the member does not respond.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,14 +17,14 @@ use crate::connection::FrameClient;
 use crate::identity::PeerHeaders;
 use crate::peer_metrics::PeerMetrics;
 
-/// The pause after an attempt, which doubles until all links are open.
+/// The first pause after an attempt. The pause doubles until all links are open.
 const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(3);
-/// Two members share their frame connections, so the one with the larger id waits this long for the
-/// other's.
+/// Two members share their frame connections. So the member with the larger ID waits this long for
+/// the other one to open them.
 const SECOND_MEMBER_DELAY: Duration = Duration::from_millis(250);
-/// The failed attempt that is logged. Earlier ones are usual when a member exits or gets a new
-/// address.
+/// The number of the attempt whose failure is logged. Earlier failures are usual when a member
+/// exits or gets a new address.
 const LOGGED_ATTEMPT: u32 = 4;
 
 pub(super) struct Reconnector {
@@ -58,8 +59,10 @@ impl Reconnector {
                 sleep(pause.min(MAX_RETRY_INTERVAL)).await;
                 continue;
             }
+
             tokio::select! {
-                // The end of a frame connection makes the member inactive until its next response.
+                // When a frame connection ends, the member counts as inactive until its next
+                // response. So this event also follows the end of such a connection.
                 () = self.metrics.on_active.notified() => {}
                 () = self.calls.wait_closed() => {}
                 () = self.bulk.wait_closed() => {}
@@ -92,8 +95,8 @@ impl Reconnector {
             .map_err(|error| error.to_string())
     }
 
-    /// Sends a call, because the peer port closes a connection on which no member has identified
-    /// itself.
+    /// Opens a gRPC channel by sending a Hello request. A call is needed, because the peer port
+    /// closes a connection on which no member has identified itself.
     async fn open_channel(&self, channel: &CallChannel) -> Result<(), String> {
         if channel.is_open() {
             return Ok(());

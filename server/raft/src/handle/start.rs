@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use metastore_files::is_same_file_system;
 use metastore_mvcc::Store;
-use metastore_peer::{LocalIds, Peers};
+use metastore_peer::{LinkTimeouts, LocalIds, Peers};
 use metastore_state_machine::{Members, StateMachine};
 use metastore_wal as wal;
 use openraft::errors::RaftError;
@@ -287,7 +287,10 @@ fn peers(options: &Options, process: &OwnProcess, timeouts: Timeouts, runtime: &
         member: options.member_id,
         process: rand::random_range(1..=u64::MAX),
     };
-    let times = (idle_timeout(options), timeouts.failover_timeout);
+    let times = LinkTimeouts {
+        idle: idle_timeout(options),
+        failover: timeouts.failover_timeout,
+    };
     let connect = process.connect_when_cleared(options.connect.clone());
     Peers::new(local, connect, times, runtime.clone())
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use metastore_peer::{LocalIds, PeerLinks, Peers};
+use metastore_peer::{LinkTimeouts, LocalIds, PeerLinks, Peers};
 use metastore_proto::peerpb::{TransferLeaderRequest, VoteRequest};
 use tokio::runtime::Handle;
 use tonic::Code;
@@ -18,7 +18,10 @@ fn clone_of_second_member(group: &Group) -> PeerLinks {
         process: 77,
     };
     let connect = group.network.connect(NetworkLink::new(9));
-    let times = (Duration::from_secs(600), Duration::from_secs(600));
+    let times = LinkTimeouts {
+        idle: Duration::from_secs(600),
+        failover: Duration::from_secs(600),
+    };
     let peers = Peers::new(local, connect, times, Handle::current());
     peers.links(1, &[url(1)])
 }

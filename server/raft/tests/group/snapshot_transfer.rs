@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt as _, stream};
 use metastore_engine::{Keyspace, Kind};
-use metastore_peer::{CallChannel, Peers, client_without_identity};
+use metastore_peer::{CallChannel, LinkTimeouts, Peers, client_without_identity};
 use metastore_proto::peerpb::peer_client::PeerClient;
 use metastore_proto::peerpb::{
     AppendRequest, AppendResponse, LogEntry, LogId, SnapshotChunk, SnapshotHeader,
@@ -113,7 +113,10 @@ async fn the_entries_after_a_snapshot_within_the_log_are_applied() {
     let group = Group::new(Network::new());
     let member = group.join(1, &[1, SENDER]).await;
     let connect = group.network.connect(NetworkLink::new(SENDER));
-    let times = (Duration::from_secs(60), Duration::from_secs(60));
+    let times = LinkTimeouts {
+        idle: Duration::from_secs(60),
+        failover: Duration::from_secs(60),
+    };
     let local = metastore_peer::LocalIds {
         cluster: CLUSTER,
         member: SENDER,

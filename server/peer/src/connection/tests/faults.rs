@@ -20,7 +20,7 @@ use super::super::*;
 use super::{IDLE_TIMEOUT, index, listen, matched, renewal, request};
 use crate::dial::{Connect, PeerStream};
 use crate::identity::LocalIds;
-use crate::peers::{CHECK_INTERVAL, IncomingPeer, Peers, serve};
+use crate::peers::{CHECK_INTERVAL, IncomingPeer, LinkTimeouts, Peers, serve};
 
 const MEMBERS: [u64; 2] = [2, 3];
 /// A quarter of an election timeout of one second.
@@ -82,7 +82,10 @@ impl Network {
             tokio::spawn(listen(port, other(id), serve));
             Box::pin(async { Ok(Box::new(client) as Box<dyn PeerStream>) })
         });
-        let times = (IDLE_TIMEOUT, FAILOVER_TIMEOUT);
+        let times = LinkTimeouts {
+            idle: IDLE_TIMEOUT,
+            failover: FAILOVER_TIMEOUT,
+        };
         let local = LocalIds {
             cluster: 1,
             member: id,
