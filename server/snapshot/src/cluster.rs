@@ -1,5 +1,6 @@
 //! Reads what a database of etcd contains about its cluster: the members, the versions, and the
-//! position in the raft log.
+//! position in the raft log. An import of etcd's data directory needs this to continue the same
+//! cluster.
 
 use metastore_proto::etcdserverpb::Member;
 use serde::Deserialize;
@@ -12,6 +13,7 @@ use crate::{Error, SnapshotFile};
 pub struct EtcdCluster {
     /// The members by ascending id.
     pub members: Vec<Member>,
+    /// The IDs of the members that were removed.
     pub removed: Vec<u64>,
     /// The version that all members supported, as `major.minor.patch`.
     pub cluster_version: Option<String>,
@@ -48,7 +50,7 @@ struct DowngradeRow {
 }
 
 impl EtcdCluster {
-    /// Reads the cluster.
+    /// Reads the cluster from the buckets of a database.
     pub fn read_from(source: &SnapshotFile) -> Result<Self, Error> {
         let mut cluster = Self::default();
         source.for_each(bucket::MEMBERS, &mut |key, row| {
@@ -58,6 +60,7 @@ impl EtcdCluster {
             Ok(())
         })?;
         cluster.members.sort_by_key(|member| member.id);
+
         source.for_each(bucket::MEMBERS_REMOVED, &mut |key, _| {
             let id = str::from_utf8(key).ok();
             let id = id.and_then(|id| u64::from_str_radix(id, 16).ok());
@@ -65,6 +68,7 @@ impl EtcdCluster {
             cluster.removed.push(id);
             Ok(())
         })?;
+
         source.for_each(bucket::CLUSTER, &mut |key, value| {
             let corrupt = || Error::corrupt(bucket::CLUSTER, key);
             if key == schema::CLUSTER_VERSION {
@@ -76,6 +80,7 @@ impl EtcdCluster {
             }
             Ok(())
         })?;
+
         source.for_each(bucket::META, &mut |key, value| {
             let field = match key {
                 schema::CONSISTENT_INDEX => &mut cluster.consistent_index,

@@ -1,22 +1,23 @@
-//! Errors of snapshot files.
+//! The errors of reading and writing snapshot files. Users see their texts, some of which are
+//! etcd's.
 
 use std::path::PathBuf;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The file has no checksum (the first part is etcd's message).
+    /// The file has no checksum. The first part of the text is etcd's message.
     #[error(
         "snapshot missing hash but --skip-hash-check=false: the file is cut short, or was copied from a data directory"
     )]
     NoChecksum,
-    /// The checksum does not match the content (the first part is etcd's message).
+    /// The checksum does not match the content. The first part of the text is etcd's message.
     #[error(
         "expected sha256 {expected}, got {found}: the file is damaged, or a program has written into it, as `etcdutl hashkv` does"
     )]
     Checksum { expected: String, found: String },
     #[error("the file is compressed: unpack it with `{tool} -dc {} > snapshot.db`", metastore_files::shell_word(.path))]
     Compressed {
-        /// The program that unpacks it.
+        /// The tool that unpacks the file.
         tool: &'static str,
         path: PathBuf,
     },

@@ -1,8 +1,8 @@
-//! Writes a snapshot of the engine to a file of etcd.
+//! Writes the state of a member as a snapshot file in etcd's format, for the request `Snapshot` and
+//! for backups. The input is an mvcc [`Snapshot`], an immutable view of the engine.
 //!
-//! The first page of the file contains the position of all others, so the data is read twice: first
-//! to count the pages, then to write them. This needs no temporary file, and memory for only one
-//! page.
+//! The first pages of the file describe where the others are, so the data is read twice: first to
+//! count the pages, then to write them. This needs no temporary file, and memory for only one page.
 
 use std::io::{self, Write};
 use std::ops::ControlFlow;
@@ -17,10 +17,12 @@ use sha2::{Digest, Sha256};
 use crate::schema::{self, bucket};
 use crate::{Error, STORAGE_VERSION};
 
+/// The state of a member whose pages are counted, so that it can be written as a file.
 pub struct Export {
     snapshot: Snapshot,
+    /// The first two pages of the file, as the count has determined them.
     head: FileHeader,
-    /// None in a file for etcd 3.5.
+    /// The storage version that the file names. A file for etcd 3.5 names none.
     storage_version: Option<String>,
 }
 
@@ -41,8 +43,9 @@ impl Export {
         Self::with_storage_version(snapshot, Some(&version), should_continue)
     }
 
-    /// Like [`Self::new`], for a file that names this version, or none like those of etcd 3.5. The
-    /// supported versions have the same schema, but etcd 3.6 refuses a file that names a later one.
+    /// Does the same as [`Self::new`], for a file that names `version` as its storage version, or
+    /// none like those of etcd 3.5. The supported versions have the same schema, but etcd 3.6
+    /// refuses a file that names a later one.
     pub fn with_storage_version(
         snapshot: Snapshot,
         version: Option<&str>,
@@ -72,10 +75,11 @@ impl Export {
             out,
             sum: Sha256::new(),
         };
+
         out.write_all(&self.head.encode())?;
         let (out, head) = write_pages(&self.snapshot, self.storage_version.as_deref(), out)?;
         if head != self.head {
-            // Cannot happen, because a snapshot is immutable.
+            // This cannot happen, because a snapshot is immutable.
             return Err(io::Error::other("the state has changed while it was written").into());
         }
         Ok(out.sum.finalize().into())
@@ -116,6 +120,7 @@ fn write_pages<W: Write>(
     Ok(writer.finish()?)
 }
 
+/// Passes each bucket of etcd's schema to `put_bucket`, in the order of their names.
 fn for_each_bucket(
     snapshot: &Snapshot,
     storage_version: Option<&str>,
@@ -126,6 +131,7 @@ fn for_each_bucket(
         let alarms = cluster.alarms.iter();
         put_sorted(alarms.map(|alarm| (alarm.encode_to_vec(), Vec::new())), put)
     })?;
+
     let auth = AuthState::of(snapshot)?;
     put_bucket(bucket::AUTH, &|put| {
         let revision = auth.revision.to_be_bytes().to_vec();
@@ -141,6 +147,7 @@ fn for_each_bucket(
     put_bucket(bucket::AUTH_USERS, &|put| {
         put_sorted(auth.users.iter().cloned(), put)
     })?;
+
     put_bucket(bucket::CLUSTER, &|put| {
         let version = cluster.cluster_version.iter();
         let row = |version: &String| (schema::CLUSTER_VERSION.to_vec(), version.clone().into());
@@ -148,6 +155,7 @@ fn for_each_bucket(
     })?;
     put_bucket(bucket::KEY, &|put| put_records(snapshot, put))?;
     put_bucket(bucket::LEASE, &|put| put_leases(snapshot, put))?;
+
     put_bucket(bucket::MEMBERS, &|put| {
         let members = cluster.members.iter();
         let row = |member: &Member| (schema::member_key(member.id), schema::member_row(member));
@@ -158,6 +166,7 @@ fn for_each_bucket(
         let row = |id: &u64| (schema::member_key(*id), schema::REMOVED.to_vec());
         put_sorted(removed.map(row), put)
     })?;
+
     let meta = meta_rows(snapshot, &cluster, storage_version)?;
     put_bucket(bucket::META, &|put| put_sorted(meta.iter().cloned(), put))
 }
@@ -207,6 +216,7 @@ fn continue_if(result: &io::Result<()>) -> ControlFlow<()> {
 
 type Row = (Vec<u8>, Vec<u8>);
 
+/// Returns the entries of the bucket `meta`.
 fn meta_rows(
     snapshot: &Snapshot,
     cluster: &ClusterState,
@@ -219,12 +229,14 @@ fn meta_rows(
     if let Some(version) = storage_version {
         rows.push((schema::STORAGE_VERSION.to_vec(), version.into()));
     }
+
     if let Some(applied) = cluster.applied {
-        // The first index of etcd's log is 1.
+        // The first index of etcd's log is 1, and that of MetaStore's is 0.
         let index = (applied.index + 1).to_be_bytes();
         rows.push((schema::CONSISTENT_INDEX.to_vec(), index.to_vec()));
         rows.push((schema::TERM.to_vec(), applied.term.to_be_bytes().to_vec()));
     }
+
     let compactions = snapshot.compactions()?;
     for (name, main) in [
         (schema::SCHEDULED_COMPACTION, compactions.scheduled),
@@ -238,8 +250,8 @@ fn meta_rows(
     Ok(rows)
 }
 
-/// During a downgrade, the file gets the previous version, as in etcd. That version has the same
-/// schema.
+/// Returns the storage version for the file. During a downgrade it is the previous version, as in
+/// etcd. That version has the same schema.
 fn storage_version(cluster: &ClusterState) -> String {
     let (major, minor) = STORAGE_VERSION;
     let previous = format!("{major}.{}.0", minor - 1);
@@ -250,7 +262,7 @@ fn storage_version(cluster: &ClusterState) -> String {
     }
 }
 
-/// Discards all written data. Fails after the export is cancelled.
+/// A writer that discards all data, for counting the pages. It fails once the export is cancelled.
 struct NullWriter<'w> {
     should_continue: &'w dyn Fn() -> bool,
 }
@@ -269,6 +281,7 @@ impl Write for NullWriter<'_> {
     }
 }
 
+/// A writer that computes the SHA-256 checksum of the data that it passes on.
 struct HashingWriter<W> {
     out: W,
     sum: Sha256,

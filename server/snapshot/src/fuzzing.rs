@@ -1,4 +1,5 @@
-//! The decoder of snapshot files, for mutated input.
+//! The fuzz target for snapshot files. The fuzzer, and a test in this file, mutate a valid file and
+//! pass it to the readers of this crate, which must neither panic nor use too much memory.
 
 use std::fs;
 use std::ops::ControlFlow;
@@ -30,10 +31,12 @@ fn read_snapshot(input: &[u8]) -> Result<(), Box<dyn std::error::Error>> {
     let files = directory();
     let path = files.path().join("snapshot.db");
     fs::write(&path, input)?;
+
     let source = SnapshotFile::open(&path, Integrity::Ignored, &|_| ControlFlow::Continue(()))?;
     EtcdCluster::read_from(&source)?;
     Status::of(&source, &|_| ControlFlow::Continue(()))?;
     hash_kv(&source, 0, &|_| ControlFlow::Continue(()))?;
+
     let options = metastore_engine::Options::default();
     let engine = metastore_engine::open(Kind::Memory, &files.path().join("engine"), options)?;
     import(&source, &*engine, None, &mut |_| ControlFlow::Continue(()))?;
@@ -44,6 +47,7 @@ fn read_snapshot(input: &[u8]) -> Result<(), Box<dyn std::error::Error>> {
 /// The entries of a bucket in ascending order.
 type Entries = Vec<(Vec<u8>, Vec<u8>)>;
 
+/// Generates a valid file that has entries in each of etcd's buckets.
 fn write_snapshot() -> Vec<u8> {
     let mut writer = Writer::new(Vec::new()).expect("written");
     let removed = vec![(b"9".to_vec(), schema::REMOVED.to_vec())];
@@ -60,6 +64,7 @@ fn write_snapshot() -> Vec<u8> {
         (bucket::AUTH_ROLES, roles()),
         (bucket::AUTH_USERS, users()),
     ];
+
     for (name, entries) in buckets {
         let result: std::io::Result<()> = writer.bucket(name.as_bytes(), |bucket| {
             let mut entries = entries.iter();
@@ -67,10 +72,12 @@ fn write_snapshot() -> Vec<u8> {
         });
         result.expect("written");
     }
+
     let (pages, header) = writer.finish().expect("written");
     [header.encode(), pages].concat()
 }
 
+/// Returns the bucket of keys, with three puts and a deletion.
 fn records() -> Entries {
     let put = |main: i64, sub: u32, key: &[u8], version: i64| {
         let mut record = Vec::new();
@@ -85,12 +92,14 @@ fn records() -> Entries {
         pair.encode(&mut record);
         (schema::record_key(Revision { main, sub }, false), record)
     };
+
     let deletion = KeyValue {
         key: b"other",
         ..KeyValue::default()
     };
     let mut deleted = Vec::new();
     deletion.encode(&mut deleted);
+
     vec![
         put(2, 0, b"key", 1),
         put(2, 1, b"other", 1),

@@ -1,5 +1,6 @@
-//! Computes etcd's hash of the keys in a snapshot file (`server/storage/mvcc/hash.go`,
-//! `etcdutl/etcdutl/hashkv_command.go`).
+//! Computes etcd's hash of the keys in a snapshot file, which equals the `HashKV` of a member with
+//! the same data (`server/storage/mvcc/hash.go`, `etcdutl/etcdutl/hashkv_command.go`). With it, a
+//! backup can be compared with a cluster without a restore.
 
 use std::collections::{HashMap, HashSet};
 
@@ -23,8 +24,10 @@ pub struct HashKv {
 }
 
 /// Computes the hash at a revision; 0 stands for the newest. Every member with this state returns
-/// the same hash. Reads the file twice, or three times if no key exists at the revision, and
-/// restarts `progress` each time. Keeps all keys in memory.
+/// the same hash.
+///
+/// The function reads the file twice, or three times if no key exists at the revision, and restarts
+/// `progress` each time. It keeps all keys in memory.
 ///
 /// # Errors
 /// Fails if the file is corrupt, or if the revision is compacted or does not exist yet.
@@ -38,14 +41,16 @@ pub fn hash_kv(
     hash_records(&read, revision, compact_revision)
 }
 
-/// Called with the position and the content of each record after a snapshot, in order.
+/// A function that is called with the revision and the content of each record that follows a
+/// snapshot, in order.
 pub type RecordVisitor<'v> = dyn FnMut(Revision, KeyValue<'_>) + 'v;
 
-/// Computes the hash that a store has at a revision, if it has the records of the file and those
-/// that `read_later` visits, and is compacted at `compact_revision`. Reads both like [`hash_kv`].
+/// Computes the hash that a store has at `revision`, if it is compacted at `compact_revision`. The
+/// store has the records of the file, followed by those that `read_later` visits, such as the
+/// changes of an archive. Both are read as often as in [`hash_kv`].
 ///
 /// # Errors
-/// The records cannot be read, or they do not reach from `compact_revision` to `revision`.
+/// Fails if the records cannot be read, or do not reach from `compact_revision` to `revision`.
 pub fn hash_kv_with_later_records<E: From<Error>>(
     source: &SnapshotFile,
     read_later: &dyn Fn(&mut RecordVisitor<'_>) -> Result<(), E>,
@@ -71,13 +76,16 @@ pub fn hash_kv_with_later_records<E: From<Error>>(
     hash_records(&read, revision, compact_revision)
 }
 
+/// Computes the hash of the records that `read` visits. It omits the records that etcd's compaction
+/// at `compact_revision` removes, even if the file still has them.
 fn hash_records<E: From<Error>>(
     read: &dyn Fn(&mut Visit<'_>) -> Result<(), E>,
     revision: i64,
     compact_revision: i64,
 ) -> Result<HashKv, E> {
     let mut newest = NewestVersions::default();
-    // The keys that the last main revision has deleted. etcd ignores whether the same revision also
+    // The first pass finds the newest version of each key at `revision`. `deleted` has the keys
+    // that the main revision `last` has deleted; etcd ignores whether the same revision has also
     // put them again.
     let mut last = 0;
     let mut deleted = HashSet::<Box<[u8]>>::new();
@@ -97,25 +105,29 @@ fn hash_records<E: From<Error>>(
             deleted.insert(record_key.into());
         }
     })?;
+
     if revision > 0 && revision < compact_revision {
         return Err(Error::Compacted.into());
     }
     if revision > current {
         return Err(Error::FutureRevision.into());
     }
+
     let hash_revision = if revision == 0 { current } else { revision };
     if last == hash_revision {
         newest.0.retain(|key, _| !deleted.contains(key));
     }
     if newest.0.is_empty() {
-        // etcd then includes all that the compaction keeps. The file may have more, if the
-        // compaction was not finished.
+        // If no key exists, etcd includes all records that the compaction keeps. The file may have
+        // more than those, if the compaction was not finished.
         read(&mut |at, deletion, _, record_key, _| {
             if at.main <= compact_revision {
                 newest.add(at, deletion, record_key);
             }
         })?;
     }
+
+    // The last pass hashes the records.
     let mut hash = crc32c::crc32c(bucket::KEY.as_bytes());
     read(&mut |at, deletion, key, record_key, value| {
         let is_superseded = at.main <= compact_revision && newest.0.get(record_key) != Some(&at);
@@ -132,11 +144,12 @@ fn hash_records<E: From<Error>>(
     })
 }
 
+/// The revision of the newest version of each key that exists.
 #[derive(Default)]
 struct NewestVersions(HashMap<Box<[u8]>, Revision>);
 
 impl NewestVersions {
-    /// Adds a record, which must be newer than all before.
+    /// Adds a record, which must be newer than all records that were added before.
     fn add(&mut self, revision: Revision, is_deletion: bool, key: &[u8]) {
         if is_deletion {
             self.0.remove(key);
@@ -148,8 +161,8 @@ impl NewestVersions {
     }
 }
 
-/// Called with the revision of each record, whether it is a deletion, its key in the bucket, the
-/// key in the store, and the value.
+/// A function that is called for each record. Its arguments are the revision, whether the record is
+/// a deletion, its key in the bucket, the key in the store, and the encoded record.
 type Visit<'v> = dyn FnMut(Revision, bool, &[u8], &[u8], &[u8]) + 'v;
 
 fn for_each_record(

@@ -1,4 +1,8 @@
-//! Reads a snapshot file into an engine.
+//! Reads the keys, leases, alarms and users of a snapshot file into an empty engine. A restore and
+//! an import of etcd's data directory both begin with this.
+//!
+//! A restore can also *raise* the revision (`--bump-revision`). As in etcd, that is stored as an
+//! empty record, which belongs to no key.
 
 use std::ops::ControlFlow;
 
@@ -15,8 +19,8 @@ use crate::{Error, SnapshotFile};
 
 const BATCH_BYTES: usize = 1 << 20;
 
-/// By how much to raise the newest revision. All revisions up to the new one count as compacted, so
-/// that watchers must start again.
+/// Says by how much to raise the newest revision. All revisions up to the new one count as
+/// compacted, so that watchers must start again.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RevisionBump {
     pub by: u64,
@@ -26,12 +30,13 @@ pub struct RevisionBump {
 }
 
 impl RevisionBump {
+    /// Returns the raised revision for a state whose newest revision is `newest`.
     fn of(self, newest: i64) -> Result<i64, Error> {
         let Self { by: amount, seen } = self;
         let newest = newest.max(seen);
         let by = i64::try_from(amount).ok();
         let raised = by.and_then(|by| newest.checked_add(by));
-        // The next write needs a revision, too.
+        // The next write needs a revision too, so the maximum itself is not allowed.
         let raised = raised.filter(|raised| *raised < i64::MAX);
         raised.ok_or_else(|| {
             std::io::Error::other(format!("revision {newest} cannot be raised by {amount}")).into()
@@ -39,22 +44,25 @@ impl RevisionBump {
     }
 }
 
+/// The progress or the result of an import.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Imported {
+    /// The newest revision so far.
     pub revision: i64,
     /// Number of records, including superseded ones and deletions.
     pub records: u64,
     /// Total size of the values so far.
     pub bytes: u64,
-    /// The newest revision without a key. Raising a revision includes a compaction, which removes
-    /// all earlier ones.
+    /// The revision of the newest empty record, if the revision was ever raised. Raising a revision
+    /// includes a compaction, which removes all earlier records of this kind.
     pub raised: Option<Revision>,
 }
 
 /// Reads the keys, leases, alarms, users and roles of a snapshot file into an empty engine. Calls
 /// `progress` regularly, which can cancel the import.
 ///
-/// Does not flush the engine. The caller must define the members.
+/// The function does not flush the engine, and does not import the members: the caller must define
+/// them.
 ///
 /// # Errors
 /// Fails if the file is corrupt, the engine fails, or `progress` cancels.
@@ -76,6 +84,7 @@ pub fn import(
         },
         progress,
     };
+
     source.for_each(bucket::KEY, &mut |key, record| import.record(key, record))?;
     source.for_each(bucket::LEASE, &mut |key, row| import.lease(key, row))?;
     source.for_each(bucket::ALARM, &mut |key, _| {
@@ -84,12 +93,13 @@ pub fn import(
         Ok(())
     })?;
     read_auth(source)?.put_into(&mut import.batch);
+
     let compactions = compactions(source)?;
     import.finish(compactions, revision_bump)
 }
 
 /// Raises the newest revision like [`import`], for a state that was changed after it was
-/// `imported`. `newest` is its current revision. Returns the new revision.
+/// `imported`. `newest` is the current revision of that state. Returns the new revision.
 ///
 /// # Errors
 /// Fails if the engine fails, or if the new revision exceeds the maximum.
@@ -100,14 +110,16 @@ pub fn bump_revision(
     revision_bump: RevisionBump,
 ) -> Result<i64, Error> {
     let raised = revision_bump.of(newest)?;
+
     let mut batch = Batch::new();
     if let Some(former) = imported.raised {
         batch.delete(Keyspace::Record, &former.to_key());
     }
     put_record(&mut batch, Revision::start_of(raised), &[])?;
+
     let compactions = CompactionState {
         scheduled: raised,
-        // The engine already contains the progress of the compaction.
+        // The engine already contains the progress of the compaction, and -1 leaves it as it is.
         finished: -1,
     };
     put_compaction_state(&mut batch, compactions);
@@ -119,11 +131,9 @@ pub fn bump_revision(
 pub fn read_revision(source: &SnapshotFile) -> Result<i64, Error> {
     let mut newest = 1;
     source.for_each(bucket::KEY, &mut |key, _| {
-        let revision = schema::read_record_key(key);
-        newest = revision
-            .ok_or_else(|| Error::corrupt(bucket::KEY, key))?
-            .0
-            .main;
+        let corrupt = || Error::corrupt(bucket::KEY, key);
+        let (revision, _) = schema::read_record_key(key).ok_or_else(corrupt)?;
+        newest = revision.main;
         Ok(())
     })?;
     Ok(newest.max(compactions(source)?.scheduled))
@@ -135,6 +145,7 @@ pub fn read_auth(source: &SnapshotFile) -> Result<AuthState, Error> {
         revision: 1,
         ..AuthState::default()
     };
+
     source.for_each(bucket::AUTH, &mut |key, value| {
         match key {
             schema::AUTH_ENABLED => auth.enabled = value == [1],
@@ -147,6 +158,7 @@ pub fn read_auth(source: &SnapshotFile) -> Result<AuthState, Error> {
         }
         Ok(())
     })?;
+
     source.for_each(bucket::AUTH_USERS, &mut |name, row| {
         if str::from_utf8(name).is_err() || User::decode(row).is_err() {
             return Err(Error::corrupt(bucket::AUTH_USERS, name));
@@ -164,11 +176,14 @@ pub fn read_auth(source: &SnapshotFile) -> Result<AuthState, Error> {
     Ok(auth)
 }
 
+/// Reads the revisions of the scheduled and of the finished compaction. Each is -1 if there is
+/// none.
 pub(crate) fn compactions(source: &SnapshotFile) -> Result<CompactionState, Error> {
     let mut compactions = CompactionState {
         scheduled: -1,
         finished: -1,
     };
+
     source.for_each(bucket::META, &mut |key, value| {
         let field = match key {
             schema::SCHEDULED_COMPACTION => &mut compactions.scheduled,
@@ -180,10 +195,12 @@ pub(crate) fn compactions(source: &SnapshotFile) -> Result<CompactionState, Erro
         *field = revision.main;
         Ok(())
     })?;
+
     compactions.scheduled = compactions.scheduled.max(compactions.finished);
     Ok(compactions)
 }
 
+/// Collects rows in a batch, and writes it to the engine whenever it is full.
 struct Importer<'i> {
     engine: &'i dyn Engine,
     batch: Batch,
@@ -198,10 +215,12 @@ impl Importer<'_> {
         let (revision, deletion) = schema::read_record_key(key).ok_or_else(corrupt)?;
         self.imported.revision = revision.main;
         self.imported.records += 1;
+        // An empty record has raised the revision. `finish` writes only the newest of them.
         if record.is_empty() {
             self.imported.raised = Some(revision);
             return Ok(());
         }
+
         if deletion != is_deletion(record) {
             return Err(corrupt());
         }
@@ -215,6 +234,7 @@ impl Importer<'_> {
         if row.id.to_be_bytes() != key {
             return Err(corrupt());
         }
+
         let lease = Lease {
             id: row.id,
             ttl: row.ttl,
@@ -224,12 +244,15 @@ impl Importer<'_> {
         self.fill(64)
     }
 
+    /// Counts `bytes` that were added to the batch. If the batch is full, this writes it and
+    /// reports the progress.
     fn fill(&mut self, bytes: usize) -> Result<(), Error> {
         self.imported.bytes += bytes as u64;
         self.batch_bytes += bytes;
         if self.batch_bytes < BATCH_BYTES {
             return Ok(());
         }
+
         self.write()?;
         match (self.progress)(self.imported) {
             ControlFlow::Continue(()) => Ok(()),
@@ -244,6 +267,8 @@ impl Importer<'_> {
         Ok(())
     }
 
+    /// Raises the revision if that is requested, and writes the last batch with the state of
+    /// compactions.
     fn finish(
         mut self,
         mut compactions: CompactionState,

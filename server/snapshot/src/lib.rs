@@ -1,4 +1,5 @@
-//! Reads and writes etcd's snapshot files.
+//! Reads and writes etcd's snapshot files. MetaStore uses this format for all its backups, and
+//! reads the database of an imported etcd in the same way.
 //!
 //! Guarantees: etcd's tools and servers accept the written files, with all revisions, leases, users
 //! and roles. A file of etcd 3.5 to 3.7 results in the same state, including `HashKV`. Corrupt,

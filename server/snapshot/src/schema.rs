@@ -1,4 +1,5 @@
-//! The buckets of etcd's backend and their encoding (`server/storage/schema`,
+//! The names of the buckets and keys in etcd's database, and the encoding of their rows. The
+//! reading and the writing of snapshot files share them (etcd: `server/storage/schema`,
 //! `server/storage/mvcc/revision.go`).
 
 use metastore_mvcc::Revision;
@@ -19,6 +20,7 @@ pub(crate) mod bucket {
     pub(crate) const META: &str = "meta";
 }
 
+// The fixed keys in the buckets `auth`, `cluster` and `meta`.
 pub(crate) const AUTH_ENABLED: &[u8] = b"authEnabled";
 pub(crate) const AUTH_REVISION: &[u8] = b"authRevision";
 pub(crate) const CLUSTER_VERSION: &[u8] = b"clusterVersion";
@@ -29,14 +31,15 @@ pub(crate) const FINISHED_COMPACTION: &[u8] = b"finishedCompactRev";
 pub(crate) const SCHEDULED_COMPACTION: &[u8] = b"scheduledCompactRev";
 pub(crate) const STORAGE_VERSION: &[u8] = b"storageVersion";
 pub(crate) const TERM: &[u8] = b"term";
-/// The value of a removed member.
+/// The value of each entry in the bucket of removed members.
 pub(crate) const REMOVED: &[u8] = b"removed";
 
-/// Length of a revision as a key: main (8), `_`, sub (8).
+/// The length of a revision as a key: the main revision (8), `_`, and the sub revision (8).
 const REVISION_BYTES: usize = 17;
-/// Follows the revision of a deletion.
+/// The byte that follows the revision in the key of a deletion.
 const DELETION: u8 = b't';
 
+/// Returns the key of a record in the bucket `key`.
 pub(crate) fn record_key(revision: Revision, deletion: bool) -> Vec<u8> {
     let mut key = Vec::with_capacity(REVISION_BYTES + 1);
     key.extend_from_slice(&revision.main.to_be_bytes());
@@ -48,6 +51,8 @@ pub(crate) fn record_key(revision: Revision, deletion: bool) -> Vec<u8> {
     key
 }
 
+/// Decodes the key of a record into its revision and whether it is a deletion. Returns `None` if
+/// the key is invalid.
 pub(crate) fn read_record_key(key: &[u8]) -> Option<(Revision, bool)> {
     let (main, rest) = key.split_first_chunk::<8>()?;
     let (sub, mark) = rest.strip_prefix(b"_")?.split_first_chunk::<8>()?;
@@ -56,7 +61,7 @@ pub(crate) fn read_record_key(key: &[u8]) -> Option<(Revision, bool)> {
         sub: u32::try_from(u64::from_be_bytes(*sub)).ok()?,
     };
     match mark {
-        // Every revision has a next one.
+        // The maximum values are invalid, because every revision must have a next one.
         _ if revision.main < 0 || revision.main == i64::MAX || revision.sub == u32::MAX => None,
         [] => Some((revision, false)),
         [DELETION] => Some((revision, true)),

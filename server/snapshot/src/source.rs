@@ -1,4 +1,5 @@
-//! Opens a snapshot file and checks that it is complete and has a supported version.
+//! Opens a snapshot file, and checks that it is complete and has a supported version. All functions
+//! of this crate that read a file take the resulting [`SnapshotFile`].
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -14,22 +15,24 @@ use crate::{Error, STORAGE_VERSION};
 
 /// Length of the checksum after the database.
 const CHECKSUM_BYTES: u64 = 32;
-/// The size of a database is a multiple of this number. If the size of the file is not, the file
-/// ends with a checksum, like in etcd.
+/// The size of a database is a multiple of this number. So a file that is longer by the length of a
+/// checksum ends with one; etcd decides in the same way.
 const SECTOR_BYTES: u64 = 512;
-/// The first bytes of compressed files, with the program that unpacks them. A database begins with
-/// zeros.
+/// The first bytes of compressed files, with the tool that unpacks each kind. A database begins
+/// with zeros, so it matches none of them.
 const COMPRESSIONS: [(&[u8], &str); 4] = [
     (b"\x1f\x8b", "gzip"),
     (b"\x28\xb5\x2f\xfd", "zstd"),
     (b"\xfd7zXZ\0", "xz"),
     (b"BZh", "bzip2"),
 ];
-/// Bytes that are hashed at once.
+/// The number of bytes that are hashed at once, and between two reports of progress.
 const STEP_BYTES: usize = 1 << 20;
 
+/// How strictly the checksum at the end of a file is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Integrity {
+    /// The file must have a checksum, and it must match.
     Required,
     /// The checksum must match if it exists. A database that was copied from a data directory has
     /// none.
@@ -44,7 +47,8 @@ pub struct SnapshotFile {
     pub(crate) storage_version: Option<String>,
 }
 
-/// Called regularly with the number of bytes that were read so far. It can cancel the operation.
+/// A function that is called regularly with the number of bytes that were read so far. It can
+/// cancel the operation.
 pub type ProgressCallback<'p> = &'p dyn Fn(u64) -> ControlFlow<()>;
 
 /// Counts the bytes that were read and reports them.
@@ -93,8 +97,11 @@ impl SnapshotFile {
         let mut file = File::open(path)?;
         let length = file.metadata()?.len();
         let has_checksum = length % SECTOR_BYTES == CHECKSUM_BYTES;
+
         let database = match Database::open(file.try_clone()?) {
-            // These errors explain why the checksum is missing or wrong.
+            // A truncated or compressed file is reported at once, because that explains why its
+            // checksum is missing or wrong. Other errors of the database wait until the checksum is
+            // checked.
             Err(error @ metastore_bbolt::Error::Truncated { .. }) => return Err(error.into()),
             Err(error @ metastore_bbolt::Error::NotBbolt(_)) => match compression(&file) {
                 Some(tool) => {
@@ -105,8 +112,10 @@ impl SnapshotFile {
             },
             result => result,
         };
+
         match integrity {
             Integrity::Required if !has_checksum => {
+                // If the file is no database at all, that is the better error.
                 database?;
                 return Err(Error::NoChecksum);
             }
@@ -115,6 +124,7 @@ impl SnapshotFile {
             }
             _ => {}
         }
+
         let mut source = Self {
             database: database?,
             has_checksum,
@@ -129,6 +139,7 @@ impl SnapshotFile {
         let version = meta.get(schema::STORAGE_VERSION)?;
         let version = version.and_then(|text| String::from_utf8(text).ok());
         source.storage_version = version.filter(|text| !text.is_empty());
+
         match &source.storage_version {
             Some(version) if is_unsupported(version) => {
                 Err(Error::UnsupportedVersion(version.clone()))
@@ -161,6 +172,7 @@ impl SnapshotFile {
         let Some(bucket) = self.bucket(name)? else {
             return Ok(());
         };
+
         let mut result = Ok(());
         bucket.for_each(&mut |key, value| {
             result = visit(key, value);
@@ -173,7 +185,7 @@ impl SnapshotFile {
     }
 }
 
-/// Returns the program that unpacks the file if it is compressed.
+/// Returns the tool that unpacks the file, if it is compressed.
 fn compression(file: &File) -> Option<&'static str> {
     let mut start = [0; 6];
     file.read_exact_at(&mut start, 0).ok()?;
@@ -193,7 +205,8 @@ fn is_unsupported(version: &str) -> bool {
     }
 }
 
-/// Compares the checksum after the first `bytes` with that of the content.
+/// Hashes the first `bytes` of the file, and compares the result with the checksum that follows
+/// them.
 fn verify_checksum(
     file: &mut File,
     bytes: u64,
@@ -211,6 +224,7 @@ fn verify_checksum(
         sum.update(&step[..read]);
         reading.add(read)?;
     }
+
     let mut expected = [0; CHECKSUM_BYTES as usize];
     file.seek(SeekFrom::Start(bytes))?;
     file.read_exact(&mut expected)?;
@@ -218,6 +232,7 @@ fn verify_checksum(
     if expected == actual {
         return Ok(());
     }
+
     let hex = |bytes: [u8; 32]| bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     Err(Error::Checksum {
         expected: hex(expected),

@@ -1,4 +1,5 @@
-//! Summary of a snapshot file (`Status` in `etcdutl/snapshot/v3_snapshot.go`).
+//! Computes the summary of a snapshot file that `metastore snapshot status` prints. It has the same
+//! figures as that of etcdutl (`Status` in `etcdutl/snapshot/v3_snapshot.go`).
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
@@ -16,6 +17,7 @@ use crate::{Error, ProgressCallback, SnapshotFile};
 pub struct Status {
     /// The crc32c of the names, keys and values of all buckets.
     pub hash: u32,
+    /// The revision of the newest record.
     pub revision: i64,
     /// Number of keys at the newest revision.
     pub total_key: usize,
@@ -32,17 +34,21 @@ impl Status {
         let mut hash = 0;
         let mut revision = 0;
         let mut keys: HashSet<Box<[u8]>> = HashSet::new();
+
+        // `add` is called once with the name of each bucket, and then with each of its entries.
         let mut add = |name: &[u8], entry: Option<(&[u8], &[u8])>| -> Result<(), Error> {
             let Some((key, value)) = entry else {
                 hash = crc32c::crc32c_append(hash, name);
                 return Ok(());
             };
+
             reading.add(key.len() + value.len())?;
             hash = crc32c::crc32c_append(hash, key);
             hash = crc32c::crc32c_append(hash, value);
             if name != bucket::KEY.as_bytes() {
                 return Ok(());
             }
+
             let corrupt = || Error::corrupt(bucket::KEY, key);
             let (at, deletion) = schema::read_record_key(key).ok_or_else(corrupt)?;
             let record = KeyValue::decode(value).ok_or_else(corrupt)?;
@@ -54,6 +60,7 @@ impl Status {
             }
             Ok(())
         };
+
         let mut added = Ok(());
         source.database.for_each(&mut |name, entry| {
             added = add(name, entry);
@@ -63,6 +70,7 @@ impl Status {
             }
         })?;
         added?;
+
         Ok(Self {
             hash,
             revision,

@@ -1,8 +1,9 @@
-//! Computes what fills the store in a snapshot file, with the figures of a member that has the same
-//! revisions.
+//! Computes which keys and groups fill the store in a snapshot file, for `metastore top`. The
+//! figures are those that a member with the same revisions would report.
 //!
-//! Guarantees: the memory does not depend on the size of the file. The file is ordered by revision,
-//! so it is read once for each range of keys that fits into the memory.
+//! Guarantees: the memory does not depend on the size of the file. The file is ordered by revision
+//! and not by key, so it is read in several *passes*: once for each range of keys that fits into
+//! the memory.
 
 use std::collections::BTreeMap;
 
@@ -37,6 +38,7 @@ pub fn usage(
     usage_within(MAX_PASS_BYTES, source, grouping, key_count, progress)
 }
 
+/// Does the same as [`usage`], with at most `max_bytes` of memory for the keys of a pass.
 pub(crate) fn usage_within(
     max_bytes: usize,
     source: &SnapshotFile,
@@ -49,6 +51,8 @@ pub(crate) fn usage_within(
         ..UsageResponse::default()
     };
     let mut groups = LargestGroups::new(grouping);
+
+    // The first pass starts at the empty key, and each further one where the previous has ended.
     let mut next = Some(Box::default());
     while let Some(from) = next {
         let mut pass = Pass {
@@ -61,6 +65,7 @@ pub(crate) fn usage_within(
             revision,
             ..ResponseHeader::default()
         });
+
         for (key, usage) in pass.keys {
             response.size += usage.total_bytes();
             groups.add(&key, usage);
@@ -76,35 +81,47 @@ pub(crate) fn usage_within(
         }
         next = pass.end;
     }
+
     response.groups = groups.finish().into_iter().map(describe).collect();
     Ok(response)
 }
 
-/// The usage of each key in a range, whose end falls whenever the keys exceed `max_bytes`.
+/// The usage of each key in the range that one pass over the file covers. The range has no end at
+/// first. Whenever its keys need more than `max_bytes`, the last of them is left to the next pass.
 #[derive(Default)]
 struct Pass {
     from: Box<[u8]>,
     end: Option<Box<[u8]>>,
-    /// `writes` is the number of a key's revisions.
+    /// The keys of the range. The field `writes` of each is the number of its revisions.
     keys: BTreeMap<Box<[u8]>, Usage>,
+    /// The estimated memory of `keys`.
     bytes: usize,
     max_bytes: usize,
 }
 
 impl Pass {
+    /// Counts a revision of `key` with a size of `bytes`, if the key is in the range. The revisions
+    /// of a key must arrive oldest first.
     fn count_revision(&mut self, key: &[u8], bytes: u64, is_deletion: bool) {
         if key < &*self.from || self.end.as_deref().is_some_and(|end| key >= end) {
             return;
         }
+
         let usage = self.keys.entry(key.into()).or_insert_with(|| {
             self.bytes += ENTRY_BYTES + key.len();
             Usage::default()
         });
         let total = usage.total_bytes() + bytes;
-        usage.keys = u64::from(!is_deletion);
-        usage.bytes = usage.keys * bytes;
+        if is_deletion {
+            usage.keys = 0;
+            usage.bytes = 0;
+        } else {
+            usage.keys = 1;
+            usage.bytes = bytes;
+        }
         usage.history_bytes = total - usage.bytes;
         usage.writes += 1;
+
         while self.bytes > self.max_bytes
             && self.keys.len() > 1
             && let Some((last, _)) = self.keys.pop_last()
@@ -115,7 +132,7 @@ impl Pass {
     }
 }
 
-/// Returns the newest revision.
+/// Reads all records of the file into `pass`, and returns the newest revision.
 fn read_keys(
     source: &SnapshotFile,
     pass: &mut Pass,
@@ -123,6 +140,7 @@ fn read_keys(
 ) -> Result<i64, Error> {
     let mut newest = compactions(source)?.scheduled.max(1);
     let mut reading = ReadProgress::begin(progress);
+
     source.for_each(bucket::KEY, &mut |row, record| {
         reading.add(row.len() + record.len())?;
         let corrupt = || Error::corrupt(bucket::KEY, row);
@@ -152,8 +170,8 @@ fn describe(Group { prefix, usage }: Group) -> GroupUsage {
     }
 }
 
-/// Keeps the `count` keys with the highest positive scores, highest first. Keys with the same score
-/// stay in their order.
+/// Inserts a key into a ranking, which keeps the `count` keys with the highest positive scores,
+/// highest first. Keys with the same score stay in the order of their insertion.
 fn rank(ranking: &mut Vec<KeyUsage>, count: usize, key: &KeyUsage, score: fn(&KeyUsage) -> u64) {
     let rank = ranking.partition_point(|other| score(other) >= score(key));
     if rank < count && score(key) > 0 {

@@ -1,4 +1,9 @@
-//! Serves the ports for clients and for metrics during the wait.
+//! Serves the ports for clients and for metrics while a member waits in a switch. The member
+//! answers health probes itself, and forwards the other requests of clients to an etcd.
+//!
+//! A connection with TLS is handled in one of two ways. If etcd serves clients without a user, this
+//! member terminates TLS and reads the requests. Otherwise the connection passes to etcd unchanged,
+//! so that the client keeps its identity.
 
 use std::convert::Infallible;
 use std::io;
@@ -25,21 +30,24 @@ use crate::upstream::Transport;
 
 const NOT_FORWARDED: &str = "the member waits for a majority, and this port serves only probes";
 
+/// What a port of the member is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PortRole {
+    /// A port of `--listen-client-urls`, whose requests are forwarded.
     Clients,
-    /// `--listen-client-http-urls`. Members do not advertise these ports, or those for metrics, so
-    /// there is none to forward to.
+    /// A port of `--listen-client-http-urls`. Members advertise neither these ports nor those for
+    /// metrics, so there is no such port of etcd to forward to.
     Http,
     Metrics,
 }
 
-/// A connection whose requests this member reads.
+/// A client connection whose requests this member reads, instead of passing its TLS on.
 #[derive(Clone)]
 struct Client {
     role: PortRole,
     /// Whether the client uses TLS, whatever the connection to etcd does.
     is_secure: bool,
+    /// How the requests of this client reach etcd.
     transport: Transport,
     channel: Channel,
 }
@@ -88,9 +96,9 @@ impl WaitingMember {
         self.serve_http(stream, client).await
     }
 
-    /// Serves a connection until it ends. One that is forwarded with this member's certificate also
-    /// ends when authentication is enabled, so that its client connects again, with its own
-    /// identity.
+    /// Serves a connection until it ends. If its requests are forwarded with this member's
+    /// certificate, it also ends when authentication is enabled. The client then connects again,
+    /// and is passed to etcd with its own identity.
     async fn serve_http(self: &Arc<Self>, stream: ServerStream, client: Client) -> io::Result<()> {
         let uses_own_certificate =
             client.role == PortRole::Clients && client.transport == Transport::OwnTls;
@@ -110,7 +118,8 @@ impl WaitingMember {
         }
     }
 
-    /// Applies the same access control as a member that runs: none to gRPC and to metrics ports.
+    /// Responds to one request. It checks the host and the origin as a running member does, which
+    /// exempts gRPC and the ports for metrics.
     async fn respond(&self, client: Client, request: Request<Incoming>) -> Response<Body> {
         if client.role == PortRole::Clients && is_grpc(&request) {
             return forward(self, client.transport, client.channel, request).await;
@@ -146,7 +155,7 @@ impl WaitingMember {
     }
 
     async fn wait_for_view(&self, condition: impl FnMut(&ClusterView) -> bool) {
-        // The sender lives in self, so the wait cannot end early.
+        // The wait cannot fail, because `self` owns the sender.
         let _ = self.view.subscribe().wait_for(condition).await;
     }
 }

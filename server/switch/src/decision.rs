@@ -1,4 +1,6 @@
-//! Decides when a waiting member starts, from what runs at the peer ports of the others.
+//! Decides when a waiting member stops waiting, from what runs at the peer ports of the other
+//! members. The functions do no I/O: `wait.rs` probes the peers twice a second, and calls
+//! [`decide`] with their answers and with the member's own record.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,23 +9,24 @@ use crate::record::{Member, WaitRecord};
 /// What runs at the peer port of another member of this cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Peer {
-    Etcd {
-        members: Vec<Member>,
-    },
+    /// etcd, with the members that it lists.
+    Etcd { members: Vec<Member> },
+    /// MetaStore, which waits like this member.
     Waiting(WaitRecord),
     /// MetaStore, which takes part in raft with its import.
     Started {
         members: Vec<Member>,
-        /// The members that it knows to have started, too.
+        /// The IDs of the members that this peer knows to have started with MetaStore, too.
         switched: Vec<u64>,
     },
-    /// MetaStore, which began with an empty directory. It has joined after the switch, or founded a
-    /// cluster with the same ids.
+    /// MetaStore, which began with an empty directory. It has either joined after the switch, or
+    /// founded another cluster with the same IDs.
     WithoutImport {
         members: Vec<Member>,
         switched: Vec<u64>,
     },
-    /// MetaStore, which has imported into a storage engine with this name, unlike this member.
+    /// MetaStore, which has imported into another storage engine than this member. The value is the
+    /// name of that engine.
     OtherEngine(String),
 }
 
@@ -37,17 +40,19 @@ pub enum Outcome {
     Start,
     /// etcd has removed this member from the cluster.
     Removed,
-    /// etcd may change the voters again while this member waits, and it could then campaign with
-    /// voters that are two changes old.
+    /// The imported log has a change of the voters that the imported database lacks, and etcd still
+    /// has a quorum. etcd may change the voters again while this member waits, and the member could
+    /// then campaign with voters that are two changes old.
     PendingChange,
-    /// This member has started before, and has forgotten its votes and entries since.
+    /// This member has started with MetaStore before, and has forgotten those votes and entries by
+    /// returning to the data of etcd.
     Returned(PartialReturn),
     /// Another member has switched before this one, with another storage engine.
     OtherEngine(EngineMismatch),
 }
 
-/// Members with different storage engines cannot exchange snapshots, so they would form a majority
-/// that never serves.
+/// The error for members with different storage engines. They cannot exchange snapshots, so they
+/// would form a majority that never serves.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{member} has switched with --storage-engine={engine}, and all members need the same engine"
@@ -57,8 +62,8 @@ pub struct EngineMismatch {
     engine: String,
 }
 
-/// A member has returned to the data of etcd, and another one has not. Raft would keep the writes
-/// of only one of them.
+/// The error for a member that has returned to the data of etcd, while another one has not. Raft
+/// would keep the writes of only one of them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "only some members have returned to etcd: {returned} has, but {witness} still has the data from when both ran \
@@ -67,7 +72,8 @@ pub struct EngineMismatch {
 )]
 pub struct PartialReturn {
     returned_id: u64,
-    /// The names of both, because the cluster may be unable to list its members.
+    /// The names of the member that has returned and of the witness that has not. The error has
+    /// names, because the cluster may be unable to list its members.
     returned: String,
     witness: String,
 }
@@ -76,17 +82,23 @@ pub struct PartialReturn {
 pub fn decide(own: &WaitRecord, peers: &Peers) -> Option<Outcome> {
     let is_listed = |members: &[Member]| members.iter().any(|member| member.id == own.member_id);
     let has_etcd_quorum = tolerated_faults(peers).is_some();
+
     if own.has_pending_change && has_etcd_quorum {
         Some(Outcome::PendingChange)
     } else if has_etcd_quorum && !etcd_lists(peers).any(is_listed) {
         Some(Outcome::Removed)
     } else if let Some(found) = find_partial_return(own, peers) {
-        // Another member may have started between its own answer and that of the witness, which the
-        // next round shows.
-        (found.returned_id == own.member_id).then_some(Outcome::Returned(found))
+        if found.returned_id == own.member_id {
+            Some(Outcome::Returned(found))
+        } else {
+            // The other member may not have returned at all, but have started between its own
+            // answer and that of the witness. The next round of probes shows that.
+            None
+        }
+    } else if has_majority(own, peers) && find_engine_mismatch(own, peers).is_none() {
+        Some(Outcome::Start)
     } else {
-        let can_start = has_majority(own, peers) && find_engine_mismatch(own, peers).is_none();
-        can_start.then_some(Outcome::Start)
+        None
     }
 }
 
@@ -100,8 +112,8 @@ pub(crate) fn find_engine_mismatch(own: &WaitRecord, peers: &Peers) -> Option<En
     })
 }
 
-/// Finds a member that runs etcd or waits, although a peer knows that it has started. This member
-/// comes first.
+/// Finds a member that runs etcd or waits, although a peer knows that it has started with
+/// MetaStore. If that applies to this member too, it is the one that is returned.
 pub(crate) fn find_partial_return(own: &WaitRecord, peers: &Peers) -> Option<PartialReturn> {
     let others = peers.iter().filter_map(|(id, peer)| {
         matches!(peer, Peer::Etcd { .. } | Peer::Waiting(_)).then_some(*id)
@@ -118,21 +130,24 @@ pub(crate) fn find_partial_return(own: &WaitRecord, peers: &Peers) -> Option<Par
     })
 }
 
-/// Returns whether a majority of the voters runs MetaStore: of those in the newest import, or of
-/// those that a member knows that has started.
+/// Returns whether a majority of the voters runs MetaStore. The voters are either those that a
+/// started member knows, or those in the newest import among the waiting members.
 pub fn has_majority(own: &WaitRecord, peers: &Peers) -> bool {
-    // A member that is alone was forced to be a new cluster.
+    // A started member that is alone was forced to be a new cluster, so it does not count.
     let has_started =
         |peer: &Peer| matches!(peer, Peer::Started { members, .. } if members.len() > 1);
     let runs_metastore = |id: &&u64| match peers.get(id) {
         Some(Peer::Waiting(_)) => true,
         Some(peer @ Peer::Started { .. }) => has_started(peer),
-        // It can only have joined if the majority has switched.
+        // A member without an import can only have joined if the majority has switched. So it
+        // counts only beside a member that has started.
         Some(Peer::WithoutImport { .. }) => peers.values().any(has_started),
         Some(Peer::Etcd { .. } | Peer::OtherEngine(_)) | None => **id == own.member_id,
     };
+
     let is_majority =
         |voters: &BTreeSet<u64>| voters.iter().filter(runs_metastore).count() > voters.len() / 2;
+
     let mut newest = own;
     for peer in peers.values() {
         match peer {
@@ -144,16 +159,18 @@ pub fn has_majority(own: &WaitRecord, peers: &Peers) -> bool {
     is_majority(&newest.voters)
 }
 
-/// Returns the record with what the peers have reported. No member is forgotten, because any peer
-/// may be outdated.
+/// Returns this member's record, updated with what the peers have reported. No member is removed
+/// from it, because the list of any peer may be outdated.
 pub fn updated_record(own: &WaitRecord, peers: &Peers) -> WaitRecord {
     let by_id = |member: &Member| (member.id, member.clone());
     let mut members: BTreeMap<u64, Member> = own.members.iter().map(by_id).collect();
     for member in peers.values().flat_map(Peer::members) {
         members.entry(member.id).or_insert_with(|| member.clone());
     }
-    // Only etcd changes the URLs of a member during the wait.
+    // The lists of etcd replace the known members, because only etcd changes the URLs of a member
+    // during the wait.
     members.extend(etcd_lists(peers).flatten().map(by_id));
+
     WaitRecord {
         members: members.into_values().collect(),
         has_seen_etcd: own.has_seen_etcd || etcd_lists(peers).next().is_some(),
@@ -161,7 +178,7 @@ pub fn updated_record(own: &WaitRecord, peers: &Peers) -> WaitRecord {
     }
 }
 
-/// Returns the members as etcd knows them; none if no etcd has answered.
+/// Returns the members as etcd knows them. The list is empty if no etcd has answered.
 pub(crate) fn members_of_etcd(peers: &Peers) -> &[Member] {
     etcd_lists(peers).next().unwrap_or_default()
 }
@@ -181,6 +198,7 @@ pub(crate) fn tolerated_faults(peers: &Peers) -> Option<usize> {
     etcd_voters(peers).count().checked_sub(quorum)
 }
 
+/// Returns the list of members that each peer with etcd has reported.
 fn etcd_lists(peers: &Peers) -> impl Iterator<Item = &[Member]> {
     let etcd = peers
         .values()
@@ -198,12 +216,12 @@ impl Peer {
         match self {
             Self::Etcd { members } | Self::Started { members, .. } => members,
             Self::Waiting(record) => &record.members,
-            // The members of one without an import may be those of another cluster with the same
-            // ids.
+            // A peer without an import may list the members of another cluster with the same IDs.
             Self::WithoutImport { .. } | Self::OtherEngine(_) => &[],
         }
     }
 
+    /// Returns whether this peer knows that the member `id` has started with MetaStore.
     fn knows_as_switched(&self, id: u64) -> bool {
         match self {
             Self::Started { members, switched } | Self::WithoutImport { members, switched } => {
@@ -214,9 +232,9 @@ impl Peer {
         }
     }
 
-    /// Returns whether the peer knows that a member has run as etcd (`isMemberBootstrapped` in
-    /// `server/etcdserver/cluster_util.go`). A member that was once replaced has another id than
-    /// its flags yield.
+    /// Returns whether this peer knows that `founder` has run as etcd (`isMemberBootstrapped` in
+    /// `server/etcdserver/cluster_util.go`). In the same cluster, the founder is also recognized by
+    /// its peer URLs, because a member that was once replaced has another ID than its flags yield.
     pub(crate) fn knows_as_etcd(&self, founder: &Member, is_same_cluster: bool) -> bool {
         let is_founder = |member: &&Member| {
             member.id == founder.id || (is_same_cluster && member.peer_urls == founder.peer_urls)

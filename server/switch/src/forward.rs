@@ -1,7 +1,8 @@
-//! Forwards a request of a client to etcd.
+//! Forwards a client's request to etcd while this member waits in a switch. `client_port.rs` calls
+//! [`forward`] for each request that the member can read and does not answer itself.
 //!
-//! Guarantees that etcd, while authentication is enabled, accepts no request under the certificate
-//! of this member.
+//! Guarantees: while authentication is enabled, etcd accepts no request under the certificate of
+//! this member.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -33,21 +34,22 @@ use crate::state::{AnonymousAccess, WaitingMember};
 use crate::upstream::{NoUpstream, Transport};
 
 const TOKEN_HEADER: HeaderName = HeaderName::from_static("token");
-/// etcd ignores this token while authentication is off, and rejects the request while it is on
-/// (`AuthInfoFromCtx` in `server/auth/store.go`). Early versions of 3.5 always reject it, as if
-/// authentication were on.
+/// The token for forwarded requests that have none. etcd ignores it while authentication is off,
+/// and rejects the request while authentication is on (`AuthInfoFromCtx` in
+/// `server/auth/store.go`). Early versions of 3.5 always reject it, as if authentication were on.
 const INVALID_TOKEN: HeaderValue = HeaderValue::from_static("forwarded");
 const ACCESS_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Defragmentation would block another member, while etcd tolerates no fault. These are its paths
-/// in gRPC and in the gateway.
+/// The paths of `Defragment` in gRPC and in the gateway. That request is not forwarded, because it
+/// would block another member while etcd tolerates no fault.
 const DEFRAGMENT_PATHS: [&str; 3] = [
     "/etcdserverpb.Maintenance/Defragment",
     "/v3/maintenance/defragment",
     "/v3beta/maintenance/defragment",
 ];
 const STATUS_METHOD: &str = "/etcdserverpb.Maintenance/Status";
-/// The methods from whose responses tools read the id of the local member.
+/// The methods from whose responses tools read the ID of the local member. This member puts its own
+/// ID into their responses.
 const IDENTIFYING_METHODS: [&str; 3] = [
     STATUS_METHOD,
     "/etcdserverpb.Maintenance/Alarm",
@@ -58,7 +60,8 @@ const NO_FILES: &str = "too many requests are being forwarded for the limit of o
 
 type ForwardError = Box<dyn Error + Send + Sync>;
 
-/// Forwards a request; `channel` has the same `transport`.
+/// Forwards a request to etcd, and returns the response. gRPC uses `channel`, which must have the
+/// same `transport`.
 pub(crate) async fn forward(
     member: &WaitingMember,
     transport: Transport,
@@ -68,14 +71,17 @@ pub(crate) async fn forward(
     if transport == Transport::OwnTls {
         hide_own_identity(request.headers_mut());
     }
+
     if DEFRAGMENT_PATHS.contains(&request.uri().path()) {
         return reject_defragmentation(&request);
     }
+
     if !is_grpc(&request) {
         let response = forward_http(member, transport, request).await;
         let failure = |error| http_error(StatusCode::SERVICE_UNAVAILABLE, &format!("{error}"));
         return response.map_or_else(failure, |response| response.map(axum::body::Body::new));
     }
+
     let is_identifying = IDENTIFYING_METHODS.contains(&request.uri().path());
     let is_status = request.uri().path() == STATUS_METHOD;
     let response = match channel.oneshot(request.map(Body::new)).await {
@@ -89,11 +95,13 @@ pub(crate) async fn forward(
         Ok(response) => Ok(response.map(end_with_status)),
         Err(error) => Err(error.into()),
     };
+
     let response = response.unwrap_or_else(|error| unavailable(&*error).into_http());
     response.map(axum::body::Body::new)
 }
 
-/// Asks etcd whether it serves a client without a user; unknown if it does not answer.
+/// Asks etcd whether it serves a client without a user. The result is `Unknown` if etcd does not
+/// answer.
 pub(crate) async fn check_anonymous_access(channel: Channel) -> AnonymousAccess {
     let mut headers = HeaderMap::new();
     hide_own_identity(&mut headers);
@@ -102,6 +110,7 @@ pub(crate) async fn check_anonymous_access(channel: Channel) -> AnonymousAccess 
         ..get("health")
     });
     *request.metadata_mut() = MetadataMap::from_headers(headers);
+
     let mut client = KvClient::new(channel);
     match tokio::time::timeout(ACCESS_CHECK_TIMEOUT, client.range(request)).await {
         Ok(Ok(_)) => AnonymousAccess::Allowed,
@@ -121,28 +130,32 @@ fn reject_defragmentation(request: &Request<Incoming>) -> Response<axum::body::B
     response
 }
 
-/// Gives a request a token unless it has one, because etcd uses the certificate only for requests
-/// without a token.
+/// Keeps etcd from taking this member's certificate as the identity of a request. The request gets
+/// an invalid token unless it has a token, because etcd uses the certificate only for requests
+/// without one.
 fn hide_own_identity(headers: &mut HeaderMap) {
-    // This header could name the token as one that is not to be forwarded.
+    // With the header `Connection`, a client could mark the token as one that must not be
+    // forwarded.
     headers.remove(CONNECTION);
     if !headers.contains_key(TOKEN_HEADER) && !headers.contains_key(AUTHORIZATION) {
         headers.insert(TOKEN_HEADER, INVALID_TOKEN);
     }
 }
 
-/// Sends a request over a connection of its own. etcd serves HTTP/2 without TLS only for gRPC.
+/// Forwards a request that is not gRPC, over a connection of its own. That uses HTTP/2 only with
+/// TLS, because without TLS etcd serves HTTP/2 only for gRPC.
 async fn forward_http(
     member: &WaitingMember,
     transport: Transport,
     mut request: Request<Incoming>,
 ) -> Result<Response<Incoming>, ForwardError> {
-    // With HTTP/1.1 a client has one request at a time, whose connection has been counted with the
-    // client's.
+    // The new connection needs a place in the limit of connections. With HTTP/1.1 a client has one
+    // request at a time, and that place was already counted with the client's connection.
     let reserve = || member.options.client_limit.try_reserve().ok_or(NO_FILES);
     let slot = (request.version() == Version::HTTP_2)
         .then(reserve)
         .transpose()?;
+
     let stream = member.connect(transport).await?;
     let path = request
         .uri()
@@ -156,6 +169,7 @@ async fn forward_http(
         tokio::spawn(connection.map(|_| drop(slot)));
         return Ok(sender.send_request(request).await?);
     }
+
     let path = Uri::from(path.clone());
     if let Some(authority) = std::mem::replace(request.uri_mut(), path).authority() {
         let host = authority.as_str().parse()?;
@@ -175,13 +189,13 @@ fn unavailable(error: &(dyn Error + 'static)) -> Status {
     Status::unavailable(format!("the connection to etcd has failed: {error}"))
 }
 
-/// Ends a response with a status if its connection fails. A client would not retry after a reset of
-/// the stream.
+/// Makes a response end with a gRPC status if its connection to etcd fails. Otherwise the stream
+/// would be reset, after which a client does not retry.
 fn end_with_status(body: Body) -> Body {
     let frames = BodyStream::new(body).map(|frame| {
         Ok::<_, Infallible>(frame.unwrap_or_else(|error| {
             let mut trailers = HeaderMap::new();
-            // The message is encoded, so it is a valid header.
+            // Adding the header cannot fail, because its message is encoded.
             let _ = unavailable(&error).add_header(&mut trailers);
             Frame::trailers(trailers)
         }))
@@ -189,8 +203,8 @@ fn end_with_status(body: Body) -> Body {
     Body::new(StreamBody::new(frames))
 }
 
-/// Returns the encoded fields of a response that describe this member. The header is the first
-/// field of every response.
+/// Returns the encoded fields that describe this member in a response. They are valid for each of
+/// the identifying methods, because the header is the first field of every response.
 fn own_fields(member: &WaitingMember, is_status: bool) -> Vec<u8> {
     let record = member.record();
     let mut fields = StatusResponse {
@@ -208,7 +222,7 @@ fn own_fields(member: &WaitingMember, is_status: bool) -> Vec<u8> {
     fields.encode_to_vec()
 }
 
-/// Replaces fields of a response with one message.
+/// Replaces `fields` in a response that consists of one message.
 async fn with_fields(
     response: Response<Body>,
     fields: &[u8],
@@ -222,11 +236,13 @@ async fn with_fields(
     Ok(Response::from_parts(parts, Body::new(body)))
 }
 
-/// Appends fields to an uncompressed message. A decoder merges repeated occurrences of a field.
+/// Appends fields to a gRPC message, unless it is compressed. A decoder merges repeated occurrences
+/// of a field, so the appended values replace the original ones.
 fn append_fields(framed: Bytes, fields: &[u8]) -> Bytes {
     let Some(([0, ..], message)) = framed.split_first_chunk::<PREFIX_BYTES>() else {
         return framed;
     };
+
     let message = [message, fields].concat();
     let mut replaced = vec![0];
     replaced.put_u32(u32::try_from(message.len()).unwrap_or(u32::MAX));

@@ -1,12 +1,15 @@
-//! Decides what the flags of a waiting member let through to etcd. Does no I/O.
+//! Decides which requests a waiting member lets through to etcd, according to the member's own
+//! flags. The module does no I/O.
 //!
-//! Guarantees that a client reaches no endpoint of another member that this one would not serve,
-//! if the member can read the connection. Otherwise it can name the flags that do not apply.
+//! Guarantees: if the member can read a connection, its client reaches no endpoint of another
+//! member that this member would not serve. A connection whose TLS passes to etcd unchanged cannot
+//! be read; for these, the module can name the flags that do not apply.
 
 use metastore_transport::access::AccessControl;
 use metastore_transport::tls::TlsOptions;
 
-/// The other endpoints of etcd are for profiles and traces, or unknown to MetaStore.
+/// The HTTP endpoints that are forwarded besides the gateway. The other endpoints of etcd are for
+/// profiles and traces, or unknown to MetaStore.
 const FORWARDED_PATHS: [&str; 2] = ["/version", "/debug/vars"];
 const GATEWAY_PREFIXES: [&str; 2] = ["/v3/", "/v3beta/"];
 
@@ -20,8 +23,9 @@ pub struct Guards {
 }
 
 impl Guards {
-    /// Returns whether an HTTP request for `path` may be forwarded. The list names what is allowed,
-    /// because etcd decodes paths, so that a forbidden one has many spellings.
+    /// Returns whether an HTTP request for `path` may be forwarded. The lists name what is allowed
+    /// and not what is forbidden, because etcd decodes paths, so that a forbidden one has many
+    /// spellings.
     pub(crate) fn can_forward(&self, path: &str) -> bool {
         let is_for_gateway = GATEWAY_PREFIXES
             .iter()
@@ -29,7 +33,8 @@ impl Guards {
         FORWARDED_PATHS.contains(&path) || (is_for_gateway && self.has_gateway)
     }
 
-    /// Returns the flags that restrict clients, but not those whose TLS passes unchanged.
+    /// Returns the flags of this member that restrict clients, but do not apply to a client whose
+    /// TLS passes to etcd unchanged.
     pub(crate) fn unenforced_in_passthrough(&self) -> Vec<&'static str> {
         let tls = &self.tls;
         let flags = [
@@ -47,6 +52,7 @@ impl Guards {
             ("--enable-grpc-gateway=false", !self.has_gateway),
             ("--enable-pprof=false", !self.has_profiles),
         ];
+
         let in_effect = flags.into_iter().filter(|(_, is_set)| *is_set);
         in_effect.map(|(flag, _)| flag).collect()
     }

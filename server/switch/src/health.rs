@@ -1,4 +1,5 @@
-//! The probes and the metrics of a waiting member, which are not forwarded.
+//! Answers the health probes and `/metrics` of a member that waits in a switch. These requests are
+//! about this member, so they are not forwarded to etcd.
 
 use axum::body::Body;
 use http::{Response, StatusCode, Uri};
@@ -10,8 +11,9 @@ use crate::state::WaitingMember;
 
 const NOT_READY: &str = "the member waits for a majority, and reaches no quorum of etcd";
 
-/// Responds if the endpoint is a local one. The member is alive while it runs, and ready while it
-/// can forward the clients of all ports to a quorum.
+/// Responds to a request for one of these endpoints, and returns `None` for any other. The member
+/// is alive while it runs. It is ready while it can forward the clients of all its ports to an etcd
+/// that has a quorum.
 pub(crate) fn respond(member: &WaitingMember, uri: &Uri) -> Option<Response<Body>> {
     let view = member.view.borrow();
     let readiness = || {
@@ -20,8 +22,10 @@ pub(crate) fn respond(member: &WaitingMember, uri: &Uri) -> Option<Response<Body
         routes.map_err(|error| error.to_string())
     };
     let is_ready = || readiness().is_ok();
+
     let mut serializable = query::values(uri.query().unwrap_or_default(), "serializable");
     let is_serializable = serializable.next().is_some_and(|value| value == "true");
+
     let unavailable = |text: &str| http_error(StatusCode::SERVICE_UNAVAILABLE, text);
     Some(match uri.path().split('/').nth(1)? {
         "livez" => plain("ok\n".to_owned()),
@@ -38,7 +42,8 @@ pub(crate) fn respond(member: &WaitingMember, uri: &Uri) -> Option<Response<Body
     })
 }
 
-/// The metrics, without the value of the last one.
+/// The text of `/metrics`. The value of the last metric is missing, and is appended for each
+/// request.
 const METRICS: &str = "\
 # HELP metastore_switch_waiting The member waits until a majority runs MetaStore.
 # TYPE metastore_switch_waiting gauge

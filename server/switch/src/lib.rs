@@ -2,8 +2,10 @@
 //! forwards its clients to etcd meanwhile (`docs/decisions/0069-members-switch-one-at-a-time.md`).
 //!
 //! Guarantees: a waiting member takes no part in raft and serves nothing from its import; this
-//! crate depends on neither. It forwards only to etcd, and no request gets the permissions of the
-//! member's own certificate.
+//! crate depends neither on raft nor on the store. The member forwards only to etcd, and no request
+//! gets the permissions of the member's own certificate.
+//!
+//! The modules call each other as follows:
 //!
 //! ```text
 //! wait ─► probe ─► the peer ports of the others (`peer_routes` on a member of MetaStore)

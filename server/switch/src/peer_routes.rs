@@ -1,4 +1,5 @@
-//! What a member tells the others about the switch, on its peer port.
+//! The HTTP endpoints on the peer port with which a member tells the others about its part in a
+//! switch. Waiting members read them in `probe.rs`.
 
 use std::sync::Arc;
 
@@ -13,26 +14,28 @@ use tonic_prost::ProstCodec;
 
 use crate::state::WaitingMember;
 
-/// A waiting member responds with its record.
+/// At this path, a waiting member responds with its record.
 pub(crate) const SWITCH_PATH: &str = "/metastore/switch";
-/// A member that has imported names its storage engine in this header of that response. Earlier
-/// versions do not.
+/// A member that has imported names its storage engine in this header of its response at
+/// [`SWITCH_PATH`]. Earlier versions do not.
 pub(crate) const ENGINE_HEADER: &str = "x-metastore-engine";
-/// A member that takes part in raft responds with the ids of those that it knows to have switched.
+/// At this path, a member that takes part in raft responds with the IDs of the members that it
+/// knows to have switched.
 pub(crate) const SWITCHED_MEMBERS_PATH: &str = "/metastore/switched-members";
-/// A member that has imported responds with "unavailable", and other members of MetaStore with "not
-/// found".
+/// At this path, a member that has imported responds with "unavailable", and any other member of
+/// MetaStore with "not found".
 pub(crate) const LEASES_PATH: &str = "/leases";
 
-/// Returns the routes of a member that has started with an import. "Gone" lets an earlier version
+/// Returns the routes of a member that has started with an import. It responds with "gone" at the
+/// path for the record of a waiting member; that status lets a waiting member of an earlier version
 /// create its fence, too.
 pub fn started_routes(engine: &'static str) -> Router {
     let gone = async move || (StatusCode::GONE, [(ENGINE_HEADER, engine)]);
     former_leader_routes().route(SWITCH_PATH, get(gone))
 }
 
-/// Returns a route for every member that takes part in raft, because one without an import may have
-/// joined after a switch.
+/// Returns the route that lists the members which have switched. Every member that takes part in
+/// raft serves it, because a member without an import may have joined after a switch.
 pub fn switched_members_route(
     ids: impl Fn() -> Vec<u64> + Clone + Send + Sync + 'static,
 ) -> Router {
@@ -40,9 +43,9 @@ pub fn switched_members_route(
     Router::new().route(SWITCHED_MEMBERS_PATH, get(respond))
 }
 
-/// Returns the routes for an etcd that still takes this member for its leader. It retries after
-/// "unavailable", but after "not found" it would tell its client that the lease has expired
-/// (`server/lease/leasehttp/http.go`).
+/// Returns the routes for an etcd that still takes this member for its leader. They respond with
+/// "unavailable", after which etcd retries. After "not found", etcd would tell its client that the
+/// lease has expired (`server/lease/leasehttp/http.go`).
 fn former_leader_routes() -> Router {
     let paths = [LEASES_PATH, "/leases/internal", "/members/promote/{id}"];
     let unavailable = any(async || StatusCode::SERVICE_UNAVAILABLE);
@@ -59,19 +62,23 @@ impl WaitingMember {
             let record = record.expect("plain structs always become JSON");
             ([(ENGINE_HEADER, member.options.engine)], record)
         };
+
         let member = self.clone();
         let hello = tower::service_fn(move |request| std::future::ready(member.hello(&request)));
         let hello = async move |request: Request| {
             Grpc::new(ProstCodec::default()).unary(hello, request).await
         };
+
         former_leader_routes()
             .route(SWITCH_PATH, get(record))
             .route("/peerpb.Peer/Hello", post(hello))
     }
 
-    /// Tells a member that starts without data whether the cluster knows it, so that it does not
-    /// vote a second time. A member that has started names itself in a header, and would take an
-    /// answer for a pre-vote.
+    /// Answers the Hello of a member that starts without data. The answer says whether the cluster
+    /// knows that member, so that it does not vote a second time.
+    ///
+    /// The Hello of a member that has started is rejected, because that member would take an answer
+    /// for a pre-vote. Such a member names itself in a header.
     fn hello(
         &self,
         request: &tonic::Request<HelloRequest>,
@@ -79,6 +86,7 @@ impl WaitingMember {
         if request.metadata().contains_key(SENDER_KEY) {
             return Err(Status::unavailable("the member waits for a majority"));
         }
+
         let record = self.record();
         let asker_id = request.get_ref().member_id;
         let asker = record.members.iter().find(|member| member.id == asker_id);

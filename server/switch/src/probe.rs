@@ -1,5 +1,6 @@
-//! Finds out what runs at the peer port of another member, with HTTP requests that etcd answers,
-//! too.
+//! Finds out whether etcd or MetaStore runs at the peer port of another member, and in which state.
+//! It uses HTTP requests that etcd answers, too. A waiting member probes all others regularly, and
+//! a member without data probes them before it founds or joins a cluster.
 
 use std::error::Error;
 use std::time::Duration;
@@ -19,8 +20,8 @@ use crate::peer_routes::{ENGINE_HEADER, LEASES_PATH, SWITCH_PATH, SWITCHED_MEMBE
 use crate::record::{Member, WaitRecord};
 use crate::state::Options;
 
-/// Timeout for all requests to one URL. A member that imports its data accepts connections, but
-/// does not answer.
+/// The timeout for all requests to one URL. It is needed because a member that is importing its
+/// data accepts connections, but does not answer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 /// Only etcd has this endpoint (`ProbingPrefix` in `server/etcdserver/api/rafthttp/http.go`).
@@ -33,10 +34,11 @@ type ProbeError = Box<dyn Error + Send + Sync>;
 pub(crate) struct Report {
     cluster_id: u64,
     peer: Peer,
+    /// The storage engine of a member that has imported, if it names one.
     engine: Option<String>,
 }
 
-/// Probes all other members of a record at the same time.
+/// Probes all other members of a record at the same time, and returns those that have answered.
 pub(crate) async fn probe_members(options: &Options, record: &WaitRecord) -> Peers {
     let members = record.members.iter();
     let others = members.filter(|member| member.id != record.member_id);
@@ -64,8 +66,8 @@ pub(crate) async fn probe(options: &Options, cluster_id: u64, member: &Member) -
     None
 }
 
-/// Returns a peer URL of another founder at which etcd, or a waiting member, knows that this member
-/// has run.
+/// Checks whether a founder without data has run as etcd before. Returns a peer URL of another
+/// founder at which etcd, or a waiting member, knows that.
 pub async fn find_former_cluster<'f>(
     dialer: &Dialer,
     cluster_id: u64,
@@ -104,13 +106,16 @@ async fn probe_url(dialer: &Dialer, url: &str) -> Option<Report> {
         .ok()
 }
 
-/// All requests use one connection, so that one process answers them.
+/// Asks the peer port at `url` what runs there. All requests use one connection, so that one
+/// process answers them.
 async fn identify(dialer: &Dialer, url: &str) -> Result<Report, ProbeError> {
     let host = Url::parse(url)?.authority().to_owned();
     let (sender, connection) = http1::handshake(TokioIo::new(dialer.connect(url).await?)).await?;
     // The connection ends with its sender.
     tokio::spawn(connection);
     let mut peer_port = PeerPort { sender, host };
+
+    // Only a waiting member has a record.
     let switch = peer_port.get(SWITCH_PATH).await?;
     let engine = switch.headers().get(ENGINE_HEADER);
     let engine = engine.map(|name| String::from_utf8_lossy(name.as_bytes()).into_owned());
@@ -122,6 +127,7 @@ async fn identify(dialer: &Dialer, url: &str) -> Result<Report, ProbeError> {
             engine,
         });
     }
+
     let list = peer_port.get("/members").await?;
     let reported_id = list.headers().get(CLUSTER_ID_HEADER);
     let cluster_id = u64::from_str_radix(reported_id.ok_or("no cluster answers")?.to_str()?, 16)?;
@@ -129,6 +135,7 @@ async fn identify(dialer: &Dialer, url: &str) -> Result<Report, ProbeError> {
     if members.is_empty() {
         return Err("the member has no data".into());
     }
+
     let peer = match peer_port.get(ETCD_PATH).await?.status() {
         StatusCode::OK => Peer::Etcd { members },
         StatusCode::NOT_FOUND => peer_port.identify_metastore(members).await?,
@@ -141,19 +148,22 @@ async fn identify(dialer: &Dialer, url: &str) -> Result<Report, ProbeError> {
     })
 }
 
+/// An open connection to the peer port of another member.
 struct PeerPort {
     sender: SendRequest<Empty<Bytes>>,
     host: String,
 }
 
 impl PeerPort {
+    /// Finds out whether a MetaStore that takes part in raft has started with an import.
     async fn identify_metastore(&mut self, members: Vec<Member>) -> Result<Peer, ProbeError> {
         let response = self.get(SWITCHED_MEMBERS_PATH).await?;
         let switched: Vec<u64> = match response.status() {
-            // An earlier version does not record them.
+            // An earlier version does not record the members that have switched.
             StatusCode::NOT_FOUND => Vec::new(),
             _ => serde_json::from_slice(response.body())?,
         };
+
         Ok(match self.get(LEASES_PATH).await?.status() {
             StatusCode::SERVICE_UNAVAILABLE => Peer::Started { members, switched },
             _ => Peer::WithoutImport { members, switched },

@@ -1,4 +1,5 @@
-//! What a waiting member stores, and reports to the others. Both use JSON.
+//! The record of a member that waits in a switch. The member stores it in its data directory, and
+//! reports it to the other members on its peer port, both as JSON.
 
 use std::collections::BTreeSet;
 use std::ops::Not;
@@ -6,7 +7,7 @@ use std::ops::Not;
 use metastore_proto::etcdserverpb;
 use serde::{Deserialize, Serialize};
 
-/// A member in the format of etcd's endpoint `/members`, with its order of the fields.
+/// A member in the format of etcd's endpoint `/members`, with the same order of the fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     pub id: u64,
@@ -37,7 +38,7 @@ impl From<&etcdserverpb::Member> for Member {
 pub struct WaitRecord {
     pub cluster_id: u64,
     pub member_id: u64,
-    /// The last log entry that the imported database includes.
+    /// The index of the last log entry that the imported database includes.
     pub applied_index: u64,
     /// The voters of the import, with which this member would campaign.
     pub voters: BTreeSet<u64>,
@@ -58,8 +59,9 @@ impl WaitRecord {
         member.map_or_else(|| format!("{id:x}"), |member| member.name.clone())
     }
 
-    /// Returns whether only other members have this name and one of these peer URLs. A member can
-    /// share both with the one that it has replaced.
+    /// Returns whether this name and these peer URLs belong to another member than the owner of the
+    /// record, as when a directory was given to the wrong member. It returns false if the owner
+    /// matches too, because a member can share both with the member that it has replaced.
     pub fn is_other_member(&self, name: &str, is_peer_url: impl Fn(&str) -> bool) -> bool {
         let is_match = |member: &&Member| {
             member.name == name && member.peer_urls.iter().any(|url| is_peer_url(url))

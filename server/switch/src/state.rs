@@ -1,4 +1,6 @@
-//! The state that the tasks of a waiting member share.
+//! The options of a member that waits in a switch, and the state that its tasks share. The loop in
+//! `wait.rs` updates that state after each round of probes, and the client ports read it to forward
+//! requests.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -20,7 +22,7 @@ pub struct Options {
     pub client_dialer: Dialer,
     /// The URLs at which this member listens for clients.
     pub client_urls: Vec<Url>,
-    /// The limit of those ports, which allows one connection to etcd for each client.
+    /// The limit of connections for those ports. It allows one connection to etcd for each client.
     pub client_limit: Arc<ConnectionLimit>,
     pub http2: ListenerSettings,
     pub guards: Guards,
@@ -28,11 +30,12 @@ pub struct Options {
     pub engine: &'static str,
 }
 
-/// A member that waits for the majority.
+/// A member that waits until a majority runs MetaStore. The other files of this crate add its
+/// methods.
 pub struct WaitingMember {
     pub(crate) options: Options,
     pub(crate) view: watch::Sender<ClusterView>,
-    /// The position of the etcd member that gets the next connection.
+    /// A counter that selects the etcd member for the next connection, so that all get their turn.
     pub(crate) next_upstream: AtomicUsize,
 }
 
@@ -42,7 +45,8 @@ pub(crate) struct ClusterView {
     pub(crate) record: WaitRecord,
     pub(crate) peers: Peers,
     pub(crate) access: AnonymousAccess,
-    /// Whether there has been an etcd to forward to, and `access` has been checked with it.
+    /// Whether the client ports accept connections. That becomes true once there has been an etcd
+    /// to forward to, and `access` has been checked with it.
     pub(crate) accepts_clients: bool,
 }
 

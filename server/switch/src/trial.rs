@@ -1,5 +1,5 @@
-//! Tries, beside the running etcd of a member, what that member would do during its wait. Sends
-//! only reads.
+//! Tries what a member would do while it waits in a switch, for `metastore check`. The trial runs
+//! beside the member's running etcd, before anything is imported, and sends only reads.
 
 use std::io;
 use std::path::PathBuf;
@@ -21,26 +21,30 @@ use crate::upstream::{NoRoute, Transport};
 
 /// What clients expect of the certificate at this member's ports.
 pub struct ExpectedCertificate {
-    /// The certificate that they get now.
+    /// The certificate that the clients get from this member now.
     pub file: PathBuf,
+    /// The host names under which clients reach this member.
     pub hosts: Vec<String>,
-    /// Accepts any certificate, because only the clients may have its CA.
+    /// A dialer that accepts any certificate, because only the clients may have its CA.
     pub dialer: Dialer,
 }
 
 /// What the member would do after its import.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TrialOutcome {
+    /// The member would complete the majority, and start raft.
     Starts,
+    /// The member would wait, and forward its clients.
     Forwards,
-    /// It would forward, and connections with TLS would pass unchanged.
+    /// The member would wait and forward its clients, but connections with TLS would pass to etcd
+    /// unchanged.
     PassesTls {
         /// The flags of the member that would not apply to those connections.
         unenforced_flags: Vec<&'static str>,
     },
     /// No member runs, so nothing can be tried.
     ClusterStopped,
-    /// It would not start beside these members.
+    /// The member would not start, because some members have returned to etcd and others have not.
     Refuses(PartialReturn),
     /// A member that has switched uses another storage engine, so they could not form a cluster.
     OtherEngine(EngineMismatch),
@@ -67,7 +71,7 @@ impl WaitingMember {
     /// Runs one round of the wait, and follows the route of each client port.
     ///
     /// # Errors
-    /// The clients of a port would not be served.
+    /// Fails if the clients of some port would not be served.
     pub async fn try_forwarding(
         self: &Arc<Self>,
         expected: Option<&ExpectedCertificate>,
@@ -75,6 +79,7 @@ impl WaitingMember {
         let dialer = &self.options.peer_dialer;
         let peers = probe_members(&self.options, &self.record()).await;
         let record = updated_record(&self.record(), &peers);
+
         if let Some(found) = find_partial_return(&record, &peers) {
             return Ok(TrialOutcome::Refuses(found));
         }
@@ -87,6 +92,8 @@ impl WaitingMember {
         if peers.is_empty() && are_stopped(dialer, &record.members).await {
             return Ok(TrialOutcome::ClusterStopped);
         }
+
+        // If etcd would lack a quorum, explain why one of the missing voters does not answer.
         let members = match members_of_etcd(&peers) {
             [] => &record.members,
             current => current,
@@ -102,26 +109,32 @@ impl WaitingMember {
             };
             return Err(TrialError::NoQuorum { url, reason });
         }
+
         self.update_view(record, peers, self.channel(Transport::OwnTls))
             .await;
         self.try_ports(expected).await
     }
 
+    /// Checks that the clients of each port would reach an etcd, and says how.
     async fn try_ports(
         self: &Arc<Self>,
         expected: Option<&ExpectedCertificate>,
     ) -> Result<TrialOutcome, TrialError> {
         let ports = &self.options.client_urls;
         self.view.borrow().check_routes(ports)?;
+
         if !ports.iter().all(Url::is_secure) {
             let transport = self.view.borrow().transport_for_plaintext();
             if check_anonymous_access(self.channel(transport)).await == AnonymousAccess::Unknown {
                 return Err(TrialError::NoResponse(self.upstream_urls(transport)));
             }
         }
+
         if !ports.iter().any(Url::is_secure) || self.access() == AnonymousAccess::Allowed {
             return Ok(TrialOutcome::Forwards);
         }
+
+        // Clients with TLS would be passed on, so they must accept the certificate of each etcd.
         let urls = self.upstream_urls(Transport::ClientTls);
         if self.connect(Transport::ClientTls).await.is_err() {
             return Err(TrialError::NoResponse(urls));
@@ -134,6 +147,7 @@ impl WaitingMember {
                 return Err(TrialError::Passthrough { url, cause, error });
             }
         }
+
         Ok(TrialOutcome::PassesTls {
             unenforced_flags: self.options.guards.unenforced_in_passthrough(),
         })
@@ -144,6 +158,7 @@ impl WaitingMember {
         upstreams.iter().map(|(_, url)| url.to_string()).collect()
     }
 
+    /// Returns why this member cannot terminate the TLS of its clients, for an error message.
     async fn explain_passthrough(&self, url: &str) -> String {
         if self.access() == AnonymousAccess::Denied {
             return "authentication is enabled".to_owned();
@@ -158,12 +173,14 @@ impl WaitingMember {
 }
 
 impl ExpectedCertificate {
+    /// Checks that the certificate at `url` is valid for the hosts that clients expect.
     async fn verify_at(&self, url: &str) -> io::Result<()> {
         let stream = self.dialer.connect(url).await?;
         verify_same_hosts(stream.server_certificate(), &self.file, &self.hosts)
     }
 }
 
+/// Returns whether the peer ports of all these members refuse connections.
 async fn are_stopped(dialer: &Dialer, members: &[Member]) -> bool {
     for url in members.iter().flat_map(|member| &member.peer_urls) {
         let connected = dialer.connect(url).await;

@@ -1,7 +1,8 @@
-//! Connects to the client port of an etcd member.
+//! Selects an etcd member to which a waiting member forwards its clients, and connects to its
+//! client port. Such an etcd is called an *upstream*.
 //!
-//! Guarantees that the other end is etcd, and that what a client has sent with TLS does not travel
-//! without it.
+//! Guarantees: the other end of a connection is etcd, and what a client has sent with TLS is never
+//! forwarded without TLS.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use crate::state::{AnonymousAccess, ClusterView, WaitingMember};
 /// etcd closes a connection that sends pings more often than every five seconds.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
-/// How much of a response waits here for a slow client.
+/// The number of bytes of a response that this member buffers for a slow client.
 const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 
 /// How a connection reaches etcd.
@@ -31,12 +32,12 @@ pub(crate) enum Transport {
     Plaintext,
     /// TLS with the certificate of this member.
     OwnTls,
-    /// TCP to a port with TLS, for the handshake of a client.
+    /// Plain TCP to a port with TLS. The client's own handshake passes through it.
     ClientTls,
 }
 
-/// The client of etcd repeats even a write after an error with this text (`isSafeRetryMutableRPC`
-/// in `client/v3/retry.go`).
+/// The error if no etcd can be reached. After an error with this text, etcd's client repeats even a
+/// write (`isSafeRetryMutableRPC` in `client/v3/retry.go`).
 #[derive(Debug, thiserror::Error)]
 #[error("there is no connection available")]
 pub(crate) struct NoUpstream;
@@ -63,6 +64,7 @@ impl ClusterView {
         let Some(port) = ports.iter().find(has_no_route) else {
             return Ok(());
         };
+
         let reason = if !self.can_forward() {
             "no other voter has an address of its own in --advertise-client-urls"
         } else if port.is_secure() {
@@ -76,7 +78,7 @@ impl ClusterView {
         Err(NoRoute { port, reason })
     }
 
-    /// Returns the etcd members with their client URLs for a transport.
+    /// Returns the voters that run etcd, each with every client URL of it that suits `transport`.
     pub(crate) fn upstreams(&self, transport: Transport) -> Vec<(Member, Url)> {
         let is_secure = transport != Transport::Plaintext;
         let of_member = |member: &Member| {
@@ -92,7 +94,8 @@ impl ClusterView {
         transports.any(|transport| !self.upstreams(transport).is_empty())
     }
 
-    /// Returns the transport for a client without TLS.
+    /// Returns the transport for a client without TLS. This member uses TLS for it only if no etcd
+    /// has a port without TLS, and authentication is off.
     pub(crate) fn transport_for_plaintext(&self) -> Transport {
         let needs_tls = self.upstreams(Transport::Plaintext).is_empty();
         if needs_tls && self.access == AnonymousAccess::Allowed {
@@ -124,15 +127,18 @@ fn is_local(url: &Url) -> bool {
 }
 
 impl WaitingMember {
-    /// Connects to the etcd members in turn.
+    /// Connects to an etcd member. Successive calls start with different members, and try the
+    /// others if that fails.
     pub(crate) async fn connect(&self, transport: Transport) -> Result<Stream, NoUpstream> {
         let (mut upstreams, cluster_id) = {
             let view = self.view.borrow();
             (view.upstreams(transport), view.record.cluster_id)
         };
+
         let position = self.next_upstream.fetch_add(1, Relaxed);
         let first = position.checked_rem(upstreams.len()).ok_or(NoUpstream)?;
         upstreams.rotate_left(first);
+
         for (member, url) in upstreams {
             let url = match transport {
                 Transport::ClientTls => format!("http://{}", url.authority()),
@@ -145,8 +151,8 @@ impl WaitingMember {
                     continue;
                 }
             };
-            // MetaStore may have replaced etcd since the last probe. If etcd answers now, the
-            // connection is its own, or dead.
+            // MetaStore may have replaced that etcd since the last probe. If etcd still answers
+            // now, the new connection either leads to it, or is dead.
             let peer = probe(&self.options, cluster_id, &member).await;
             if matches!(peer, Some(Peer::Etcd { .. })) {
                 return Ok(stream);

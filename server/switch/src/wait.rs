@@ -1,4 +1,6 @@
-//! Probes the other members until a majority runs MetaStore.
+//! The main loop of a member that waits in a switch. Twice a second it probes the other members,
+//! stores what it has learned, and asks `decision.rs` whether the wait is over. Until then it
+//! updates the view with which the client ports forward, and logs each change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,18 +20,18 @@ use crate::upstream::{NoRoute, Transport};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Receives the changes during the wait.
+/// Receives the changes during the wait. The binary implements it.
 pub trait WaitObserver {
     type Error;
 
     /// Stores the record durably. The member acts on it only afterwards.
     fn save(&mut self, record: &WaitRecord) -> Result<(), Self::Error>;
 
-    /// Called when clients are served.
+    /// Called when the member can forward clients. It may be called more than once.
     fn forwarding_started(&mut self);
 }
 
-/// What the log says about the wait. It is written when it changes.
+/// What the log lines say about the wait. They are written whenever the summary changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Summary {
     can_forward: bool,
@@ -41,6 +43,7 @@ struct Summary {
     tls_passthrough: bool,
     /// The flags of this member that do not apply to those connections.
     unenforced_flags: Vec<&'static str>,
+    /// The IDs of the members that run etcd. The following lists have the other members.
     etcd: Vec<String>,
     metastore: Vec<String>,
     /// Members of MetaStore that have not imported the data of etcd.
@@ -52,7 +55,7 @@ impl WaitingMember {
     /// Returns when a majority of the voters runs MetaStore, or the member cannot go on.
     ///
     /// # Errors
-    /// The record cannot be saved.
+    /// Fails if the record cannot be saved.
     pub async fn wait_for_majority<O: WaitObserver>(
         self: &Arc<Self>,
         observer: &mut O,
@@ -62,12 +65,14 @@ impl WaitingMember {
         loop {
             let previous = self.record();
             let peers = probe_members(&self.options, &previous).await;
-            // The member that comes later exits in its first round, and the others go on waiting.
+            // Of two members with different engines, the later one exits in its first round. The
+            // others go on waiting.
             if logged.is_none()
                 && let Some(found) = find_engine_mismatch(&previous, &peers)
             {
                 return Ok(Outcome::OtherEngine(found));
             }
+
             let record = updated_record(&previous, &peers);
             if record != previous {
                 observer.save(&record)?;
@@ -75,6 +80,7 @@ impl WaitingMember {
             if let Some(outcome) = decide(&record, &peers) {
                 return Ok(outcome);
             }
+
             self.update_view(record, peers, channel.clone()).await;
             let summary = Summary::of(&self.view.borrow(), &self.options);
             if logged.as_ref() != Some(&summary) {
@@ -88,12 +94,14 @@ impl WaitingMember {
         }
     }
 
-    /// Publishes a round of probes. `channel` uses the certificate of this member.
+    /// Publishes the result of a round of probes, and asks etcd whether it serves clients without a
+    /// user. `channel` must use the certificate of this member.
     pub(crate) async fn update_view(&self, record: WaitRecord, peers: Peers, channel: Channel) {
         self.view.send_modify(|view| {
             view.record = record;
             view.peers = peers;
         });
+
         let checked = match self.access() {
             AnonymousAccess::Denied => AnonymousAccess::Denied,
             _ => check_anonymous_access(channel).await,
@@ -125,6 +133,7 @@ impl Summary {
             without_import: Vec::new(),
             unreachable: Vec::new(),
         };
+
         let members = match members_of_etcd(&view.peers) {
             [] => &view.record.members,
             current => current,
@@ -155,6 +164,7 @@ impl Summary {
                 "no voter of etcd advertises a client URL that leads only to it; clients are not served yet"
             }
         };
+
         tracing::warn!(
             etcd = ?self.etcd,
             metastore = ?self.metastore,
@@ -163,6 +173,7 @@ impl Summary {
             tls_passthrough = self.tls_passthrough,
             "{message}"
         );
+
         if self.tls_passthrough && !self.unenforced_flags.is_empty() {
             tracing::warn!(
                 flags = self.unenforced_flags.join(" "),
