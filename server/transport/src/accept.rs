@@ -1,5 +1,5 @@
-//! Accepts the connections of a listener, for the peer port, the gRPC proxy and a member that waits
-//! for its switch.
+//! Accepts the connections of a listener, and performs their TLS handshakes. The peer port, the
+//! gRPC proxy and a member that waits for its switch use this.
 //!
 //! Guarantees: each connection counts towards a limit, its handshake has a timeout, and a rejected
 //! certificate is logged.
@@ -24,13 +24,13 @@ pub type ServerStream = Either<Limited<Stream>, Box<TlsStream<Limited<Stream>>>>
 
 pub struct Acceptor<'l> {
     pub listener: &'l BoundListener,
-    /// Used only if a URL of the listener has TLS.
+    /// The TLS configuration. It is used only if a URL of the listener has TLS.
     pub tls: Option<Arc<ServerTls>>,
     pub limit: Arc<ConnectionLimit>,
 }
 
 impl Acceptor<'_> {
-    /// Waits for the next connection. May be dropped at any time.
+    /// Waits for the next connection. The future may be dropped at any time.
     pub async fn accept(&self) -> Connection {
         let listener = self.listener;
         let accepted = self.limit.accept(|context| listener.poll_accept(context));
@@ -38,7 +38,11 @@ impl Acceptor<'_> {
         Connection {
             remote: accepted.get_ref().1,
             stream: accepted.map(|(stream, _)| stream),
-            tls: self.tls.clone().filter(|_| listener.accepts_tls()),
+            tls: if listener.accepts_tls() {
+                self.tls.clone()
+            } else {
+                None
+            },
             needs_detection: listener.accepts_tls() && listener.accepts_plaintext(),
         }
     }
@@ -51,6 +55,7 @@ impl Acceptor<'_> {
         let mut tasks = JoinSet::new();
         loop {
             let connection = self.accept().await;
+            // Release the tasks of the connections that have ended.
             while tasks.try_join_next().is_some() {}
             tasks.spawn(serve_connection(connection));
         }
@@ -62,7 +67,8 @@ pub struct Connection {
     stream: Limited<Stream>,
     remote: SocketAddr,
     tls: Option<Arc<ServerTls>>,
-    /// Whether the first byte has yet to show if the client uses TLS.
+    /// Whether the port accepts both TLS and plaintext, and the first byte has not yet shown which
+    /// one the client uses.
     needs_detection: bool,
 }
 
@@ -74,7 +80,7 @@ impl Connection {
     /// Returns whether the connection begins with a TLS handshake.
     ///
     /// # Errors
-    /// The port also accepts plaintext, and the client sends nothing.
+    /// Fails if the port also accepts plaintext, and the client sends nothing.
     pub async fn detect_tls(&mut self) -> io::Result<bool> {
         if let Stream::Tcp(tcp) = self.stream.get_ref()
             && self.needs_detection
@@ -89,7 +95,7 @@ impl Connection {
     /// Performs the TLS handshake, if there is one.
     ///
     /// # Errors
-    /// The connection is broken, or was rejected, which has been logged.
+    /// Fails if the connection is broken or was rejected. A rejection is already logged.
     pub async fn handshake(mut self, kind: EndpointKind) -> io::Result<ServerStream> {
         self.detect_tls().await?;
         Ok(match self.tls {
@@ -102,7 +108,8 @@ impl Connection {
     /// ends. Of the port's rules, only the lowest version of TLS applies.
     ///
     /// # Errors
-    /// The connection has no TLS, is broken, or was rejected, which has been logged.
+    /// Fails if the connection has no TLS, is broken, or was rejected. A rejection is already
+    /// logged.
     pub async fn pass_tls_to(self, server: Stream) -> io::Result<()> {
         let tls = self.tls.ok_or(io::ErrorKind::InvalidInput)?;
         tls.pass(self.stream, server, self.remote).await

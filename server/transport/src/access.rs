@@ -41,6 +41,7 @@ impl AccessControl {
         if self.hosts.is_empty() || self.hosts.contains(WILDCARD) {
             return None;
         }
+
         let header = request
             .headers()
             .get(HOST)
@@ -50,6 +51,7 @@ impl AccessControl {
         if self.hosts.contains(host) {
             return None;
         }
+
         tracing::warn!(
             host,
             "rejecting HTTP request to prevent DNS rebinding attacks"
@@ -64,7 +66,8 @@ impl AccessControl {
         self.origins.contains(WILDCARD)
     }
 
-    /// Returns the origin that is allowed to read the response.
+    /// Returns the value for the header `Access-Control-Allow-Origin`, or `None` if the origin of
+    /// the request may not read the response.
     pub fn allowed_origin<B>(&self, request: &Request<B>) -> Option<HeaderValue> {
         if self.allows_all_origins() {
             return Some(HeaderValue::from_static(WILDCARD));
@@ -76,7 +79,8 @@ impl AccessControl {
     }
 }
 
-/// Lets only `origin` read a response, even if it is forwarded from a member that allows others.
+/// Sets the CORS headers so that only `origin` may read a response. It replaces existing ones,
+/// because the response may be forwarded from a member that allows other origins.
 pub fn set_allowed_origin(headers: &mut HeaderMap, origin: Option<HeaderValue>) {
     let Some(origin) = origin else {
         headers.remove(ACCESS_CONTROL_ALLOW_METHODS);
@@ -84,6 +88,7 @@ pub fn set_allowed_origin(headers: &mut HeaderMap, origin: Option<HeaderValue>) 
         headers.remove(ACCESS_CONTROL_ALLOW_HEADERS);
         return;
     };
+
     headers.insert(
         ACCESS_CONTROL_ALLOW_METHODS,
         HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE"),
@@ -95,6 +100,8 @@ pub fn set_allowed_origin(headers: &mut HeaderMap, origin: Option<HeaderValue>) 
     );
 }
 
+/// Returns the host of a `Host` header without its port, and without the brackets of an IPv6
+/// address.
 fn host_name(host: &str) -> &str {
     if let Some((address, _)) = host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         return address;
@@ -102,6 +109,7 @@ fn host_name(host: &str) -> &str {
     host.rsplit_once(':').map_or(host, |(name, _)| name)
 }
 
+/// Returns etcd's text for a rejected host.
 fn unknown_host(host: &str) -> String {
     format!(
         "\netcd received your request, but the Host header was unrecognized.\n\n\

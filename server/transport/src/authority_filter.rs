@@ -1,10 +1,13 @@
-//! Replaces an invalid `:authority` of HTTP/2 requests before they are parsed.
+//! A wrapper for a client's connection that replaces an invalid `:authority` of HTTP/2 requests,
+//! before the HTTP/2 library parses them.
 //!
 //! Some gRPC clients send a value that is no authority: several endpoints with commas between them,
 //! the path of a socket, or a name with a `#`. etcd ignores the value, but the HTTP/2 library would
-//! reset such a request. Guarantees: the new value has the length of the old one, so that the
-//! header tables of client and server stay equal. If the first request of a connection has a valid
-//! value, as nearly always, the filter does nothing more.
+//! reset such a request.
+//!
+//! Guarantees: the new value has the length of the old one, so that the header tables of client and
+//! server stay equal. If the first request of a connection has a valid value, as it nearly always
+//! does, the filter passes everything after it unchecked.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
@@ -24,20 +27,22 @@ use tokio_util::io::poll_read_buf;
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// How much is read at once.
 const READ_BYTES: usize = 4 << 10;
-/// Length, type, flags and stream of a frame.
+/// The size of a frame's header: its length, type, flags and stream.
 const FRAME_HEAD_BYTES: usize = 9;
 /// Maximum length of a frame's payload. The HTTP/2 library rejects longer ones.
 const MAX_PAYLOAD_BYTES: usize = 16 << 10;
 /// The type of the frame that starts a request.
 const HEADERS: u8 = 1;
+/// The flag of such a frame whose payload starts with one byte for the length of its padding.
 const PADDED: u8 = 8;
+/// The flag of such a frame that has five bytes of priority before its headers.
 const PRIORITY: u8 = 0x20;
 /// The number of `:authority` in the static header table.
 const AUTHORITY: usize = 1;
 
 pub struct AuthorityFilter<S> {
     stream: S,
-    /// `None` if nothing has to be replaced any more.
+    /// The state of the filter, or `None` if nothing has to be replaced any more.
     frames: Option<Box<FrameChecker>>,
 }
 
@@ -45,10 +50,10 @@ pub struct AuthorityFilter<S> {
 struct FrameChecker {
     /// Received data that is not checked yet.
     received: BytesMut,
-    /// Data that can be read.
+    /// Checked data, which the server can read.
     checked: BytesMut,
     has_preface: bool,
-    /// Remaining bytes of a frame that is not checked.
+    /// The remaining bytes of the current frame, if that frame needs no check.
     skipped: usize,
     has_replaced: bool,
     is_finished: bool,
@@ -64,7 +69,8 @@ impl<S> AuthorityFilter<S> {
 }
 
 impl FrameChecker {
-    /// Moves received data to the checked data. Part of a request's first frame waits for the rest.
+    /// Moves as much received data as possible to the checked data. The first frame of a request
+    /// stays until it has arrived completely.
     fn check(&mut self) {
         while !self.is_finished && !self.received.is_empty() {
             if self.skipped > 0 {
@@ -101,6 +107,7 @@ impl FrameChecker {
         }
     }
 
+    /// Checks the complete HEADERS frame of `length` bytes with which the received data starts.
     fn check_request(&mut self, length: usize) {
         if let Some(frame) = replace_authority(&self.received[..length]) {
             self.checked.extend_from_slice(&frame);
@@ -108,8 +115,10 @@ impl FrameChecker {
             self.has_replaced = true;
             return;
         }
+
         self.pass(length);
-        // After a replaced value, the client may send the same one again.
+        // After a replaced value the filter stays active, because the client may send the same
+        // value again.
         if !self.has_replaced {
             self.finish();
         }
@@ -129,15 +138,17 @@ impl FrameChecker {
 /// Returns the frame with a valid `:authority`; `None` if the frame needs no change.
 fn replace_authority(frame: &[u8]) -> Option<Vec<u8>> {
     let (header, payload) = frame.split_at(FRAME_HEAD_BYTES);
-    let padding = usize::from(header[4] & PADDED != 0);
+    let padding = if header[4] & PADDED != 0 { 1 } else { 0 };
     let priority = if header[4] & PRIORITY != 0 { 5 } else { 0 };
     let start = padding + priority;
+
     let literal = find_authority(payload.get(start..)?)?;
     let literal = start + literal.start..start + literal.end;
     let value = read_string(&payload[literal.clone()])?.0;
     if Authority::try_from(&value[..]).is_ok() {
         return None;
     }
+
     let valid = value.iter().map(|byte| {
         if byte.is_ascii_alphanumeric() {
             *byte
@@ -145,6 +156,7 @@ fn replace_authority(frame: &[u8]) -> Option<Vec<u8>> {
             b'-'
         }
     });
+
     let mut new = Vec::with_capacity(frame.len() + value.len());
     new.extend_from_slice(header);
     new.extend_from_slice(&payload[..literal.start]);
@@ -161,6 +173,8 @@ fn replace_authority(frame: &[u8]) -> Option<Vec<u8>> {
 fn find_authority(headers: &[u8]) -> Option<Range<usize>> {
     let mut position = 0;
     while let Some(first) = headers.get(position) {
+        // The first bits select the representation: a reference to the table, a literal that is
+        // added to the table, a change of the table's size, or another literal.
         let (prefix_bits, has_value) = match first {
             0x80.. => (7, false),
             0x40.. => (6, true),
@@ -172,12 +186,15 @@ fn find_authority(headers: &[u8]) -> Option<Range<usize>> {
         if !has_value {
             continue;
         }
+
+        // The number 0 means that the name follows as a string.
         let mut is_authority = name == AUTHORITY;
         if name == 0 {
             let (name, length) = read_string(&headers[position..])?;
             is_authority = name == b":authority";
             position += length;
         }
+
         let (_, length) = read_string(&headers[position..])?;
         if is_authority {
             return Some(position..position + length);
@@ -261,6 +278,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for AuthorityFilter<S> {
                 _ => state.check(),
             }
         }
+
         Pin::new(stream).poll_read(context, buffer)
     }
 }

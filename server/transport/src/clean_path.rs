@@ -1,13 +1,15 @@
-//! Redirects requests to the clean form of their path, as Go's `http.ServeMux` does. If the address
-//! of a cluster ends in a slash, the paths that a client appends begin with two.
+//! Redirects an HTTP request to the clean form of its path, as Go's `http.ServeMux` does in etcd.
+//! Clients need this if the address of their cluster ends in a slash, because the paths that they
+//! append then begin with two.
 
 use std::fmt::Write as _;
 
 use http::header::{CONTENT_TYPE, LOCATION};
 use http::{Method, Request, Response, StatusCode};
 
-/// Returns the redirect for a request whose path is not clean. A path in `directories` lacks the
-/// slash at its end.
+/// Returns the redirect for a request whose path is not clean, and otherwise `None`. `directories`
+/// lists paths without their final slash; a request for one of them is redirected to the path with
+/// that slash.
 pub fn redirect_to_clean_path<B>(
     request: &Request<B>,
     directories: &[&str],
@@ -21,6 +23,7 @@ pub fn redirect_to_clean_path<B>(
     if let Some(query) = request.uri().query() {
         let _ = write!(target, "?{query}");
     }
+
     let response = Response::builder().status(StatusCode::TEMPORARY_REDIRECT);
     let response = response.header(LOCATION, &target);
     let response = match *request.method() {
@@ -38,11 +41,12 @@ pub fn redirect_to_clean_path<B>(
     response.ok()
 }
 
-/// Returns the path without empty, `.` and `..` elements; `None` if it has none.
+/// Returns the path without empty, `.` and `..` elements, or `None` if it is already clean.
 fn clean(path: &str) -> Option<String> {
     if !path.contains("//") && !path.contains("/.") {
         return None;
     }
+
     let mut elements = Vec::new();
     for element in path.split('/') {
         match element {
@@ -51,6 +55,7 @@ fn clean(path: &str) -> Option<String> {
             _ => elements.push(element),
         }
     }
+
     let mut clean = format!("/{}", elements.join("/"));
     if path.ends_with('/') && !elements.is_empty() {
         clean.push('/');
@@ -58,6 +63,7 @@ fn clean(path: &str) -> Option<String> {
     (clean != path).then_some(clean)
 }
 
+/// Escapes a text for HTML.
 fn escape(text: &str) -> String {
     text.replace('&', "&amp;")
         .replace('<', "&lt;")

@@ -1,8 +1,9 @@
-//! A limit on the open connections of a kind, which all listeners of that kind share.
+//! A limit on the open connections of one kind, such as those of clients, which all listeners of
+//! that kind share. It keeps these connections from using up the file descriptors of the process.
 //!
 //! Guarantees: at the limit, new connections wait in the kernel's queue until others are closed, as
-//! with etcd's `LimitListener`; those that are open are not affected. Each change of state is
-//! logged once, however many clients try to connect.
+//! with etcd's `LimitListener`. Connections that are already open are not affected. Each change of
+//! state is logged once, however many clients try to connect.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -30,11 +31,13 @@ pub struct ConnectionLimit {
     /// The kind of connections, for the log.
     kind: &'static str,
     max: usize,
+    /// The permits for the `max` connections.
     free: Arc<Semaphore>,
     /// Permits for connections above `max`, shared by several limits.
     spare: Arc<Semaphore>,
-    /// When a connection last had to wait; none while connections count as accepted.
+    /// When a connection last had to wait, or `None` while the limit does not count as reached.
     last_wait: Mutex<Option<Instant>>,
+    /// Whether accepting has failed, and that was logged.
     is_failing: AtomicBool,
 }
 
@@ -65,7 +68,7 @@ impl ConnectionLimit {
         self.max
     }
 
-    /// Returns whether new connections wait, or did so until recently.
+    /// Returns whether new connections have to wait, or had to until recently.
     #[must_use]
     pub fn is_reached(&self) -> bool {
         self.check_recovery();
@@ -82,8 +85,8 @@ impl ConnectionLimit {
         }
     }
 
-    /// Waits until another connection is allowed, then for one from `poll_accept`, which is called
-    /// again when it fails. May be dropped at any time.
+    /// Waits until the limit allows another connection, and then accepts one with `poll_accept`.
+    /// That function is called again if it fails. The future may be dropped at any time.
     pub async fn accept<T>(
         self: &Arc<Self>,
         mut poll_accept: impl FnMut(&mut Context<'_>) -> Poll<io::Result<T>>,
@@ -114,10 +117,12 @@ impl ConnectionLimit {
         Some(self.slot(permit))
     }
 
+    /// Waits until the limit allows another connection, and counts that connection.
     async fn reserve(self: &Arc<Self>) -> Slot {
         if let Some(slot) = self.try_reserve() {
             return slot;
         }
+
         if self.last_wait.lock().replace(Instant::now()).is_none() {
             tracing::warn!(
                 kind = self.kind,
@@ -125,6 +130,7 @@ impl ConnectionLimit {
                 "too many open connections for the limit of open files; new connections wait until others are closed"
             );
         }
+
         let permit = tokio::select! {
             permit = self.free.clone().acquire_owned() => permit,
             permit = self.spare.clone().acquire_owned() => permit,
@@ -150,7 +156,7 @@ fn is_lasting(error: &io::Error) -> bool {
     )
 }
 
-/// One connection's share of the limit; released when dropped.
+/// The place of one connection within the limit. It is released when it is dropped.
 pub struct Slot {
     permit: Option<OwnedSemaphorePermit>,
     limit: Arc<ConnectionLimit>,

@@ -1,7 +1,8 @@
-//! Opens connections to the peer URLs of other members.
+//! Opens connections to the peer URLs of other members. Clients of other clusters, and a member
+//! that forwards to etcd, open their connections with it too.
 //!
-//! Supports TCP and Unix sockets, with TLS if the URL's scheme requires it, and a configured local
-//! address.
+//! It supports TCP and Unix sockets, uses TLS if the URL's scheme requires it, and can connect from
+//! a configured local address.
 
 mod fallback;
 mod known_addresses;
@@ -20,7 +21,7 @@ use crate::url::Url;
 pub use fallback::connect_first;
 use known_addresses::KnownAddresses;
 
-/// Opens connections to other members. A clone is another handle.
+/// Opens connections to other members. Its clones share the TLS files and the known addresses.
 #[derive(Clone)]
 pub struct Dialer {
     tls: Option<PeerClientTls>,
@@ -39,7 +40,7 @@ pub struct Timeouts {
 }
 
 impl Dialer {
-    /// `tls` is required for `https` and `unixs`.
+    /// Creates a dialer. Without `tls`, it cannot connect to `https` and `unixs` URLs.
     pub fn new(
         tls: Option<PeerClientTls>,
         local_address: Option<IpAddr>,
@@ -53,9 +54,11 @@ impl Dialer {
         }
     }
 
-    /// Dials the last address of a name without waiting for its lookup, and gives the first lookup
-    /// a timeout of its own. That address may be outdated, so the caller must check which server
-    /// responds, and repeat a failed dial.
+    /// Makes the dialer remember the last addresses of each name, and dial them without waiting for
+    /// a new lookup. The first lookup of a name gets a timeout of its own.
+    ///
+    /// A remembered address may be outdated, so the caller must check which server responds, and
+    /// repeat a failed dial.
     #[must_use]
     pub fn with_known_addresses(mut self) -> Self {
         self.known_addresses = Some(Arc::new(KnownAddresses::new()));
@@ -65,7 +68,7 @@ impl Dialer {
     /// Connects to the member at `url`, including the TLS handshake.
     ///
     /// # Errors
-    /// The member does not respond in time, or its certificate is rejected.
+    /// Fails if the member does not respond in time, or its certificate is rejected.
     pub async fn connect(&self, url: &str) -> io::Result<Stream> {
         let url =
             Url::parse(url).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
@@ -78,7 +81,7 @@ impl Dialer {
         }
     }
 
-    /// Looks the host up if there are no `addresses`.
+    /// Connects within the timeout. The host is looked up if no `addresses` are given.
     async fn connect_in_time(
         &self,
         url: &Url,
@@ -108,6 +111,7 @@ impl Dialer {
             })?),
             (_, false) => None,
         };
+
         if let Some(path) = url.socket_path() {
             let stream = UnixStream::connect(path).await?;
             let host = if url.host().is_empty() {
@@ -120,6 +124,7 @@ impl Dialer {
                 None => Stream::Unix(stream),
             });
         }
+
         let addresses = match addresses {
             Some(addresses) => addresses,
             None => lookup_host(url.host_and_port()?).await?.collect(),
@@ -128,16 +133,19 @@ impl Dialer {
         stream.set_nodelay(true)?;
         let write = u32::try_from(self.timeouts.write.as_millis()).unwrap_or(u32::MAX);
         sockopt::set_tcp_user_timeout(&stream, write)?;
+
         Ok(match tls {
             Some(tls) => Stream::TcpTls(Box::new(tls.connect(url.host(), stream).await?)),
             None => Stream::Tcp(stream),
         })
     }
 
+    /// Connects to `address`, from the configured local address if there is one.
     async fn connect_from(&self, address: SocketAddr) -> io::Result<TcpStream> {
         let Some(local) = self.local_address else {
             return TcpStream::connect(address).await;
         };
+
         let socket = if local.is_ipv6() {
             TcpSocket::new_v6()?
         } else {

@@ -1,8 +1,10 @@
-//! Looks up SRV records and the names of addresses as Go's resolver does for etcd
-//! (`net/dnsclient_unix.go`).
+//! A small DNS client for the two queries that the operating system's resolver does not answer
+//! fully: SRV records, for the discovery of a cluster, and all names of an address, for the check
+//! of a peer's certificate. It behaves as Go's resolver does for etcd (`net/dnsclient_unix.go`).
 //!
-//! Uses the same order: the name itself and with the search domains of `/etc/resolv.conf`, each
-//! sent to every name server in turn, and over TCP if the response does not fit in a datagram.
+//! It uses the same order as Go: it tries the name itself and the name with each search domain of
+//! `/etc/resolv.conf`. Each query is sent to every name server in turn, and repeated over TCP if
+//! the response does not fit in a datagram.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
@@ -24,6 +26,7 @@ const CONFIGURATION: &str = "/etc/resolv.conf";
 const PORT: u16 = 53;
 /// Go and glibc use at most this many servers.
 const MAX_SERVERS: usize = 3;
+/// The upper limit for the option `ndots`.
 const MAX_DOTS: u32 = 15;
 const MAX_NAME_BYTES: usize = 254;
 
@@ -48,7 +51,8 @@ pub struct Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, Failure { server, reason }) = (&self.name, &self.failure);
+        let name = &self.name;
+        let Failure { server, reason } = &self.failure;
         match server {
             Some(server) => write!(f, "lookup {name} on {server}: {reason}"),
             None => write!(f, "lookup {name}: {reason}"),
@@ -61,6 +65,7 @@ impl std::error::Error for Error {}
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resolver {
     servers: Vec<SocketAddr>,
+    /// The search domains.
     search: Vec<String>,
     /// A name with at least this many dots is first looked up as it is.
     dots: usize,
@@ -76,7 +81,7 @@ impl Resolver {
         Self::read(&metastore_files::read(CONFIGURATION).unwrap_or_default())
     }
 
-    /// Parses the file. As in Go, invalid parts are ignored.
+    /// Parses the content of `resolv.conf`. As in Go, invalid parts are ignored.
     fn read(text: &[u8]) -> Self {
         let (config, _) = resolv_conf::Config::parse_with_errors(text);
         let servers = config.get_nameservers_or_local();
@@ -85,6 +90,7 @@ impl Resolver {
             let mut addresses = (server.to_string(), PORT).to_socket_addrs().ok()?;
             addresses.next()
         };
+
         let mut search: Vec<String> = config
             .get_last_search_or_domain()
             .map(|domain| domain.trim_end_matches('.').to_owned())
@@ -93,6 +99,7 @@ impl Resolver {
         if search.is_empty() {
             search.extend(config.get_system_domain());
         }
+
         Self {
             servers: servers
                 .iter()
@@ -110,8 +117,9 @@ impl Resolver {
     /// Returns the records of `_<service>._tcp.<domain>`, ordered by priority.
     ///
     /// # Errors
-    /// There are no records, or no name server responds. This can take the timeout of
-    /// `/etc/resolv.conf` (5 s) for each server, attempt (2) and search domain.
+    /// Fails if there are no records, or no name server responds. That can take the timeout of
+    /// `/etc/resolv.conf` (5 s by default) for each server, attempt (2 by default) and search
+    /// domain.
     pub async fn srv(&self, service: &str, domain: &str) -> Result<Vec<Srv>, Error> {
         let name = format!("_{service}._tcp.{domain}");
         let mut failure = Failure::no_such_host(None);
@@ -127,14 +135,14 @@ impl Resolver {
         Err(Error { name, failure })
     }
 
-    /// Returns all names of an address, without their trailing dots; none if it has no name or the
-    /// lookup fails.
+    /// Returns all names of an address, without their trailing dots. The list is empty if the
+    /// address has no name, or the lookup fails.
     pub async fn names_of(&self, address: IpAddr) -> Vec<String> {
         let result = self.query_servers(&reverse(address)).await;
         result.unwrap_or_default()
     }
 
-    /// Returns the names to look up, in order, without their trailing dots; follows `nameList`.
+    /// Returns the names to look up, in order and without their trailing dots (Go: `nameList`).
     fn names(&self, name: &str) -> Vec<String> {
         if let Some(absolute) = name.strip_suffix('.') {
             return vec![absolute.to_owned()];
@@ -150,14 +158,15 @@ impl Resolver {
         names
     }
 
-    /// Queries one server after another until one returns a result; follows `tryOneName`.
+    /// Queries one server after another until one returns a result (Go: `tryOneName`).
     async fn query_servers<R: RecordType>(&self, name: &str) -> Result<Vec<R>, Failure> {
         let mut failure = Failure::no_such_host(None);
         for _ in 0..self.attempts {
             for server in &self.servers {
                 let reason = match self.query_server(*server, name).await {
                     Ok(Reply::Records(records)) if !records.is_empty() => return Ok(records),
-                    // No other server would return a better result.
+                    // The name has no such records, and no other server would return a better
+                    // result.
                     Ok(Reply::Records(_)) => return Err(Failure::no_such_host(Some(*server))),
                     Ok(Reply::Refused(reason)) => reason.to_owned(),
                     Ok(Reply::Truncated) => "cannot unmarshal DNS message".to_owned(),
@@ -181,6 +190,7 @@ impl Resolver {
         name: &str,
     ) -> io::Result<Reply<R>> {
         let question = Question::new(name)?;
+
         if !self.only_tcp {
             let query = tokio::time::timeout(self.timeout, query_over_udp(server, &question));
             let reply = query.await??;
@@ -233,10 +243,12 @@ async fn query_over_udp<R: RecordType>(
     let socket = UdpSocket::bind(local).await?;
     socket.connect(server).await?;
     socket.send(question.bytes()).await?;
+
     let mut buffer = [0; DATAGRAM_BYTES as usize];
     loop {
         let length = socket.recv(&mut buffer).await?;
-        // A response to another query may be forged, and the real one may still arrive.
+        // A datagram that is no response to this query is ignored. It may be forged, and the real
+        // response may still arrive.
         if let Some(reply) = question.read(&buffer[..length]) {
             return Ok(reply);
         }
@@ -251,6 +263,7 @@ async fn query_over_tcp<R: RecordType>(
     let length = u16::try_from(question.bytes().len()).map_err(io::Error::other)?;
     let message = [&length.to_be_bytes(), question.bytes()].concat();
     stream.write_all(&message).await?;
+
     let mut buffer = vec![0; stream.read_u16().await?.into()];
     stream.read_exact(&mut buffer).await?;
     let reply = question.read(&buffer);

@@ -1,6 +1,7 @@
 //! Formats operating system errors as Go does: `open /path: no such file or directory`.
 //!
-//! etcd's messages contain them, and users search for them.
+//! etcd's messages contain these texts, and users search for them. So MetaStore uses them in the
+//! messages that it shares with etcd.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! The settings of HTTP/2 for all listeners, and for clients of other clusters.
+//! The settings of HTTP/2 for all listeners, and for clients of other clusters. The server uses
+//! hyper, whose implementation of HTTP/2 is the crate h2.
 //!
 //! Guarantees: flow control applies backpressure to a busy client before it reaches a limit at
 //! which h2 closes the connection, and the memory for unread data of a connection is limited.
@@ -18,17 +19,18 @@ pub const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum size of the headers of a request or a response. Tokens can be long.
 const MAX_HEADER_LIST_BYTES: u32 = 256 << 10;
 
-/// Number of calls that a client can cancel before the listener has seen them.
+/// The maximum number of calls that a client can cancel before the listener has seen them.
 const MAX_PENDING_RESET_STREAMS: usize = 50_000;
 
-/// Number of streams that a listener refuses or resets for errors of the protocol, in the whole
-/// life of a connection. Without a limit, the resets for a client that does not read would
-/// accumulate.
+/// The maximum number of streams that a listener refuses or resets for errors of the protocol, in
+/// the whole life of a connection. Without a limit, the resets for a client that does not read
+/// would accumulate.
 const MAX_ERROR_RESET_STREAMS: usize = 50_000;
 
-/// What h2 counts for an unread DATA frame that is smaller than this.
+/// The bytes that h2 counts for each unread DATA frame that is smaller than this.
 const FRAME_COST_BYTES: u32 = 256;
 
+/// The windows and the frame size for the data that one side receives.
 #[derive(Clone, Copy, Debug)]
 pub struct FlowControl {
     pub stream_window: u32,
@@ -37,24 +39,28 @@ pub struct FlowControl {
 }
 
 impl FlowControl {
-    /// For requests of clients. Go sends each renewal of a lease in a frame of 8 to 16 bytes, and
-    /// the shortest message of gRPC has five.
+    /// The settings for requests of clients. They allow for frames of four bytes: Go sends each
+    /// renewal of a lease in a frame of 8 to 16 bytes, and the shortest message of gRPC has five.
     pub const CLIENT_REQUESTS: Self = Self::for_small_frames(256 << 10, 4);
 
-    /// For requests of other members: single messages, and the large chunks of snapshots.
+    /// The settings for requests of other members, which are single messages and the large chunks
+    /// of snapshots.
     pub const PEER_REQUESTS: Self = Self {
         stream_window: 8 << 20,
         connection_window: 32 << 20,
-        // Only whole frames show that a snapshot makes progress on a slow link.
+        // Frames are kept small, because only whole frames show that a snapshot makes progress on a
+        // slow link.
         max_frame_bytes: 64 << 10,
     };
 
-    /// For responses of etcd's services, each of which has a header.
+    /// The settings for responses of etcd's services. Each response has a header, so it is not
+    /// tiny.
     const RESPONSES: Self = Self::for_small_frames(4 << 20, 16);
 
-    /// Returns windows with which a stream can wait with a full window of frames of `frame_bytes`.
-    /// h2 closes the connection if unread frames cost more than half of its window, and hyper has
-    /// no other setting for this limit.
+    /// Returns settings with which a stream can fill its whole window with unread frames of
+    /// `frame_bytes`. h2 closes the connection if unread frames cost more than half of the
+    /// connection's window. hyper has no other setting for this limit, so that window is made
+    /// large.
     const fn for_small_frames(stream_window: u32, frame_bytes: u32) -> Self {
         Self {
             stream_window,
@@ -119,6 +125,7 @@ pub fn configure_client(endpoint: Endpoint) -> Endpoint {
         .initial_stream_window_size(FlowControl::RESPONSES.stream_window)
         .initial_connection_window_size(FlowControl::RESPONSES.connection_window)
         .http2_max_header_list_size(MAX_HEADER_LIST_BYTES)
-        // h2 counts each late response to a cancelled call as an error.
+        // h2 counts each late response to a cancelled call as an error, so these errors get no
+        // limit.
         .http2_max_local_error_reset_streams(None)
 }

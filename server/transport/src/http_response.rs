@@ -1,4 +1,5 @@
-//! Creates responses like Go's HTTP library.
+//! Creates HTTP responses with the same headers and texts as Go's HTTP library, so that the HTTP
+//! endpoints of a member answer like those of etcd.
 
 use bytes::Bytes;
 use http::header::{ALLOW, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};

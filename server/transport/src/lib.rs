@@ -1,8 +1,9 @@
-//! Connections of a member: URLs, listeners and their limits, TLS, settings of HTTP/2, name
-//! resolution, and clients of other clusters. The counterpart of etcd's `client/pkg/transport`.
+//! The building blocks for the connections of a member: URLs, listeners and their limits, TLS,
+//! settings of HTTP/2, name resolution, and clients of other clusters. The crate is the counterpart
+//! of etcd's `client/pkg/transport`.
 //!
-//! Guarantees that URLs, certificates and addresses are accepted or rejected as in etcd, with its
-//! messages. Does not depend on flags, nor on what is sent over a connection.
+//! Guarantees: URLs, certificates and addresses are accepted or rejected as in etcd, with its
+//! messages. The crate depends neither on the flags, nor on what is sent over a connection.
 
 pub mod accept;
 pub mod access;

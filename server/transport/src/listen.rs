@@ -1,8 +1,9 @@
-//! Listeners for etcd's listen URLs.
+//! Opens the listening sockets for URLs such as those of `--listen-client-urls`, when a member or a
+//! proxy starts.
 //!
-//! They behave as Go's listeners in etcd: 0.0.0.0 accepts IPv6 too, `localhost` is its IPv4
-//! address, the socket file of an exited process is replaced, and connections send keepalives every
-//! 30 s.
+//! The sockets behave as Go's listeners do in etcd: 0.0.0.0 accepts IPv6 too, `localhost` stands
+//! for its IPv4 address, the socket file of an exited process is replaced, and connections send
+//! keepalives every 30 s.
 
 use std::fs;
 use std::io;
@@ -28,7 +29,8 @@ use crate::url::Url;
 const BACKLOG: i32 = 4096;
 const KEEPALIVE: Duration = Duration::from_secs(30);
 
-/// An open listener. Options that accepted connections inherit (no delay, keepalive) are set.
+/// An open listening socket. It has the options that accepted connections inherit: no delay, and
+/// keepalive.
 pub enum BoundSocket {
     Tcp(TcpListener),
     /// A Unix socket. Its file is deleted with the guard.
@@ -39,7 +41,7 @@ pub enum BoundSocket {
 /// the port accepts both, as etcd's client port does.
 pub struct BoundListener {
     pub bound: BoundSocket,
-    /// Its URLs, one for each scheme.
+    /// The URLs of the listener, one for each scheme.
     pub urls: Vec<Url>,
 }
 
@@ -66,7 +68,8 @@ impl BoundListener {
         }
     }
 
-    /// Returns whether a URL has the same address and another scheme.
+    /// Returns whether `url` can share this listener, because it has the same TCP address and
+    /// another scheme.
     fn is_at(&self, url: &Url) -> bool {
         self.urls.iter().all(|existing| {
             let is_tcp = !existing.is_unix() && !url.is_unix();
@@ -95,11 +98,11 @@ pub struct Error {
     reason: String,
 }
 
-/// Opens the listener of a URL; `reuse_port` is --socket-reuse-port. To be called inside a tokio
-/// runtime.
+/// Opens the listener of a URL; `reuse_port` is --socket-reuse-port. The caller must be inside a
+/// tokio runtime.
 ///
 /// # Errors
-/// The address is in use, or does not belong to this host.
+/// Fails if the address is in use, or does not belong to this host.
 pub fn bind(url: &Url, reuse_port: bool) -> Result<BoundSocket, Error> {
     if let Some(path) = url.socket_path() {
         return bind_unix(&path)
@@ -111,10 +114,10 @@ pub fn bind(url: &Url, reuse_port: bool) -> Result<BoundSocket, Error> {
         .map_err(|error| failure("tcp", url.authority().to_owned(), &error))
 }
 
-/// Opens the listeners of all URLs. To be called inside a tokio runtime.
+/// Opens the listeners of all URLs. The caller must be inside a tokio runtime.
 ///
 /// # Errors
-/// As for [`bind`], for the first one that cannot be opened.
+/// Fails like [`bind`], for the first listener that cannot be opened.
 pub fn bind_all(urls: &[Url], reuse_port: bool) -> Result<Vec<BoundListener>, Error> {
     let mut listeners: Vec<BoundListener> = Vec::new();
     for url in urls {
@@ -143,6 +146,7 @@ fn bind_unix(path: &Path) -> io::Result<BoundSocket> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
+
     let listener = StdUnixListener::bind(path)?;
     listener.set_nonblocking(true)?;
     Ok(BoundSocket::Unix(
@@ -151,8 +155,8 @@ fn bind_unix(path: &Path) -> io::Result<BoundSocket> {
     ))
 }
 
-/// Returns the addresses to try, in order: both families for all addresses, the IPv4 address first
-/// for a name.
+/// Returns the addresses to try for a URL, in order. An unspecified address stands for IPv6 and
+/// then IPv4. A name stands for one of its addresses, which is an IPv4 address if it has one.
 fn addresses(url: &Url) -> io::Result<Vec<SocketAddr>> {
     let port = match url.port() {
         "" => 0,
@@ -160,6 +164,7 @@ fn addresses(url: &Url) -> io::Result<Vec<SocketAddr>> {
             .parse()
             .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, "invalid port"))?,
     };
+
     match url.host().parse::<IpAddr>() {
         Ok(address) if address.is_unspecified() => Ok(vec![
             (Ipv6Addr::UNSPECIFIED, port).into(),
@@ -183,7 +188,7 @@ fn bind_first(addresses: &[SocketAddr], reuse_port: bool) -> io::Result<TcpListe
     for address in addresses {
         result = bind_tcp(*address, reuse_port);
         match &result {
-            // The kernel may not support IPv6; the other family is next.
+            // The kernel may not support IPv6, so the other family is tried next.
             Err(error) if error.kind() != io::ErrorKind::AddrInUse => {}
             _ => break,
         }
@@ -199,6 +204,7 @@ fn bind_tcp(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
     };
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket: OwnedFd = socket_with(family, SocketType::STREAM, flags, None)?;
+
     if address.is_ipv6() && address.ip().is_unspecified() {
         sockopt::set_ipv6_v6only(&socket, false)?;
     }
@@ -210,6 +216,7 @@ fn bind_tcp(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
     sockopt::set_socket_keepalive(&socket, true)?;
     sockopt::set_tcp_keepidle(&socket, KEEPALIVE)?;
     sockopt::set_tcp_keepintvl(&socket, KEEPALIVE)?;
+
     bind_socket(&socket, &address)?;
     listen(&socket, BACKLOG)?;
     TcpListener::from_std(StdTcpListener::from(socket))

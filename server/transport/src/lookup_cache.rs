@@ -1,5 +1,6 @@
-//! Runs lookups of the system's resolver, which block and cannot be cancelled, and keeps the last
-//! answer to each.
+//! Runs lookups of the system's resolver on threads of their own, because they block and cannot be
+//! cancelled. It keeps the last answer for each key. The dialer and the check of peers'
+//! certificates use it, so that they can work on while a name server is down.
 //!
 //! Guarantees: a failed lookup does not replace an answer, and a lookup continues when its caller
 //! gives up. Each key has at most one thread, and the numbers of threads and answers are bounded.
@@ -26,6 +27,7 @@ pub(crate) struct LookupState<V> {
     /// Why the last lookup has failed, if it has.
     pub(crate) error: Option<String>,
     is_running: bool,
+    /// The number of lookups that have ended.
     finished: u64,
     started_at: Instant,
 }
@@ -44,14 +46,16 @@ impl<K, V> Default for LookupCache<K, V> {
 }
 
 impl<K: Clone + Eq + Hash, V: Clone + Send + Sync + 'static> LookupCache<K, V> {
-    /// Calls `look_up` with the previous state on a new thread, or joins the running lookup of
-    /// `key`.
+    /// Starts a lookup for `key`, or joins the one that is running. A new lookup calls `look_up`
+    /// with the previous state, on a new thread.
     pub(crate) fn refresh(
         &self,
         key: K,
         look_up: impl FnOnce(LookupState<V>) -> Result<V, String> + Send + 'static,
     ) -> Lookup<V> {
         let mut states = self.0.lock();
+
+        // If the cache is full, forget the idle key whose last lookup is the oldest.
         if states.len() >= MAX_KEYS && !states.contains_key(&key) {
             let idle = states
                 .iter()
@@ -61,6 +65,7 @@ impl<K: Clone + Eq + Hash, V: Clone + Send + Sync + 'static> LookupCache<K, V> {
                 states.remove(&oldest);
             }
         }
+
         let threads = states
             .values()
             .filter(|state| state.borrow().is_running)
@@ -69,15 +74,19 @@ impl<K: Clone + Eq + Hash, V: Clone + Send + Sync + 'static> LookupCache<K, V> {
             .entry(key)
             .or_insert_with(|| watch::Sender::new(LookupState::new()));
         let previous = state.borrow().clone();
+
         if !previous.is_running {
-            state
-                .send_modify(|state| (state.is_running, state.started_at) = (true, Instant::now()));
+            state.send_modify(|state| {
+                state.is_running = true;
+                state.started_at = Instant::now();
+            });
             let sender = state.clone();
             let previous = previous.clone();
             let run = move || {
                 let result = look_up(previous);
                 sender.send_modify(|state| state.finish(result));
             };
+
             let spawned = if threads < MAX_THREADS {
                 let thread = std::thread::Builder::new().name("lookup".to_owned());
                 thread
@@ -90,6 +99,7 @@ impl<K: Clone + Eq + Hash, V: Clone + Send + Sync + 'static> LookupCache<K, V> {
                 state.send_modify(|state| state.finish(Err(error)));
             }
         }
+
         Lookup {
             previous,
             state: state.subscribe(),
@@ -112,7 +122,10 @@ impl<V> LookupState<V> {
         self.is_running = false;
         self.finished += 1;
         match result {
-            Ok(answer) => (self.answer, self.error) = (Some(answer), None),
+            Ok(answer) => {
+                self.answer = Some(answer);
+                self.error = None;
+            }
             Err(error) => self.error = Some(error),
         }
     }

@@ -1,5 +1,6 @@
-//! `/debug/pprof/`: profiles of the process for `go tool pprof`, with the URLs of Go's
-//! `net/http/pprof`.
+//! Serves the endpoints below `/debug/pprof/`, with the same URLs as Go's `net/http/pprof`. They
+//! return profiles of the process for `go tool pprof`. The binary supplies the [`Profiler`] that
+//! takes them.
 //!
 //! Guarantees: CPU and memory profiles have pprof's format. Endpoints that only apply to Go's
 //! runtime say so in plain text.
@@ -40,7 +41,7 @@ pub type Profile = Pin<Box<dyn Future<Output = Result<Vec<u8>, String>> + Send>>
 
 /// Creates profiles of the process (`--enable-pprof`).
 pub trait Profiler: Send + Sync {
-    /// Returns a CPU profile of the next `time`. Dropping the future stops it.
+    /// Takes a CPU profile for the duration `time`. Dropping the future stops the profiling.
     fn cpu_profile(&self, time: Duration) -> Profile;
 
     fn heap_profile(&self) -> Profile;
@@ -75,6 +76,7 @@ pub async fn respond<B: From<Bytes>>(
     })
 }
 
+/// Returns the duration of a CPU profile that the query asks for.
 fn time(query: &str) -> Duration {
     let seconds = query::values(query, "seconds").next();
     let seconds = seconds.and_then(|seconds| seconds.parse().ok());
@@ -84,6 +86,7 @@ fn time(query: &str) -> Duration {
     Duration::from_secs(seconds.min(MAX_SECONDS))
 }
 
+/// Returns a profile as a file to download, or the error why it could not be taken.
 fn download<B: From<Bytes>>(name: &str, profile: Result<Vec<u8>, String>) -> Response<B> {
     match profile {
         Ok(profile) => {
@@ -111,6 +114,7 @@ fn threads() -> String {
     };
     let mut names: Vec<_> = tasks.filter_map(name).collect();
     names.sort();
+
     let mut text = format!("threads: total {}\n", names.len());
     for group in names.chunk_by(|a, b| a == b) {
         text.push_str(&format!("{} {}", group.len(), group[0]));

@@ -1,4 +1,5 @@
-//! Parses the query string of a URL.
+//! Parses the query string of a URL as Go does, for the HTTP endpoints that MetaStore shares with
+//! etcd.
 
 /// Returns the decoded values of `name` in order. As in Go, invalid pairs are ignored.
 pub fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = String> + 'a {
@@ -7,10 +8,14 @@ pub fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = String>
         .filter(|pair| !pair.is_empty() && !pair.contains(';'));
     pairs.filter_map(move |pair| {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-        (decode(key)? == name).then(|| decode(value))?
+        if decode(key)? != name {
+            return None;
+        }
+        decode(value)
     })
 }
 
+/// Decodes `+` and the escapes with `%`. Returns `None` if an escape is invalid.
 fn decode(text: &str) -> Option<String> {
     let mut decoded = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();

@@ -1,4 +1,5 @@
-//! A value that is loaded from files and reloaded when one of them changes.
+//! A value that is loaded from files, and reloaded when one of them changes. TLS uses it for
+//! certificates, keys and revocation lists, so that these can be renewed without a restart.
 //!
 //! The files are checked at each access, which needs only a few `stat` calls. After a failed
 //! reload, the last valid value stays in use.
@@ -16,7 +17,9 @@ use parking_lot::Mutex;
 /// have been partially written.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Identifies a version of a file. Links are followed, so that a replaced link is detected.
+/// Identifies a version of a file by its device, inode, time of modification (seconds and
+/// nanoseconds) and size. It is `None` if the file is missing. Links are followed, so that a
+/// replaced link is detected.
 type Stamp = Option<(u64, u64, i64, i64, u64)>;
 
 type LoadFn<T, E> = Box<dyn Fn() -> Result<T, E> + Send + Sync>;
@@ -32,6 +35,7 @@ pub struct ReloadedFiles<T, E> {
 struct LoadedValue<T> {
     stamps: Vec<Stamp>,
     value: Arc<T>,
+    /// When the last reload has failed, if it has.
     failed: Option<Instant>,
 }
 
@@ -63,12 +67,14 @@ impl<T, E: Display> ReloadedFiles<T, E> {
 
     /// Returns the value from the current files, or the last valid one.
     pub fn current(&self) -> Arc<T> {
-        // Read before the files, so that a change in between is detected the next time.
+        // The stamps are read before the files, so that a change in between is detected the next
+        // time.
         let stamps = stamps(&self.paths);
         let mut state = self.state.lock();
         let retry = state
             .failed
             .is_some_and(|at| at.elapsed() >= RETRY_INTERVAL);
+
         if state.stamps != stamps || retry {
             state.stamps = stamps;
             match (self.load)() {
@@ -86,6 +92,7 @@ impl<T, E: Display> ReloadedFiles<T, E> {
                 }
             }
         }
+
         Arc::clone(&state.value)
     }
 

@@ -1,4 +1,5 @@
-//! A byte stream of a connection: TCP or a Unix socket, with or without TLS.
+//! [`Stream`], the one type for the byte stream of any connection: TCP or a Unix socket, with or
+//! without TLS. The dialer and the listeners return it.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -25,7 +26,8 @@ pub async fn starts_with_tls(stream: &TcpStream) -> io::Result<bool> {
     Ok(bytes == 1 && first == [TLS_HANDSHAKE_BYTE])
 }
 
-/// The stream of a connection. Those that a listener has accepted are without TLS.
+/// The stream of a connection. The variants with TLS are for outgoing connections; a listener
+/// returns its connections before their handshake.
 pub enum Stream {
     Tcp(TcpStream),
     Unix(UnixStream),

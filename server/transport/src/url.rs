@@ -1,7 +1,8 @@
-//! The URLs of etcd's flags: `http://host:port`, `https://…`, `unix:/path` and `unixs:/path`.
+//! Parses the URLs in etcd's flags and in the list of members: `http://host:port`, `https://…`,
+//! `unix:/path` and `unixs:/path`.
 //!
-//! Follows etcd's rules and messages (`client/pkg/types/urls.go`) on top of Go's `url.Parse`.
-//! Resolves no names.
+//! The parser follows etcd's rules and messages (`client/pkg/types/urls.go`), on top of those of
+//! Go's `url.Parse`. It resolves no names.
 
 mod password;
 
@@ -24,7 +25,7 @@ pub enum Scheme {
     Unixs,
 }
 
-/// A parsed URL. Compared and printed as its string.
+/// A parsed URL. It is compared and printed as its text.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Url {
     text: String,
@@ -51,7 +52,7 @@ pub enum Error {
     Address(String),
     #[error("URL must not contain a path: {0}")]
     Path(String),
-    /// The text is redacted.
+    /// The URL contains a password, which is redacted in the value.
     #[error("URL must not contain a password: {0}")]
     Password(String),
 }
@@ -60,10 +61,12 @@ impl Url {
     /// Parses one URL; surrounding spaces are ignored.
     ///
     /// # Errors
-    /// With etcd's message.
+    /// Fails with etcd's message if the URL is invalid.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let text = text.trim();
         reject_passwords(text)?;
+
+        // These are the checks of Go's `url.Parse`.
         let parse_error = |reason: String| Error::Parse {
             url: text.to_owned(),
             reason,
@@ -73,6 +76,7 @@ impl Url {
                 "net/url: invalid control character in URL".to_owned(),
             ));
         }
+
         let (scheme, rest) = split_scheme(text).map_err(|reason| parse_error(reason.to_owned()))?;
         if scheme.is_empty() && !rest.starts_with('/') {
             let segment = rest.split('/').next().unwrap_or_default();
@@ -82,6 +86,7 @@ impl Url {
                 ));
             }
         }
+
         let (authority, path) = match rest.strip_prefix("//") {
             Some(remainder) if !scheme.is_empty() => {
                 let end = remainder.find(['/', '?', '#']).unwrap_or(remainder.len());
@@ -92,6 +97,8 @@ impl Url {
             _ => ("", ""),
         };
         check_host(authority).map_err(parse_error)?;
+
+        // The remaining checks are etcd's.
         let scheme = match scheme.as_str() {
             "http" => Scheme::Http,
             "https" => Scheme::Https,
@@ -106,6 +113,7 @@ impl Url {
             host: decode_host(authority).into(),
             path: path.into(),
         };
+
         if !url.is_unix() {
             if split_host_port(&url.authority).is_none() {
                 return Err(Error::Address(text.to_owned()));
@@ -120,7 +128,7 @@ impl Url {
     /// Parses comma-separated URLs and sorts them as etcd does.
     ///
     /// # Errors
-    /// As for [`Url::parse`], for the first invalid one.
+    /// Fails like [`Url::parse`], for the first invalid URL.
     pub fn parse_list(text: &str) -> Result<Vec<Self>, Error> {
         reject_passwords(text)?;
         let mut urls = text
@@ -169,10 +177,10 @@ impl Url {
         &self.host
     }
 
-    /// Returns what the resolver needs.
+    /// Returns the host and the port as a number, which the resolver needs.
     ///
     /// # Errors
-    /// The port is empty or too large.
+    /// Fails if the port is empty or too large.
     pub fn host_and_port(&self) -> io::Result<(&str, u16)> {
         let invalid = |_| io::Error::new(io::ErrorKind::InvalidInput, "invalid port value");
         Ok((self.host(), self.port().parse().map_err(invalid)?))
@@ -216,10 +224,11 @@ pub fn to_strings(urls: &[Url]) -> Vec<String> {
     urls.iter().map(Url::to_string).collect()
 }
 
-/// Checks an endpoint, or a list of them, before any message can repeat it.
+/// Checks that an endpoint, or a list of them, has no password. Callers do this first, before any
+/// message can repeat the text.
 ///
 /// # Errors
-/// It contains a password, which no connection would use.
+/// Fails if the text contains a password, which no connection would use.
 pub fn reject_passwords(text: &str) -> Result<(), Error> {
     let redacted = redact_passwords(text);
     if redacted == text {
@@ -238,7 +247,7 @@ fn decode_host(authority: &str) -> String {
     }
 }
 
-/// Returns the lower-case scheme and the rest after its colon; Go's `getScheme`.
+/// Returns the scheme in lower case, and the rest after its colon (Go: `getScheme`).
 fn split_scheme(text: &str) -> Result<(String, &str), &'static str> {
     for (index, byte) in text.bytes().enumerate() {
         match byte {
@@ -265,6 +274,7 @@ fn check_host(authority: &str) -> Result<(), String> {
     {
         return Err(format!("invalid port {port:?} after host"));
     }
+
     if let Some(invalid) = authority
         .chars()
         .find(|c| matches!(c, ' ' | '\\' | '^' | '`' | '{' | '|' | '}'))
@@ -277,7 +287,8 @@ fn check_host(authority: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Splits as Go's `net.SplitHostPort`; `None` if that returns an error.
+/// Splits an authority into host and port like Go's `net.SplitHostPort`. Returns `None` if that
+/// would fail.
 fn split_host_port(authority: &str) -> Option<(&str, &str)> {
     if let Some(inside) = authority.strip_prefix('[') {
         let (host, after) = inside.split_once(']')?;

@@ -1,4 +1,6 @@
-//! The filter of connections, for mutated input.
+//! The fuzz target for the filter that replaces an invalid `:authority` in HTTP/2. The fuzzer, and
+//! a test in this file, mutate the first bytes of a connection and filter them, which must neither
+//! panic nor use too much memory.
 
 use metastore_fuzzing::Decoder;
 
@@ -28,6 +30,7 @@ fn connection() -> Vec<u8> {
         let header = [length[1], length[2], length[3], kind, 4, 0, 0, 0, 1];
         [&header[..], payload].concat()
     };
+
     let plain = [&[0x83, 0x41, 7][..], b"a:1,b:2"].concat();
     let compressed = [0x83, 0x41, 0x84, 0x1d, 0xc0, 0xdc, 0x17];
     [

@@ -1,4 +1,5 @@
-//! Decodes the compressed strings of HTTP/2 headers (RFC 7541, appendix B).
+//! Decodes the strings of HTTP/2 headers that are compressed with the Huffman code of RFC 7541,
+//! appendix B. The filter for `:authority` needs this to read that header.
 
 const MAX_CODE_BITS: usize = 30;
 
@@ -31,6 +32,7 @@ const fn sort_codes() -> ([u8; 256], [u32; MAX_CODE_BITS + 1]) {
     let mut counts = [0; MAX_CODE_BITS + 1];
     let mut bits = 1;
     let mut sorted = 0;
+
     while bits <= MAX_CODE_BITS {
         let mut character = 0;
         while character < CODE_BITS.len() {
@@ -43,6 +45,7 @@ const fn sort_codes() -> ([u8; 256], [u32; MAX_CODE_BITS + 1]) {
         }
         bits += 1;
     }
+
     (characters, counts)
 }
 
@@ -50,11 +53,14 @@ const fn sort_codes() -> ([u8; 256], [u32; MAX_CODE_BITS + 1]) {
 pub(super) fn decode(bytes: &[u8]) -> Option<Vec<u8>> {
     let (characters, counts) = &CODES;
     let mut decoded = Vec::with_capacity(bytes.len() * 8 / 5);
-    // `first` is the first code of the current length, and `before` the number of shorter codes.
+
+    // `code` has the `bits` bits that were read of the current character. `first` is the first code
+    // of that length, and `before` the number of shorter codes.
     let mut code = 0;
     let mut first = 0;
     let mut before = 0;
     let mut bits = 0;
+
     for byte in bytes {
         for shift in (0..8).rev() {
             code = code << 1 | u32::from(byte >> shift & 1);
@@ -63,14 +69,18 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<u8>> {
             let count = *counts.get(bits)?;
             if code - first < count {
                 decoded.push(characters[(before + code - first) as usize]);
-                (code, first, before, bits) = (0, 0, 0, 0);
+                code = 0;
+                first = 0;
+                before = 0;
+                bits = 0;
             } else {
                 first += count;
                 before += count;
             }
         }
     }
-    // The last byte is filled with ones.
+
+    // The rest of the last byte must be filled with ones.
     (bits < 8 && code + 1 == 1 << bits).then_some(decoded)
 }
 

@@ -1,7 +1,8 @@
-//! Connects to the first address of a name that responds (RFC 8305, and `FallbackDelay` in Go).
+//! Connects to a name with several addresses, and uses the first address that responds (RFC 8305,
+//! and `FallbackDelay` in Go).
 //!
-//! Guarantees that a silent address delays the next one only briefly, and that a slow one is not
-//! given up.
+//! Guarantees: a silent address delays the next one only briefly, and the attempt for a slow
+//! address continues meanwhile.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,14 +12,14 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::timeout;
 
-/// How long an address waits for the earlier ones.
+/// How long an attempt may take before the next address is tried beside it.
 const FALLBACK_DELAY: Duration = Duration::from_millis(300);
 
 /// Calls `connect` for one address after the other, and returns the first connection. The caller
-/// sets a timeout.
+/// must set a timeout.
 ///
 /// # Errors
-/// All addresses have failed, or there is none.
+/// Fails if all addresses have failed, or there is none.
 pub async fn connect_first<T, F: Future<Output = io::Result<T>>>(
     addresses: impl IntoIterator<Item = SocketAddr>,
     connect: impl Fn(SocketAddr) -> F,

@@ -1,8 +1,9 @@
-//! The last addresses of the other members' names.
+//! Remembers the last addresses of the other members' names, so that the dialer can reach these
+//! members while the name server is slow or down.
 //!
 //! Guarantees: a dial waits for a name server only if the name has never been resolved. Each dial
-//! also looks the name up, so a new address is used by that dial or, if the old address has refused
-//! it first, by the next one.
+//! also looks the name up. So a new address is used by that same dial, or by the next one if the
+//! old address has refused the connection before the lookup was finished.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -14,17 +15,18 @@ use tokio::time::{sleep, timeout};
 use crate::lookup_cache::{Lookup, LookupCache, LookupState};
 use crate::url::Url;
 
-/// Allows for several silent name servers, each of which takes 5 s by default.
+/// The timeout for the first lookup of a name. It allows for several silent name servers, each of
+/// which takes 5 s by default.
 const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout for a name whose lookups have all failed, so that it hardly delays the member's other
-/// URLs.
+/// The timeout for a name whose lookups have all failed so far. It is short, so that the name
+/// hardly delays the member's other URLs.
 const REPEATED_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause between two lookups while the last address does not respond.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A lookup that takes this long is logged.
 const SLOW_LOOKUP_TIME: Duration = Duration::from_secs(1);
 
-/// Returns the addresses of a URL. Blocks.
+/// A function that returns the addresses of a URL. It blocks.
 type Resolve = Arc<dyn Fn(&Url) -> io::Result<Vec<SocketAddr>> + Send + Sync>;
 
 pub(super) struct KnownAddresses {
@@ -46,8 +48,8 @@ impl KnownAddresses {
         }
     }
 
-    /// Calls `dial` with the last addresses of a URL, and again if others are found before it has
-    /// finished.
+    /// Calls `dial` with the last addresses of a URL. If a lookup finds other addresses before that
+    /// call has finished, it is dropped, and `dial` is called with the new ones.
     pub(super) async fn dial<T, F: Future<Output = io::Result<T>>>(
         &self,
         url: &Url,
@@ -57,6 +59,7 @@ impl KnownAddresses {
         if let Ok(address) = host.parse::<IpAddr>() {
             return dial(vec![(address, port).into()]).await;
         }
+
         let lookup = self.refresh(url);
         let addresses = match lookup.previous.answer.clone() {
             None => wait_first_addresses(url.authority(), lookup).await?,
@@ -69,6 +72,7 @@ impl KnownAddresses {
         dial(addresses).await
     }
 
+    /// Repeats the lookup until it returns an address that is not among the `known` ones.
     async fn wait_new_addresses(
         &self,
         url: &Url,
@@ -86,6 +90,7 @@ impl KnownAddresses {
         }
     }
 
+    /// Starts a lookup of the URL's host, or joins the one that is running.
     fn refresh(&self, url: &Url) -> Lookup<Answer> {
         let resolve = self.resolve.clone();
         let url = url.clone();
@@ -96,6 +101,7 @@ impl KnownAddresses {
     }
 }
 
+/// Waits for the lookup of a name that has never been resolved.
 async fn wait_first_addresses(
     authority: &str,
     lookup: Lookup<Answer>,
@@ -113,13 +119,15 @@ async fn wait_first_addresses(
     }
 }
 
-/// Resolves a name, and logs when that begins to fail or to be slow. Blocks.
+/// Resolves a name, and logs when its lookups begin to fail or to be slow, and when they succeed
+/// again. The call blocks.
 fn look_up(resolve: &Resolve, url: &Url, previous: &LookupState<Answer>) -> Result<Answer, String> {
     let host = url.authority();
     let started = Instant::now();
     let result = resolve(url);
     let took = started.elapsed();
     let was_slow = took >= SLOW_LOOKUP_TIME;
+
     match (&result, &previous.error, &previous.answer) {
         (Err(error), None, Some(known)) => {
             let addresses = &known.addresses;
@@ -140,6 +148,7 @@ fn look_up(resolve: &Resolve, url: &Url, previous: &LookupState<Answer>) -> Resu
         }
         _ => {}
     }
+
     let addresses = result.map_err(|error| error.to_string())?;
     Ok(Answer {
         addresses,

@@ -1,4 +1,6 @@
-//! The decoders of name servers' responses and of `resolv.conf`, for mutated input.
+//! The fuzz targets for the responses of name servers and for `resolv.conf`. The fuzzer, and a test
+//! in this file, mutate valid inputs and decode them, which must neither panic nor use too much
+//! memory.
 
 use metastore_fuzzing::Decoder;
 use simple_dns::rdata::{PTR, RData, SRV};
@@ -7,8 +9,8 @@ use simple_dns::{CLASS, Name, Packet, PacketFlag, ResourceRecord};
 use super::question::{Question, RecordType, Reply};
 use super::{Resolver, Srv};
 
-/// Reads a response to the queries for SRV records and for names. The id of the query is replaced,
-/// because it is random.
+/// Reads the input as the response to a query for SRV records, and to a query for names. The ID in
+/// the input is replaced by that of the query, which is random.
 pub const RESPONSE: Decoder = Decoder {
     name: "dns-response",
     generate: || {
@@ -18,7 +20,7 @@ pub const RESPONSE: Decoder = Decoder {
         ]
     },
     decode: |input| has_records::<Srv>(SERVICE, input) | has_records::<String>(ADDRESS, input),
-    // A record has at least 14 bytes, and can have two names of 254 bytes by reference.
+    // The factor is high because a record of 14 bytes can refer to two names of 254 bytes.
     memory_factor: 1_000,
 };
 
@@ -29,10 +31,10 @@ pub const CONFIGURATION: Decoder = Decoder {
     decode: |input| {
         let resolver = Resolver::read(input);
         let names = resolver.names(SERVICE);
-        // Invalid parts are ignored.
+        // Invalid parts are ignored, so the input counts as valid if it has any effect.
         !names.is_empty() && resolver != Resolver::read(b"")
     },
-    // The shortest search domain has two bytes, and results in a name.
+    // The factor is high because a search domain of two bytes already results in a whole name.
     memory_factor: 200,
 };
 
@@ -51,9 +53,11 @@ fn has_records<R: RecordType>(name: &str, input: &[u8]) -> bool {
     matches!(question.read(&response), Some(Reply::Records(records)) if !records.is_empty())
 }
 
+/// Generates a response with three copies of a record.
 fn answer<R: RecordType>(name: &str, data: RData<'_>) -> Vec<u8> {
     let question = Question::<R>::new(name).expect("a valid name");
     let query = Packet::parse(question.bytes()).expect("a query");
+
     let mut response = Packet::new_reply(0);
     response.set_flags(PacketFlag::RECURSION_AVAILABLE);
     response.questions = query.questions.clone();

@@ -1,10 +1,12 @@
-//! The names of an address in `/etc/hosts`. The operating system returns only the first one.
+//! Reads all names of an address from `/etc/hosts`, because the operating system returns only the
+//! first one. The check of a peer's certificate compares them with the names in that certificate.
 
 use std::net::IpAddr;
 
 const PATH: &str = "/etc/hosts";
 
-/// Returns all names and aliases of the address; none if the file cannot be read. Blocks.
+/// Returns all names and aliases of the address, or none if the file cannot be read. The call
+/// blocks.
 pub(crate) fn names_of(address: IpAddr) -> Vec<String> {
     let content = metastore_files::read(PATH).unwrap_or_default();
     find_names(&String::from_utf8_lossy(&content), address)
@@ -16,6 +18,7 @@ fn find_names(text: &str, address: IpAddr) -> Vec<String> {
         let listed = without_zone.parse::<IpAddr>();
         listed.is_ok_and(|listed| listed.to_canonical() == address)
     };
+
     let mut names = Vec::new();
     for line in text.lines() {
         let without_comment = line.split('#').next().unwrap_or_default();

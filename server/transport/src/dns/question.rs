@@ -1,4 +1,5 @@
-//! Encodes one query and decodes its response.
+//! Encodes one DNS query and decodes its response, for the resolver in `dns.rs`. The module does no
+//! I/O.
 
 use std::io;
 use std::marker::PhantomData;
@@ -20,6 +21,7 @@ pub(super) trait RecordType: Sized {
     fn read(data: &RData<'_>) -> Option<Self>;
 }
 
+/// An encoded query for the records of type `R` that a name has.
 pub(super) struct Question<R> {
     id: u16,
     name: String,
@@ -30,7 +32,8 @@ pub(super) struct Question<R> {
 /// The response of a name server.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Reply<R> {
-    /// Empty if the name does not exist, or has no such records.
+    /// The records that were found. The list is empty if the name does not exist, or has no such
+    /// records.
     Records(Vec<R>),
     /// The server rejects the query; another one may answer it.
     Refused(&'static str),
@@ -43,6 +46,7 @@ impl<R: RecordType> Question<R> {
     pub(super) fn new(name: &str) -> io::Result<Self> {
         let qname = Name::new(name).map_err(io::Error::other)?;
         let id = rand::random();
+
         let mut packet = Packet::new_query(id);
         packet.set_flags(PacketFlag::RECURSION_DESIRED);
         packet.questions.push(simple_dns::Question::new(
@@ -56,6 +60,7 @@ impl<R: RecordType> Question<R> {
             udp_packet_size: DATAGRAM_BYTES,
             version: 0,
         });
+
         Ok(Self {
             id,
             name: name.to_owned(),
@@ -68,30 +73,34 @@ impl<R: RecordType> Question<R> {
         &self.bytes
     }
 
-    /// Decodes a response. Returns none if `bytes` is not a response to this query. Follows
-    /// `checkHeader` of Go.
+    /// Decodes a response. Returns `None` if `bytes` is not a response to this query. It follows
+    /// Go's `checkHeader`.
     pub(super) fn read(&self, bytes: &[u8]) -> Option<Reply<R>> {
         if bytes.len() < HEADER_BYTES {
             return None;
         }
+
         let has = |flag| header_buffer::has_flags(bytes, flag).unwrap_or(false);
         if header_buffer::id(bytes).ok()? != self.id || !has(PacketFlag::RESPONSE) {
             return None;
         }
-        // A truncated response may end anywhere.
+
+        // A truncated response may end anywhere, so it is not parsed.
         if has(PacketFlag::TRUNCATION) {
             return Some(Reply::Truncated);
         }
+
         let packet = Packet::parse(bytes).ok()?;
         let question = packet.questions.first()?;
         let name = question.qname.to_string();
         if question.qtype != R::TYPE.into() || !name.eq_ignore_ascii_case(&self.name) {
             return None;
         }
+
         Some(match packet.rcode() {
             RCODE::NameError => Reply::Records(Vec::new()),
             RCODE::NoError if is_lame_referral(&packet) => Reply::Refused("lame referral"),
-            // Aliases may precede the records.
+            // Aliases may precede the records, so answers of other types are skipped.
             RCODE::NoError => {
                 let data = packet.answers.iter().map(|answer| &answer.rdata);
                 Reply::Records(data.filter_map(R::read).collect())
@@ -123,7 +132,7 @@ impl RecordType for Srv {
     }
 }
 
-/// A name of an address.
+/// A string is a PTR record, which contains one name of an address.
 impl RecordType for String {
     const TYPE: TYPE = TYPE::PTR;
 

@@ -1,9 +1,10 @@
-//! The TLS alert with which a certificate is rejected, as in Go (`crypto/tls`).
+//! Makes rustls send the same TLS alert as Go (`crypto/tls`) when a certificate is rejected,
+//! without losing the reason for the log.
 //!
-//! rustls derives the alert from the error that a verifier returns, and the errors with Go's alerts
-//! cannot contain a reason. So the verifier returns such an error, and the reason stays here until
-//! the handshake's error is logged. Both happen on one thread without a pause, because tokio-rustls
-//! returns the error from the call in which the verifier ran.
+//! rustls derives the alert from the error that a verifier returns, and the errors that result in
+//! Go's alerts cannot contain a reason. So the verifier returns such an error, and the reason stays
+//! in a thread-local variable until the handshake's error is logged. Both happen on one thread
+//! without a pause, because tokio-rustls returns the error from the call in which the verifier ran.
 
 use std::cell::Cell;
 
@@ -13,8 +14,9 @@ use super::error::CertificateRejection;
 use super::path::Usage;
 
 struct Rejection {
-    /// What the verifier has returned.
+    /// The error that the verifier has returned to rustls.
     returned: CertificateError,
+    /// The real reason for the rejection.
     reason: CertificateError,
 }
 
@@ -36,8 +38,8 @@ pub(super) fn with_alert(error: Error, usage: Usage) -> Error {
     returned.into()
 }
 
-/// Returns the reason for the last rejection on this thread, if its verifier has returned `error`.
-/// It is returned once.
+/// Returns the real reason for the last rejection on this thread, if its verifier has returned
+/// `error`. Otherwise, and at a second call, it returns `error` itself.
 pub(super) fn take_reason(error: &CertificateError) -> CertificateError {
     match LAST_REJECTION.take() {
         Some(last) if last.returned == *error => last.reason,
@@ -45,13 +47,15 @@ pub(super) fn take_reason(error: &CertificateError) -> CertificateError {
     }
 }
 
+/// Returns the error for which rustls sends the alert that Go sends for `reason`.
 fn error_with_alert(reason: &CertificateError, usage: Usage) -> CertificateError {
-    // rustls reports this one as `bad_certificate`.
+    // For this error, rustls sends the alert `bad_certificate`.
     let bad_certificate = CertificateError::BadEncoding;
     if usage == Usage::Server {
         // A client does not report why it rejects a server.
         return bad_certificate;
     }
+
     match reason {
         CertificateError::Other(other)
             if matches!(

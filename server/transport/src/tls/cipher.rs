@@ -1,4 +1,4 @@
-//! Cipher suites by their names in Go.
+//! Translates the names in `--cipher-suites`, which are Go's, to the cipher suites of rustls.
 //!
 //! All names that etcd accepts are known. Of these, the suites with forward secrecy and
 //! authenticated encryption are supported. As in Go, the suites of TLS 1.3 cannot be selected: all
@@ -73,8 +73,8 @@ pub fn is_known(name: &str) -> bool {
     SUPPORTED.iter().any(|(suite_name, _)| *suite_name == name) || ACCEPTED_UNUSED.contains(&name)
 }
 
-/// Returns the enabled suites: those of TLS 1.3, and those of TLS 1.2 in `names`, or all if it is
-/// empty.
+/// Returns the enabled suites: all those of TLS 1.3, and those of TLS 1.2 that are in `names`. If
+/// `names` is empty, all suites are enabled.
 pub(super) fn suites(names: &[String]) -> Vec<SupportedCipherSuite> {
     let supported = aws_lc_rs::ALL_CIPHER_SUITES;
     let listed = |candidate: &SupportedCipherSuite| {

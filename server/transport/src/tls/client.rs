@@ -1,5 +1,5 @@
-//! The client side of TLS, for connections to other members; follows `ClientConfig` in
-//! `client/pkg/transport/listener.go`.
+//! The client side of TLS, which the dialer uses for connections to other members and to other
+//! clusters. It follows `ClientConfig` in etcd's `client/pkg/transport/listener.go`.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -25,25 +25,27 @@ use super::verify::{
 use super::{files, hostname};
 use crate::reload::ReloadedFiles;
 
-/// TLS for connections to other members. A clone is another handle.
+/// The TLS configuration for outgoing connections. Its clones share the loaded files.
 #[derive(Clone)]
 pub struct PeerClientTls {
     loaded: Arc<ReloadedFiles<Loaded, Error>>,
     server_name: Option<String>,
 }
 
+/// The configuration that results from the current content of the files.
 struct Loaded {
-    /// Offers `h2`.
+    /// The configuration for rustls, which offers the protocol `h2`.
     config: ClientConfig,
     /// The verifier of `config`; `None` if it accepts any certificate.
     verifier: Option<Arc<ServerVerifier>>,
 }
 
 impl PeerClientTls {
-    /// Reads the files of the options. Required only if a peer URL is `https` or `unixs`.
+    /// Reads the files that the options name. This is needed only if a peer URL is `https` or
+    /// `unixs`.
     ///
     /// # Errors
-    /// A file is missing or invalid.
+    /// Fails if a file is missing or invalid.
     pub fn open(options: &TlsOptions) -> Result<Self, Error> {
         let pair = client_key_pair(options)?;
         let mut paths: Vec<PathBuf> = pair
@@ -51,6 +53,7 @@ impl PeerClientTls {
             .flat_map(|(cert, key)| [cert.clone(), key.clone()])
             .collect();
         paths.extend(options.trusted_ca_file.clone());
+
         let server_name = options.server_name.clone();
         let revocations = revocations(options)?;
         let options = options.clone();
@@ -65,7 +68,7 @@ impl PeerClientTls {
     /// the options replaces `host`.
     ///
     /// # Errors
-    /// The member's certificate is rejected.
+    /// Fails if the member's certificate is rejected.
     pub async fn connect<S>(&self, host: &str, socket: S) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -73,8 +76,10 @@ impl PeerClientTls {
         let host = self.server_name.as_deref().unwrap_or(host);
         let name = hostname::address(host).map(ServerName::from);
         let name = name.or_else(|| ServerName::try_from(host.to_owned()).ok());
-        // The handshake with an address contains no name.
+        // If rustls rejects the name, a dummy address replaces it. The handshake then contains no
+        // name, and the verifier still checks `host`.
         let name = name.unwrap_or_else(|| IpAddr::from(Ipv4Addr::UNSPECIFIED).into());
+
         TlsConnector::from(self.config_for(host))
             .connect(name, socket)
             .await
@@ -99,11 +104,13 @@ impl PeerClientTls {
     }
 }
 
-/// Returns the key pair to present: the client's if there is one, otherwise the port's.
+/// Returns the certificate and key files to present: those for outgoing connections if there are
+/// any, otherwise those of the port. As long as the port has none, nothing is presented.
 fn client_key_pair(options: &TlsOptions) -> Result<Option<(PathBuf, PathBuf)>, Error> {
     if options.is_self_signed() {
         return Ok(None);
     }
+
     let server_pair = match (&options.cert_file, &options.key_file) {
         (Some(cert), Some(key)) => Some((cert.clone(), key.clone())),
         (None, None) => None,
@@ -114,9 +121,12 @@ fn client_key_pair(options: &TlsOptions) -> Result<Option<(PathBuf, PathBuf)>, E
             });
         }
     };
-    Ok(client_files(options)?
-        .filter(|_| server_pair.is_some())
-        .or(server_pair))
+
+    let client_pair = client_files(options)?;
+    if server_pair.is_none() {
+        return Ok(None);
+    }
+    Ok(client_pair.or(server_pair))
 }
 
 /// Reads the key pair to present, at the start and after each renewal.
@@ -135,6 +145,7 @@ fn read_identity(
     Ok(identity)
 }
 
+/// Reads the files and builds the configuration, at the start and after each change of a file.
 fn load_files(
     options: &TlsOptions,
     pair: Option<&(PathBuf, PathBuf)>,
@@ -144,6 +155,7 @@ fn load_files(
     let identity = pair
         .map(|(cert, key)| read_identity(options, cert, key, &provider))
         .transpose()?;
+
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(&versions)?;
     let algorithms = provider.signature_verification_algorithms;
@@ -164,6 +176,7 @@ fn load_files(
             },
         }))
     };
+
     let builder = builder.dangerous();
     let builder = match verifier.clone() {
         Some(verifier) => builder.with_custom_certificate_verifier(verifier),
@@ -176,6 +189,7 @@ fn load_files(
         }
         None => builder.with_no_client_auth(),
     };
+
     config.alpn_protocols = vec![b"h2".to_vec()];
     config.resumption = Resumption::disabled();
     Ok(Loaded { config, verifier })

@@ -1,5 +1,6 @@
-//! Errors of the TLS setup, and reasons to reject a certificate, with etcd's messages if there are
-//! any.
+//! The errors of the TLS setup, the reasons to reject a certificate, and the texts with which
+//! failed handshakes are logged. Where etcd or Go has a message for the same case, the text is the
+//! same.
 
 use std::io;
 use std::path::PathBuf;
@@ -12,6 +13,7 @@ use super::alert;
 use super::files::rfc3339;
 use crate::go_errors;
 
+/// Why TLS cannot be set up with the given flags and files.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("KeyFile and CertFile must both be present[key: {key}, cert: {cert}]")]
@@ -30,7 +32,8 @@ pub enum Error {
         /// `--client-cert-file`.
         cert: String,
     },
-    /// Two rules that cannot be combined, as in etcd.
+    /// Allowed common names and allowed host names are both set. As in etcd, they cannot be
+    /// combined.
     #[error(
         "AllowedCNs and AllowedHostnames are mutually exclusive (cns={cns:?}, hostnames={hostnames:?})"
     )]
@@ -40,7 +43,7 @@ pub enum Error {
     },
     #[error("{}", go_errors::path_error(.operation, .path, .error))]
     File {
-        /// `open`, `write`, `mkdir`.
+        /// The operation that has failed: `open`, `write` or `mkdir`.
         operation: &'static str,
         path: PathBuf,
         error: io::Error,
@@ -84,7 +87,8 @@ pub(super) enum CertificateRejection {
     ForbiddenName,
     #[error("a CA requires certificate policies, which are not supported")]
     Policies,
-    /// Go's message, but with the whole name of the candidate.
+    /// A CA with the right name was found, but its signature or its right to sign is invalid. The
+    /// text is Go's, but with the whole name of that CA.
     #[error(
         "x509: certificate signed by unknown authority (possibly because of \"{}\" while trying to verify candidate \
          authority certificate {name:?})",
@@ -115,8 +119,10 @@ impl From<X509Error> for CertificateRejection {
 }
 
 /// Returns the log message for a failed handshake, as in Go: `remote error` if the other side has
-/// rejected the connection, otherwise this side's reason. Must be called directly after the
-/// handshake, because the next one on this thread replaces the reason.
+/// rejected the connection, and otherwise this side's reason.
+///
+/// The caller must call this directly after the handshake. The reason is kept in a thread-local
+/// variable, which the next handshake on this thread replaces.
 pub fn handshake_text(error: &io::Error) -> String {
     let inner = error
         .get_ref()

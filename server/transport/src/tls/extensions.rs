@@ -1,4 +1,5 @@
-//! Which extensions a certificate may have by Go's rules.
+//! Checks the X.509 extensions of a certificate by Go's rules. `path.rs` calls this for the
+//! certificates from which it builds a path to a trusted CA.
 
 use rustls::CertificateError;
 use x509_parser::certificate::X509Certificate;
@@ -22,6 +23,7 @@ pub(super) fn check(certificate: &X509Certificate<'_>) -> Result<(), Certificate
     if certificate.version() != X509Version::V3 && !certificate.extensions().is_empty() {
         return Err(CertificateError::BadEncoding);
     }
+
     for extension in certificate.extensions() {
         let is_known = match extension.parsed_extension() {
             ParsedExtension::SubjectAlternativeName(names) => {
@@ -45,8 +47,8 @@ pub(super) fn check(certificate: &X509Certificate<'_>) -> Result<(), Certificate
     Ok(())
 }
 
-/// Rejects CAs below the trusted one that require certificate policies, because these are not
-/// checked.
+/// Rejects a path in which a certificate below the trusted CA requires certificate policies,
+/// because MetaStore does not check policies. `path` ends with the trusted CA.
 pub(super) fn check_policies(path: &[&X509Certificate<'_>]) -> Result<(), CertificateError> {
     for certificate in path.iter().rev().skip(1) {
         let constraints = certificate

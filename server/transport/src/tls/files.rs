@@ -1,4 +1,5 @@
-//! Reads certificates, keys, CAs and revocation lists from files.
+//! Reads certificates, keys, CAs and revocation lists from files, at the start and whenever TLS
+//! reloads them. Its errors name the file, and the PEM blocks that were skipped in it.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -21,7 +22,8 @@ use super::path::TrustedCertificate;
 use super::pem::{self, Content, Skipped};
 use super::system;
 
-/// CA certificates, in the forms that webpki and Go's rules require.
+/// CA certificates in two forms: `anchors` for webpki's verification, and `certificates` for the
+/// verification by Go's rules.
 #[derive(Debug)]
 pub(super) struct CaCertificates {
     pub(super) anchors: Arc<RootCertStore>,
@@ -36,6 +38,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, Error> {
     })
 }
 
+/// Creates the error for a file with invalid content.
 fn content(path: &Path, reason: impl Into<String>) -> Error {
     Error::Content {
         path: path.to_owned(),
@@ -43,11 +46,13 @@ fn content(path: &Path, reason: impl Into<String>) -> Error {
     }
 }
 
-/// Reads a certificate with its chain, without warnings.
+/// Reads a certificate with its chain, without warnings about skipped blocks.
 pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     read_certificates(path, Content::Chain).map(|(certificates, _)| certificates)
 }
 
+/// Reads the certificates of a PEM file, of which there must be at least one. It also returns what
+/// the parser has skipped.
 fn read_certificates(
     path: &Path,
     kind: Content,
@@ -104,7 +109,8 @@ pub(super) fn read_key_pair(
     Ok(Arc::new(CertifiedKey::new(chain, private)))
 }
 
-/// Loads a private key. As in Go, the format in the PEM header may be wrong.
+/// Loads a private key. As in Go, the format that the PEM header names may be wrong, so the other
+/// formats are tried too.
 fn load_private_key(
     key: &PrivateKeyDer<'_>,
     provider: &CryptoProvider,
@@ -125,6 +131,7 @@ pub(super) fn log_invalid_dates(path: &Path) {
     let Ok((certificates, _)) = read_certificates(path, Content::Cas) else {
         return;
     };
+
     for certificate in &certificates {
         let Ok(parsed) = parse(certificate) else {
             continue;
@@ -177,7 +184,7 @@ pub(super) fn rfc3339(time: UnixTime) -> String {
     )
 }
 
-/// Reads CA certificates; without a file, the system's.
+/// Reads the CA certificates in a file, or those of the system if no file is given.
 pub(super) fn read_ca_certificates(path: Option<&Path>) -> Result<CaCertificates, Error> {
     let mut anchors = RootCertStore::empty();
     let mut trusted = Vec::new();
@@ -197,6 +204,7 @@ pub(super) fn read_ca_certificates(path: Option<&Path>) -> Result<CaCertificates
             certificates: trusted,
         });
     }
+
     let certificates = system::read_certificates()?;
     if certificates.is_empty() {
         tracing::warn!(
@@ -212,8 +220,8 @@ pub(super) fn read_ca_certificates(path: Option<&Path>) -> Result<CaCertificates
     })
 }
 
-/// Revoked serial numbers. As in etcd, the signature and the date of a list are not checked,
-/// because the file is on this member's disk.
+/// The serial numbers of revoked certificates. As in etcd, the signature and the date of a list are
+/// not checked, because the file is on this member's disk.
 #[derive(Debug)]
 pub(super) struct RevocationList {
     serials: BTreeSet<Vec<u8>>,
@@ -230,6 +238,7 @@ impl RevocationList {
         if lists.is_empty() {
             lists.push(CertificateRevocationListDer::from(bytes));
         }
+
         let mut serials = BTreeSet::new();
         for list in &lists {
             let (_, parsed) =
@@ -245,6 +254,7 @@ impl RevocationList {
                     .map(|entry| strip_leading_zeros(entry.raw_serial()).to_vec()),
             );
         }
+
         skipped.warn(path);
         Ok(Self { serials })
     }
@@ -257,11 +267,13 @@ impl RevocationList {
         if self.serials.is_empty() {
             return Ok(());
         }
+
         let parsed = parse(certificate)?;
         let serial = strip_leading_zeros(parsed.raw_serial());
         if !self.serials.contains(serial) {
             return Ok(());
         }
+
         let mut text = String::with_capacity(serial.len() * 2);
         for byte in serial {
             // Writing to a string cannot fail.

@@ -1,4 +1,5 @@
-//! The decoders of certificates and their files, for mutated input.
+//! The fuzz targets for certificates and their files. The fuzzer, and a test in this file, mutate
+//! valid inputs and decode them, which must neither panic nor use too much memory.
 
 use std::fs;
 use std::sync::LazyLock;
@@ -16,8 +17,8 @@ use super::files::{self, RevocationList};
 use super::path::{PathRules, TrustedCertificate, Usage};
 use super::{cipher, common_name, san};
 
-/// Verifies the certificates of a client. The parts of the input are its own and those of
-/// intermediate CAs.
+/// Verifies the certificates of a client. The parts of the input are the client's own certificate,
+/// and those of intermediate CAs.
 pub const CHAIN: Decoder = Decoder {
     name: "certificate-chain",
     generate: || vec![join_parts(&PKI.chain)],
@@ -52,6 +53,7 @@ fn verify_chain(input: &[u8]) -> bool {
         return false;
     };
     let intermediates: Vec<_> = chain.take(MAX_INTERMEDIATES).collect();
+
     let rules = PathRules {
         trusted: &PKI.trusted,
         usage: Usage::Client,
@@ -66,6 +68,7 @@ fn read_file(input: &[u8]) -> bool {
     let directory = directory();
     let path = directory.path().join("input");
     fs::write(&path, input).expect("the input can be written");
+
     let has_cas = files::read_ca_certificates(Some(&path)).is_ok();
     let has_revocations = RevocationList::load(&path).is_ok();
     files::read_key_pair(&path, &path, &PROVIDER).is_ok() || has_cas || has_revocations
@@ -76,15 +79,18 @@ impl Pki {
         let root = CertifiedIssuer::self_signed(ca("root"), key(1)).expect("a CA");
         let intermediate = CertifiedIssuer::signed_by(ca("intermediate"), key(2), &root);
         let intermediate = intermediate.expect("a CA");
+
         let names = ["client.example.org".to_owned(), "192.0.2.1".to_owned()];
         let mut client = CertificateParams::new(names).expect("valid names");
         client.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         let client_key = key(3);
         let client = client.signed_by(&client_key, &intermediate);
         let client = client.expect("a certificate");
+
         let revoked = revoked_certificates().signed_by(&root);
         let revoked = revoked.expect("a revocation list").pem().expect("encoded");
         let trusted = TrustedCertificate::new(root.der().clone()).expect("parsed");
+
         Self {
             trusted: vec![trusted],
             chain: [client.der().clone(), intermediate.der().clone()],
@@ -96,7 +102,8 @@ impl Pki {
     }
 }
 
-/// Returns a fixed key. Its signatures are not random either, so each run has the same input.
+/// Returns a fixed Ed25519 key. Its signatures are not random either, so each run has the same
+/// input.
 fn key(number: u8) -> KeyPair {
     /// The start of an Ed25519 key in PKCS #8 (RFC 8410).
     const PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";

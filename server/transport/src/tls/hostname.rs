@@ -1,5 +1,6 @@
 //! Decides whether a certificate is valid for a host, by the rules of `VerifyHostname` in Go's
-//! `crypto/x509`.
+//! `crypto/x509`. It is used for the server of an outgoing connection, and for
+//! `--*-cert-allowed-hostname`.
 //!
 //! Guarantees: only alternative names count, an address matches only addresses, and a wildcard
 //! stands for exactly one label.
@@ -14,11 +15,11 @@ use super::error::CertificateRejection;
 use super::files;
 use super::san::{self, Names};
 
-/// Checks that the certificate that a server has presented is valid for each of the hosts for which
-/// the one in `file` is.
+/// Checks that the certificate which a server has presented can replace the certificate in `file`.
+/// It must be valid for each of `hosts` for which the one in `file` is valid.
 ///
 /// # Errors
-/// It is not, or a certificate is missing.
+/// Fails if it is not valid for such a host, or if a certificate is missing.
 pub fn verify_same_hosts(
     presented: Option<&CertificateDer<'_>>,
     file: &Path,
@@ -28,6 +29,7 @@ pub fn verify_same_hosts(
     let (Some(own), Some(presented)) = (own.first(), presented) else {
         return Err(io::Error::other("there is no certificate"));
     };
+
     let mut hosts = hosts.iter().filter(|host| verify(own, host).is_ok());
     hosts.try_for_each(|host| verify(presented, host).map_err(io::Error::other))
 }
@@ -39,6 +41,7 @@ pub(super) fn verify(
 ) -> Result<(), CertificateRejection> {
     let Names { addresses, hosts } = san::names_of(certificate)
         .map_err(|mismatch| CertificateRejection::Unreadable(mismatch.reason))?;
+
     let reason = match address(host) {
         Some(address) if addresses.contains(&address) => return Ok(()),
         Some(address) if addresses.is_empty() => {
@@ -79,6 +82,7 @@ fn matches(pattern: &str, host: &str) -> bool {
     if !is_well_formed(relative) || !is_well_formed(domain.unwrap_or(pattern)) {
         return !relative.is_empty() && pattern.eq_ignore_ascii_case(host);
     }
+
     match domain {
         Some(domain) => relative
             .split_once('.')
@@ -87,6 +91,7 @@ fn matches(pattern: &str, host: &str) -> bool {
     }
 }
 
+/// Returns whether each label of a name is a valid label of a host name.
 fn is_well_formed(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
     name.split('.')

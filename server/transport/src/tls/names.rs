@@ -1,5 +1,6 @@
-//! Restricts the names in accepted certificates: `--*-cert-allowed-cn` and
-//! `--*-cert-allowed-hostname`; follows `baseConfig` in `client/pkg/transport/listener.go`.
+//! Restricts the accepted certificates to those with certain names, for the flags
+//! `--*-cert-allowed-cn` and `--*-cert-allowed-hostname`. The verifiers apply this after they have
+//! checked the chain. It follows `baseConfig` in etcd's `client/pkg/transport/listener.go`.
 
 use rustls_pki_types::CertificateDer;
 use x509_parser::certificate::X509Certificate;
@@ -53,13 +54,14 @@ impl AllowedNames {
     }
 }
 
-/// Returns the common name of a certificate; empty if it has none.
+/// Returns the common name of a certificate, which is empty if it has none. Returns `None` if the
+/// certificate cannot be parsed.
 pub fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     let parsed = files::parse(certificate).ok()?;
     Some(name_in(&parsed).unwrap_or_default())
 }
 
-/// Of several common names, Go uses the last.
+/// Returns the common name. If there are several, it returns the last one, as Go does.
 fn name_in(parsed: &X509Certificate<'_>) -> Option<String> {
     let name = parsed.subject().iter_common_name().last()?;
     name.as_str().ok().map(str::to_owned)

@@ -1,13 +1,14 @@
-//! The TLS options of one port.
+//! The TLS options of one port, or of a client, as the flags set them. `ServerTls` and
+//! `PeerClientTls` are created from them.
 
 use std::path::PathBuf;
 
-/// TLS of one port. Disabled if there is neither a certificate, nor a key, nor a generated
-/// certificate.
+/// The TLS options of one port. TLS is disabled if there is neither a certificate, nor a key, nor a
+/// generated certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsOptions {
-    /// The certificate of the port. Also presented to other members unless `client_cert_file` is
-    /// set.
+    /// The certificate of the port. It is also presented to other members, unless
+    /// `client_cert_file` is set.
     pub cert_file: Option<PathBuf>,
     pub key_file: Option<PathBuf>,
     /// The certificate that is presented to other members.
@@ -19,9 +20,10 @@ pub struct TlsOptions {
     pub trusted_ca_file: Option<PathBuf>,
     /// The revoked certificates, of clients and of the servers of outgoing connections.
     pub crl_file: Option<PathBuf>,
-    /// The accepted common names; all if empty.
+    /// The accepted common names. If the list is empty, all are accepted.
     pub allowed_cns: Vec<String>,
-    /// Host names, for one of which a certificate must be valid; all are accepted if empty.
+    /// A certificate must be valid for one of these host names. If the list is empty, all are
+    /// accepted.
     pub allowed_hostnames: Vec<String>,
     /// Whether to skip the comparison of names in certificates with the client's address.
     pub skip_client_san_verification: bool,
@@ -30,16 +32,16 @@ pub struct TlsOptions {
     pub server_name: Option<String>,
     /// For outgoing connections: whether every server certificate is accepted.
     pub insecure_skip_verify: bool,
-    /// For outgoing connections: whether the presented certificate must not name a user, because
-    /// the requests are those of others.
+    /// For outgoing connections: whether the presented certificate must have no common name. etcd
+    /// would take that name as the user, but a proxy sends the requests of others.
     pub forbids_common_name: bool,
     /// Whether a certificate is generated if none is given.
     pub auto: bool,
-    /// Its validity in years.
+    /// The validity of a generated certificate in years.
     pub auto_validity_years: u64,
     pub min_version: Option<Version>,
     pub max_version: Option<Version>,
-    /// The suites of TLS 1.2 by their names in Go; all if empty.
+    /// The enabled suites of TLS 1.2, by their names in Go. If the list is empty, all are enabled.
     pub cipher_suites: Vec<String>,
 }
 

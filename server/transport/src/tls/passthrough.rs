@@ -1,8 +1,9 @@
-//! Passes a connection with TLS to another server, which performs the handshake.
+//! Passes a client's TLS connection unchanged to another server, which performs the handshake. A
+//! member that waits in a switch does this to forward clients to etcd with their own identity.
 //!
-//! Guarantees that the lowest version of TLS and the timeout of the handshake still apply. The
-//! server's first record shows the version. All else is encrypted in TLS 1.3, also the certificate
-//! of the client.
+//! Guarantees: this port's lowest version of TLS and the timeout of the handshake still apply,
+//! because the server's first record shows the version. Nothing else can be checked: TLS 1.3
+//! encrypts the rest, including the certificate of the client.
 
 use std::io;
 
@@ -12,7 +13,7 @@ use tokio::time::timeout;
 use super::options::Version;
 use super::server::HANDSHAKE_TIMEOUT;
 
-/// A record begins with its type, a version and its length (RFC 8446, section 5.1).
+/// The size of a TLS record's header: its type, a version and its length (RFC 8446, section 5.1).
 const RECORD_HEADER_BYTES: usize = 5;
 const ALERT_TYPE: u8 = 21;
 /// A record with the fatal alert `protocol_version`.
@@ -25,7 +26,7 @@ const TLS13_SUITE_PREFIX: u8 = 0x13;
 /// Copies in both directions until both sides have closed the connection.
 ///
 /// # Errors
-/// `PermissionDenied` if the version is too low.
+/// Fails with `PermissionDenied` if the negotiated version is below `min_version`.
 pub(super) async fn pass(
     client: impl AsyncRead + AsyncWrite,
     server: impl AsyncRead + AsyncWrite,

@@ -1,5 +1,6 @@
-//! Go's rules for certificate paths (`crypto/x509/verify.go`), which decide in etcd whose
-//! certificate is accepted.
+//! Searches for a path of certificates from a client or server to a trusted CA, by Go's rules
+//! (`crypto/x509/verify.go`). These rules decide whose certificate etcd accepts, and they differ
+//! from webpki's. `verify.rs` applies both during a handshake.
 //!
 //! Guarantees: a certificate is accepted only if it is itself trusted, or if valid signatures of
 //! CAs lead from it to a trusted certificate, and if each certificate of this path is valid at the
@@ -37,8 +38,10 @@ pub(super) struct TrustedCertificate {
 }
 
 impl TrustedCertificate {
+    /// Parses the subject of a certificate.
+    ///
     /// # Errors
-    /// The certificate cannot be parsed.
+    /// Fails if the certificate cannot be parsed.
     pub(super) fn new(certificate: CertificateDer<'static>) -> Result<Self, CertificateRejection> {
         let subject = files::parse(&certificate)?.subject().as_raw().to_vec();
         Ok(Self {
@@ -57,16 +60,17 @@ pub(super) struct PathRules<'a> {
     pub(super) algorithms: &'a [&'static dyn SignatureVerificationAlgorithm],
 }
 
+/// A certificate, followed by its issuer, that one's issuer, and so on.
 type Path<'c> = Vec<&'c X509Certificate<'c>>;
 
 /// The check at which a candidate for an issuer has failed.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 enum Stage {
-    /// It has not signed the certificate.
+    /// The candidate has not signed the certificate, or may not sign.
     Signature,
-    /// It has signed it, and is itself invalid.
+    /// The candidate has signed the certificate, but is itself invalid.
     Issuer,
-    /// It completes a path that is invalid as a whole.
+    /// The candidate completes a path that is invalid as a whole.
     Path,
 }
 
@@ -74,7 +78,7 @@ enum Stage {
 #[derive(Default)]
 struct PathSearch {
     signature_checks: usize,
-    /// Why a candidate was rejected. As in Go, the latest stage has precedence.
+    /// Why a candidate was rejected. As in Go, the reason of the latest stage has precedence.
     rejection: Option<(Stage, CertificateError)>,
 }
 
@@ -106,11 +110,14 @@ impl PathRules<'_> {
             .iter()
             .map(|certificate| files::parse(certificate))
             .collect::<Result<Vec<_>, _>>()?;
+
         extensions::check(&leaf)?;
         self.check_validity(&leaf)?;
         if self.trusts(end_entity) {
             return self.check_usage(&[&leaf]);
         }
+
+        // Parse only those trusted certificates that may have issued one of the presented ones.
         let is_issuer = |trusted: &&TrustedCertificate| {
             std::iter::once(&leaf)
                 .chain(&intermediates)
@@ -122,6 +129,7 @@ impl PathRules<'_> {
             .filter(is_issuer)
             .map(|trusted| files::parse(&trusted.certificate))
             .collect::<Result<Vec<_>, _>>()?;
+
         let mut search = PathSearch::default();
         if self.find_path(&mut vec![&leaf], &intermediates, &roots, &mut search) {
             return Ok(());
@@ -131,7 +139,8 @@ impl PathRules<'_> {
             .map_or(CertificateError::UnknownIssuer, |(_, reason)| reason))
     }
 
-    /// Returns whether `path` can be continued to a trusted certificate.
+    /// Returns whether `path` can be continued to a trusted certificate. This is a depth-first
+    /// search, which tries the trusted `roots` before the `intermediates`.
     fn find_path<'c>(
         &self,
         path: &mut Path<'c>,
@@ -143,6 +152,7 @@ impl PathRules<'_> {
             .iter()
             .map(|root| (root, true))
             .chain(intermediates.iter().map(|issuer| (issuer, false)));
+
         for (issuer, is_trusted) in candidates {
             let is_issuer = path
                 .last()
@@ -150,10 +160,12 @@ impl PathRules<'_> {
             if !is_issuer || is_in_path(issuer, path) {
                 continue;
             }
+
             search.signature_checks += 1;
             if search.signature_checks > MAX_SIGNATURE_CHECKS {
                 return false;
             }
+
             if let Err(reason) = self.check_signature(issuer, path) {
                 let reason = CertificateRejection::Issuer {
                     name: issuer.subject().to_string(),
@@ -166,6 +178,7 @@ impl PathRules<'_> {
                 search.reject(Stage::Issuer, reason);
                 continue;
             }
+
             path.push(issuer);
             if is_trusted {
                 match self.check_path(path) {
@@ -188,7 +201,7 @@ impl PathRules<'_> {
     ) -> Result<(), CertificateError> {
         let is_ca = match basic_constraints(issuer)? {
             Some(constraints) => constraints.ca,
-            // Version 1 has no extension for this.
+            // Versions before 3 have no extension that marks a CA.
             None => issuer.version() != X509Version::V3,
         };
         let may_sign = issuer
@@ -198,13 +211,14 @@ impl PathRules<'_> {
         if !is_ca || !may_sign {
             return Err(CertificateRejection::CannotSign.into());
         }
+
         match path.last() {
             Some(issued) if self.has_signed(issuer, issued) => Ok(()),
             _ => Err(CertificateError::BadSignature),
         }
     }
 
-    /// Checks whether `issuer` is a valid CA for the last of `issued` certificates.
+    /// Checks whether `issuer` is a valid CA above a path that already has `issued` certificates.
     fn check_issuer(
         &self,
         issuer: &X509Certificate<'_>,
@@ -213,11 +227,13 @@ impl PathRules<'_> {
     ) -> Result<(), CertificateError> {
         extensions::check(issuer)?;
         self.check_validity(issuer)?;
+
         let constraints = basic_constraints(issuer)?;
         // As in Go, only a trusted certificate can lack the basic constraints of a CA.
         if constraints.is_none() && !is_trusted {
             return Err(CertificateRejection::NoCa.into());
         }
+
         let max_intermediates = constraints.and_then(|constraints| constraints.path_len_constraint);
         if max_intermediates.is_some_and(|max| issued - 1 > max as usize) {
             return Err(CertificateRejection::PathTooLong.into());
@@ -225,6 +241,7 @@ impl PathRules<'_> {
         Ok(())
     }
 
+    /// Returns whether the signature of `issued` was made with the key of `issuer`.
     fn has_signed(&self, issuer: &X509Certificate<'_>, issued: &X509Certificate<'_>) -> bool {
         let key = SubjectPublicKeyInfoDer::from(issuer.public_key().raw);
         let Ok(key) = RawPublicKeyEntity::try_from(&key) else {
@@ -233,6 +250,7 @@ impl PathRules<'_> {
         let Some(algorithm) = signature_algorithm(issued) else {
             return false;
         };
+
         issued.signature_algorithm == issued.tbs_certificate.signature
             && self
                 .algorithms
@@ -252,8 +270,8 @@ impl PathRules<'_> {
         self.check_names(path)
     }
 
-    /// Lets webpki check the name constraints of this path. It may have accepted the certificate
-    /// because of another path, which these rules reject.
+    /// Lets webpki check the name constraints of exactly this path. webpki's own verification may
+    /// have accepted the certificate because of another path, which Go's rules reject.
     fn check_names(&self, path: &[&X509Certificate<'_>]) -> Result<(), CertificateError> {
         let [leaf, issuers @ ..] = path else {
             return Ok(());
@@ -264,6 +282,7 @@ impl PathRules<'_> {
         if !issuers.iter().any(is_constrained) {
             return Ok(());
         }
+
         match self.verify_with_webpki(leaf, issuers) {
             Ok(()) => Ok(()),
             Err(webpki::Error::NameConstraintViolation) => {
@@ -285,6 +304,7 @@ impl PathRules<'_> {
             .collect();
         let root = issuers.pop().ok_or(webpki::Error::UnknownIssuer)?;
         let anchors = [anchor_from_trusted_cert(&root)?];
+
         let usage = match self.usage {
             Usage::Client => KeyUsage::client_auth(),
             Usage::Server => KeyUsage::server_auth(),
@@ -314,7 +334,8 @@ impl PathRules<'_> {
         Ok(())
     }
 
-    /// As in Go, a CA that lists usages can only issue certificates for these.
+    /// Checks that each certificate of the path allows the usage. As in Go, a CA that lists usages
+    /// can only issue certificates for these.
     fn check_usage(&self, path: &[&X509Certificate<'_>]) -> Result<(), CertificateError> {
         for certificate in path {
             let usages = certificate

@@ -1,7 +1,10 @@
-//! Names the blocks of a PEM file that its parser skips, each with the cause.
+//! Finds the blocks of a PEM file that the parser skips, and names the cause for each. The parser
+//! skips a malformed block silently, so the code that reads certificates and keys adds these causes
+//! to its errors and warnings.
 //!
-//! Guarantees that a message contains line numbers, but nothing of a block, which can be a key. A
-//! skipped block is never repaired: a CA that etcd does not trust must not become trusted.
+//! Guarantees: a message contains line numbers, but nothing of a block's content, which can be a
+//! key. A skipped block is never repaired, because a CA that etcd does not trust must not become
+//! trusted.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -17,7 +20,8 @@ const DASHES: &str = "-----";
 const CA_LABELS: [&str; 2] = ["TRUSTED CERTIFICATE", "X509 CERTIFICATE"];
 const MAX_REPORTED_BLOCKS: usize = 8;
 
-/// What the caller reads from a file. Blocks of other kinds are ignored without a message.
+/// The kind of content that the caller reads from a file. Blocks of other kinds are ignored without
+/// a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
     Chain,
@@ -27,6 +31,7 @@ pub enum Content {
     RevocationLists,
 }
 
+/// Why a block is skipped. The text tells the user what to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum Cause {
     #[error("a byte order mark (BOM) precedes it; save the file as UTF-8 without a BOM")]
@@ -57,12 +62,13 @@ struct Block<'a> {
     line: usize,
     /// What precedes `-----BEGIN` in its line.
     prefix: &'a str,
+    /// The kind of the block, such as `CERTIFICATE`.
     label: &'a str,
     /// The text after `-----BEGIN `.
     text: &'a str,
 }
 
-/// Descriptions of what the parser cannot use of a file.
+/// The descriptions of those parts of a file that the parser cannot use.
 #[derive(Debug)]
 pub struct Skipped(Vec<String>);
 
@@ -94,7 +100,7 @@ impl Skipped {
         format!("{reason}{causes}")
     }
 
-    /// Warns about a file that is used nevertheless.
+    /// Logs a warning for each skipped part of a file that is used nevertheless.
     pub fn warn(&self, path: &Path) {
         let path = path.display().to_string();
         let has_log = tracing::dispatcher::get_default(|log| !log.is::<NoSubscriber>());
@@ -102,7 +108,8 @@ impl Skipped {
             if has_log {
                 tracing::warn!(path, reason, "a part of a PEM file is not used");
             } else {
-                // Client commands have no log, and nowhere to report a failure.
+                // Client commands have no log. If writing to stderr fails, there is nowhere to
+                // report that.
                 let path = metastore_files::printable_line(&path);
                 let _ = writeln!(io::stderr(), "warning: {path}: {reason}");
             }
@@ -110,7 +117,8 @@ impl Skipped {
     }
 }
 
-/// Returns the text of a parser's error. Its own text can contain a line of the file, and so a key.
+/// Returns a text for an error of the parser. The error's own text can contain a line of the file,
+/// and so a part of a key.
 pub fn describe_error(error: &pem::Error) -> &'static str {
     match error {
         pem::Error::NoItemsFound => "no PEM data",
@@ -130,6 +138,7 @@ pub(super) fn relabelled_cas(bytes: &[u8]) -> Vec<CertificateDer<'static>> {
         .collect()
 }
 
+/// Returns why a file as a whole is not PEM, if its first bytes show that.
 fn describe_file(bytes: &[u8], content: Content) -> Option<&'static str> {
     match bytes {
         [] => Some("the file is empty"),
@@ -159,6 +168,7 @@ fn blocks(text: &str) -> impl Iterator<Item = Block<'_>> {
 }
 
 impl Block<'_> {
+    /// Returns whether the label says that this block has the wanted kind of content.
     fn holds(&self, content: Content) -> bool {
         let is_certificate = self.label.ends_with("CERTIFICATE");
         match content {
@@ -169,6 +179,7 @@ impl Block<'_> {
         }
     }
 
+    /// Returns why the parser skips this block, or `None` if the block is used or not wanted.
     fn skip_cause(&self, content: Content) -> Option<Cause> {
         let is_comment = self.prefix.trim_start().starts_with('#');
         if is_comment || !self.holds(content) {
@@ -208,8 +219,8 @@ impl Block<'_> {
         }
     }
 
-    /// Returns none if trust settings follow the certificate. They can forbid its use, and etcd
-    /// rejects them.
+    /// Returns the certificate of a block with one of the [`CA_LABELS`]. Returns `None` if trust
+    /// settings follow the certificate, because they can forbid its use, and etcd rejects them.
     fn relabelled_ca(&self) -> Option<CertificateDer<'static>> {
         if !CA_LABELS.contains(&self.label) {
             return None;

@@ -1,5 +1,6 @@
-//! Checks that the names in a member's certificate match the address it connects from; follows
-//! `checkCertSAN` in `client/pkg/transport/listener_tls.go`.
+//! Checks that the subject alternative names (SANs) in a member's certificate match the address
+//! from which it connects. The peer port does this after each handshake. It follows `checkCertSAN`
+//! in etcd's `client/pkg/transport/listener_tls.go`.
 //!
 //! Unlike in etcd, names that have matched an address continue to match it while their lookups fail
 //! or hang.
@@ -17,11 +18,12 @@ use crate::lookup_cache::{Lookup, LookupCache};
 /// How long a connection waits for a name server to contradict an earlier match.
 const RECHECK_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The names do not match the address.
+/// The error if the names of a certificate do not match the address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Mismatch {
     /// etcd's message.
     pub(super) reason: String,
+    /// The addresses and host names in the certificate, for the log.
     pub(super) names: Vec<String>,
 }
 
@@ -32,8 +34,8 @@ pub(super) struct Names {
     pub(super) hosts: Vec<String>,
 }
 
-/// Accepts a certificate without names, one with the address, and one with a host name that
-/// resolves to it.
+/// Checks the certificate of a member that connects from `remote`. It accepts a certificate without
+/// names, one that contains this address, and one with a host name that belongs to this address.
 pub(super) async fn check(
     certificate: &CertificateDer<'_>,
     remote: IpAddr,
@@ -44,6 +46,7 @@ pub(super) async fn check(
     if (names.addresses.is_empty() && names.hosts.is_empty()) || names.addresses.contains(&remote) {
         return Ok(());
     }
+
     let addresses: Vec<_> = names.addresses.iter().map(IpAddr::to_string).collect();
     let reason = if names.hosts.is_empty() {
         let valid = addresses.join(", ");
@@ -59,12 +62,14 @@ pub(super) async fn check(
     Err(Mismatch { reason, names })
 }
 
+/// Returns the alternative names of a certificate.
 pub(super) fn names_of(certificate: &CertificateDer<'_>) -> Result<Names, Mismatch> {
     let unreadable = |reason: String| Mismatch {
         reason,
         names: Vec::new(),
     };
     let parsed = files::parse(certificate).map_err(|error| unreadable(error.to_string()))?;
+
     let mut names = Names::default();
     let extension = parsed
         .subject_alternative_name()
@@ -90,22 +95,27 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
         .map(|address| address.to_canonical())
 }
 
-/// The name by which an address has last matched the hosts of a certificate, if any.
+/// A cache of lookups. Its key is an address with the hosts of a certificate, and its answer is the
+/// name by which they have matched, if any.
 type Matches = LookupCache<(IpAddr, Vec<String>), Option<String>>;
 
 /// Compares addresses with the host names of certificates.
 #[derive(Default)]
 pub(super) struct HostMatcher {
+    /// The lookups from an address to its names.
     reverse: Matches,
+    /// The lookups from the hosts to their addresses.
     forward: Matches,
 }
 
 impl HostMatcher {
-    /// Resolves the address to names and, at the same time, the hosts to addresses.
+    /// Returns whether the address belongs to one of the hosts. It resolves the address to names
+    /// and, at the same time, the hosts to addresses; either match is enough.
     async fn matches(&self, remote: IpAddr, hosts: &[String]) -> bool {
         let key = (remote, hosts.to_vec());
         let patterns = hosts.to_vec();
         let hosts = hosts.to_vec();
+
         let reverse = self
             .reverse
             .refresh(key.clone(), move |_| find_name(remote, &patterns));
@@ -114,6 +124,7 @@ impl HostMatcher {
                 resolves_to(host, remote)
             })
         });
+
         tokio::select! {
             true = is_match(reverse) => true,
             true = is_match(forward) => true,
@@ -122,6 +133,8 @@ impl HostMatcher {
     }
 }
 
+/// Waits for the result of a lookup. If the previous lookup has matched, a slow one counts as a
+/// match too.
 async fn is_match(lookup: Lookup<Option<String>>) -> bool {
     let has_matched = matches!(lookup.previous.answer, Some(Some(_)));
     tokio::select! {
@@ -131,8 +144,8 @@ async fn is_match(lookup: Lookup<Option<String>>) -> bool {
     }
 }
 
-/// Returns a name of the address that matches one of the hosts. Fails if the address has no name.
-/// Blocks.
+/// Returns a name of the address that matches one of the hosts. It fails if the address has no
+/// name, and it blocks.
 fn find_name(remote: IpAddr, hosts: &[String]) -> Result<Option<String>, String> {
     let first = dns_lookup::lookup_addr(&remote).map_err(|error| error.to_string())?;
     if matches_any(&first, hosts) {
@@ -153,8 +166,9 @@ fn find_name(remote: IpAddr, hosts: &[String]) -> Result<Option<String>, String>
     Ok(names.into_iter().find(|name| matches_any(name, hosts)))
 }
 
-/// Returns a host that resolves to the address. Fails if the host that has `matched` before does
-/// not resolve.
+/// Returns a host for which `resolves` says that it has the address. The host that has `matched`
+/// before is tried first. If its lookup fails, so does this function, and the cache keeps the
+/// earlier match.
 fn find_host(
     hosts: &[String],
     matched: Option<String>,
@@ -179,7 +193,7 @@ fn matches_any(name: &str, hosts: &[String]) -> bool {
     hosts.iter().any(matches)
 }
 
-/// Returns whether the host resolves to `remote`. Blocks.
+/// Returns whether the host resolves to `remote`. The call blocks.
 fn resolves_to(host: &str, remote: IpAddr) -> Result<bool, String> {
     let mut addresses = (host, 0)
         .to_socket_addrs()

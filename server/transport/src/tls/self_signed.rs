@@ -1,5 +1,6 @@
-//! `--auto-tls` and `--peer-auto-tls`: a certificate that is generated at the first start and
-//! stored in the data directory; follows `SelfCert` in `client/pkg/transport/listener.go`.
+//! Generates the self-signed certificate for `--auto-tls` and `--peer-auto-tls` at a member's first
+//! start, and stores it in the data directory. It follows `SelfCert` in etcd's
+//! `client/pkg/transport/listener.go`.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -17,8 +18,8 @@ use crate::url::Url;
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// Returns the certificate's files in `directory`. Generates them for the hosts of `urls` if they
-/// do not exist.
+/// Returns the paths of the certificate and of the key in `directory`. If they do not both exist,
+/// it generates them for the hosts of `urls`.
 pub(super) fn load_or_generate(
     directory: &Path,
     urls: &[Url],
@@ -32,6 +33,7 @@ pub(super) fn load_or_generate(
             error,
         }
     };
+
     fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)
@@ -40,16 +42,19 @@ pub(super) fn load_or_generate(
     let directory = directory
         .canonicalize()
         .map_err(failure("open", directory))?;
+
     let cert = directory.join("cert.pem");
     let key = directory.join("key.pem");
     if cert.exists() && key.exists() {
         return Ok((cert, key));
     }
+
     let pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let not_after =
         SystemTime::now() + YEAR * u32::try_from(validity_years).unwrap_or(u32::MAX).min(1000);
     let certificate = parameters(urls, not_after).self_signed(&pair)?;
     tracing::warn!(years = validity_years, path = %cert.display(), "automatically generate certificates");
+
     for (path, text, mode) in [
         (&cert, certificate.pem(), 0o644),
         (&key, pair.serialize_pem(), 0o600),
@@ -76,6 +81,7 @@ fn parameters(urls: &[Url], not_after: SystemTime) -> CertificateParams {
         .push(DnType::OrganizationName, "etcd");
     parameters.not_before = SystemTime::now().into();
     parameters.not_after = not_after.into();
+
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     parameters.key_usages = vec![
         KeyUsagePurpose::KeyEncipherment,
@@ -83,6 +89,7 @@ fn parameters(urls: &[Url], not_after: SystemTime) -> CertificateParams {
         KeyUsagePurpose::CrlSign,
     ];
     parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+
     parameters.subject_alt_names = urls
         .iter()
         .filter_map(|url| match url.host().parse() {

@@ -1,4 +1,6 @@
-//! The server side of TLS; follows `ServerConfig` in `client/pkg/transport/listener.go`.
+//! The server side of TLS: builds the configuration of a listener from its flags, and performs the
+//! handshake of each accepted connection. It follows `ServerConfig` in etcd's
+//! `client/pkg/transport/listener.go`.
 
 use std::io;
 use std::net::SocketAddr;
@@ -36,21 +38,23 @@ pub enum EndpointKind {
     Peer,
 }
 
-/// TLS of a listener. A clone is another handle.
+/// The TLS configuration of a listener. Its clones share the loaded files.
 #[derive(Clone)]
 pub struct ServerTls {
     config: Arc<ReloadedFiles<Arc<ServerConfig>, Error>>,
+    /// Whether the names in a peer's certificate must match the address from which it connects.
     check_san: bool,
     min_version: Option<Version>,
     host_matcher: Arc<san::HostMatcher>,
 }
 
 impl ServerTls {
-    /// Reads the files of the options, or generates a certificate for the hosts of `urls` in
-    /// `fixtures` if requested. `what` names the port in the log.
+    /// Reads the files that the options name. If the options ask for a generated certificate, it is
+    /// created for the hosts of `urls` in the directory `fixtures`. `what` names the port in the
+    /// log.
     ///
     /// # Errors
-    /// A file is missing or invalid.
+    /// Fails if a file is missing or invalid.
     pub fn open(
         what: &'static str,
         options: &TlsOptions,
@@ -58,10 +62,12 @@ impl ServerTls {
         fixtures: &Path,
     ) -> Result<Self, Error> {
         let (cert, key) = server_files(options, urls, fixtures)?;
-        // As in etcd, this key pair is read at the start too, so that an invalid one is detected.
+        // The key pair for outgoing connections is not needed here. As in etcd, it is read at the
+        // start all the same, so that an invalid one is detected.
         if let Some((cert, key)) = client_files(options)? {
             files::read_key_pair(&cert, &key, &cipher::provider())?;
         }
+
         let mut paths = vec![cert.clone(), key.clone()];
         paths.extend(options.trusted_ca_file.clone());
         let revocations = revocations(options)?;
@@ -87,7 +93,8 @@ impl ServerTls {
     /// address. Logs a rejection as etcd does.
     ///
     /// # Errors
-    /// The connection must not be used.
+    /// Fails if the handshake fails or the names do not match. The connection must not be used
+    /// then.
     pub(crate) async fn accept<S>(
         &self,
         kind: EndpointKind,
@@ -112,10 +119,14 @@ impl ServerTls {
                 return Err(error);
             }
         };
+
         let (_, connection) = stream.get_ref();
         let leaf = connection.peer_certificates().and_then(<[_]>::first);
-        // etcd also does this on metrics ports, but scrapers rely on its absence there.
-        if let Some(leaf) = leaf.filter(|_| self.check_san && kind == EndpointKind::Peer)
+        // Only peers are checked. etcd also checks on its metrics ports, but scrapers rely on the
+        // absence of the check there.
+        if self.check_san
+            && kind == EndpointKind::Peer
+            && let Some(leaf) = leaf
             && let Err(mismatch) = san::check(leaf, remote.ip(), &self.host_matcher).await
         {
             let name = connection.server_name().unwrap_or_default();
@@ -131,7 +142,7 @@ impl ServerTls {
     /// Lets `server` perform the handshake of a client, and copies between them until both close.
     ///
     /// # Errors
-    /// The connection is broken, or was rejected, which has been logged.
+    /// Fails if the connection is broken or was rejected. A rejection is already logged.
     pub(crate) async fn pass(
         &self,
         client: impl AsyncRead + AsyncWrite,
@@ -202,7 +213,7 @@ pub(super) fn display_path(path: &Option<PathBuf>) -> String {
         .unwrap_or_default()
 }
 
-/// Returns the ciphers and versions of the options.
+/// Returns the cipher suites and the versions of TLS that the options allow.
 pub(super) fn provider(
     options: &TlsOptions,
 ) -> Result<(Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>), Error> {
@@ -214,6 +225,7 @@ pub(super) fn provider(
                 .iter()
                 .any(|suite| suite.tls13().is_some() == tls13)
     };
+
     let mut versions = Vec::new();
     if is_supported(Version::Tls13) {
         versions.push(&rustls::version::TLS13);
@@ -224,6 +236,7 @@ pub(super) fn provider(
     if versions.is_empty() {
         return Err(Error::NoCipherSuite(options.cipher_suites.clone()));
     }
+
     Ok((
         Arc::new(CryptoProvider {
             cipher_suites,
@@ -233,22 +246,23 @@ pub(super) fn provider(
     ))
 }
 
-/// Returns the revocation list if the port checks certificates. It is reloaded on its own, so that
-/// it applies even while another file is invalid.
+/// Returns the revocation list, if there is one and the port checks certificates. The list is
+/// reloaded on its own, so that it applies even while another file is invalid.
 pub(super) fn revocations(options: &TlsOptions) -> Result<Option<ReloadedRevocations>, Error> {
-    let path = options
-        .crl_file
-        .clone()
-        .filter(|_| options.requires_client_certificates());
-    let Some(path) = path else {
+    let Some(path) = options.crl_file.clone() else {
         return Ok(None);
     };
+    if !options.requires_client_certificates() {
+        return Ok(None);
+    }
+
     let paths = vec![path.clone()];
     let load = Box::new(move || RevocationList::load(&path));
     let files = ReloadedFiles::new("revocation list", paths, load)?;
     Ok(Some(Arc::new(files)))
 }
 
+/// Reads the files and builds the configuration, at the start and after each change of a file.
 fn server_config(
     options: &TlsOptions,
     cert: &Path,
@@ -257,6 +271,7 @@ fn server_config(
 ) -> Result<ServerConfig, Error> {
     let (provider, versions) = provider(options)?;
     let identity = files::read_key_pair(cert, key, &provider)?;
+
     let files_with_dates = [
         Some(cert),
         options.client_cert_file.as_deref(),
@@ -265,6 +280,7 @@ fn server_config(
     for path in files_with_dates.into_iter().flatten() {
         files::log_invalid_dates(path);
     }
+
     let identity_rules = IdentityRules {
         names: AllowedNames::from_options(options)?,
         revocations,
@@ -291,6 +307,7 @@ fn server_config(
     } else {
         builder.with_no_client_auth()
     };
+
     let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     if options.requires_client_certificates() {

@@ -1,7 +1,8 @@
-//! Signatures of handshakes.
+//! Verifies the signature with which the other side of a handshake proves that it has the key of
+//! its certificate. The verifiers in `verify.rs` call this.
 //!
-//! rustls verifies them with the key in a certificate, but does not parse certificates of X.509
-//! version 1. For these, the key is read here.
+//! rustls usually does that itself, but it does not parse certificates of X.509 version 1, which Go
+//! accepts. For such a certificate, the key is read here.
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::WebPkiSupportedAlgorithms;
@@ -60,7 +61,8 @@ fn public_key(certificate: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDe
     Ok(SubjectPublicKeyInfoDer::from(key))
 }
 
-/// In TLS 1.2 a signature scheme does not determine the curve of the key.
+/// Verifies a signature of TLS 1.2 with a public key. In that version a signature scheme does not
+/// determine the curve of the key, so all algorithms of the scheme are tried.
 fn verify_tls12_with_key(
     message: &[u8],
     key: &SubjectPublicKeyInfoDer<'_>,
@@ -73,6 +75,7 @@ fn verify_tls12_with_key(
         .iter()
         .find(|(scheme, _)| *scheme == signed.scheme)
         .ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
+
     let is_valid = candidates.iter().any(|algorithm| {
         key.verify_signature(*algorithm, message, signed.signature())
             .is_ok()

@@ -1,7 +1,8 @@
-//! Reads the CA certificates of the system as Go does (`crypto/x509/root_unix.go`).
+//! Reads the CA certificates of the system, which TLS trusts if no CA file is given. It finds them
+//! as Go does (`crypto/x509/root_unix.go`).
 //!
-//! One file and all files of some directories count. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace the
-//! usual paths, even if they name nothing that exists.
+//! The certificates come from one file, and from all files in some directories. `SSL_CERT_FILE` and
+//! `SSL_CERT_DIR` replace the usual paths, even if they name nothing that exists.
 
 use std::env;
 use std::ffi::OsString;
@@ -29,12 +30,12 @@ const DIRECTORIES: [&str; 2] = ["/etc/ssl/certs", "/etc/pki/tls/certs"];
 /// Reads the certificates. Invalid ones are ignored.
 ///
 /// # Errors
-/// There are none, and a file or directory exists that cannot be read.
+/// Fails if no certificate is found, and a file or directory exists that cannot be read.
 pub(super) fn read_certificates() -> Result<Vec<CertificateDer<'static>>, Error> {
     read(env::var_os("SSL_CERT_FILE"), env::var_os("SSL_CERT_DIR"))
 }
 
-/// An empty variable has no effect.
+/// Reads the certificates, given the values of the two variables. An empty variable has no effect.
 fn read(
     file: Option<OsString>,
     directories: Option<OsString>,
@@ -47,6 +48,7 @@ fn read(
         Some(directories) => env::split_paths(&directories).collect(),
         None => DIRECTORIES.map(PathBuf::from).to_vec(),
     };
+
     let mut certificates = Vec::new();
     let mut errors = Vec::new();
     for path in &files {
@@ -58,6 +60,7 @@ fn read(
             Err(error) => errors.push(error),
         }
     }
+
     for directory in &directories {
         match list(directory) {
             Ok(paths) => {
@@ -68,10 +71,11 @@ fn read(
             Err(error) => errors.push(error),
         }
     }
+
     let error = errors.into_iter().find(|error| !is_missing(error));
-    match error.filter(|_| certificates.is_empty()) {
-        Some(error) => Err(error),
-        None => Ok(certificates),
+    match error {
+        Some(error) if certificates.is_empty() => Err(error),
+        _ => Ok(certificates),
     }
 }
 
@@ -88,7 +92,8 @@ fn list(directory: &Path) -> Result<Vec<PathBuf>, Error> {
     Ok(entries.flatten().map(|entry| entry.path()).collect())
 }
 
-/// Adds the certificates of a file. Many systems have each one in several files.
+/// Adds the certificates of a file, without duplicates. Many systems have each certificate in
+/// several files.
 fn add_certificates(certificates: &mut Vec<CertificateDer<'static>>, content: &[u8]) {
     for certificate in CertificateDer::pem_slice_iter(content).flatten() {
         if !certificates.contains(&certificate) {

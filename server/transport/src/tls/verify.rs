@@ -1,5 +1,8 @@
-//! Verifiers that apply webpki's checks first, then Go's rules for paths, and then etcd's own
-//! rules.
+//! The verifiers that rustls calls for the certificate of the other side of a handshake.
+//!
+//! They apply three sets of rules in turn: the checks of webpki, which rustls uses by default; Go's
+//! rules for certificate paths, so that nothing is accepted that etcd would reject; and etcd's own
+//! rules for names and revocations.
 
 use std::sync::Arc;
 
@@ -27,8 +30,8 @@ use crate::reload::ReloadedFiles;
 pub(super) type ReloadedRevocations = Arc<ReloadedFiles<RevocationList, error::Error>>;
 
 /// Combines webpki's verdict on a chain with Go's rules. A chain must pass both. There are two
-/// exceptions, in which Go's rules alone decide: the certificate itself is trusted, or webpki does
-/// not support certificates of its form.
+/// exceptions, in which Go's rules alone decide: if the certificate itself is trusted, and if
+/// webpki does not support certificates of its form.
 #[derive(Clone, Debug)]
 pub(super) struct ChainRules {
     pub(super) trusted: Vec<TrustedCertificate>,
@@ -100,10 +103,10 @@ impl IdentityRules {
     }
 }
 
-/// Verifies clients: chain, names, revocation.
+/// Verifies the certificate of a client: first its chain, then its names and its revocation.
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
-    /// None without any CA, because webpki requires one.
+    /// webpki's verifier. It is `None` if no CA is trusted, because webpki requires one.
     pub(super) chain: Option<Arc<dyn ClientCertVerifier>>,
     pub(super) chain_rules: ChainRules,
     pub(super) identity_rules: IdentityRules,
@@ -174,7 +177,8 @@ impl ClientCertVerifier for ClientVerifier {
 #[derive(Clone, Debug)]
 pub(super) struct ServerVerifier {
     pub(super) anchors: Arc<RootCertStore>,
-    /// Replaces the name of the handshake.
+    /// The host for which the certificate must be valid. If it is set, it replaces the server name
+    /// of the handshake.
     pub(super) host: Option<String>,
     pub(super) chain_rules: ChainRules,
     pub(super) identity_rules: IdentityRules,
@@ -200,6 +204,7 @@ impl ServerVerifier {
         });
         self.chain_rules
             .check(by_webpki, end_entity, intermediates, Usage::Server, now)?;
+
         let name = server_name.to_str();
         hostname::verify(end_entity, self.host.as_deref().unwrap_or(&name))?;
         self.identity_rules.check(end_entity, intermediates)
@@ -243,8 +248,8 @@ impl ServerCertVerifier for ServerVerifier {
     }
 }
 
-/// Accepts any certificate: with --peer-auto-tls no CA has signed it, and with
-/// --discovery-insecure-skip-tls-verify the check is disabled. The connection is still encrypted
+/// A verifier that accepts any certificate. With --peer-auto-tls no CA has signed the certificate,
+/// and --discovery-insecure-skip-tls-verify disables the check. The connection is still encrypted
 /// against passive attackers.
 #[derive(Debug)]
 pub(super) struct NoCertificateVerification {

@@ -1,16 +1,18 @@
 //! Finds passwords in endpoints, as in `https://root:secret@host:2379`, so that no message repeats
 //! them.
 //!
-//! Works on the text before it is split or parsed, because a password can contain `,` and `/`.
+//! The search works on the text before it is split or parsed, because a password can contain `,`
+//! and `/`.
 
 use std::ops::Range;
 
-/// Replaces a secret in messages.
+/// The text that replaces a secret in messages.
 pub const REDACTED: &str = "********";
 
-/// Returns an endpoint, or a list of them, without its passwords.
+/// Returns an endpoint, or a list of them, with each password replaced by [`REDACTED`].
 pub fn redact_passwords(text: &str) -> String {
     let mut redacted = text.to_owned();
+    // The search runs from the end, so that a replacement does not move the positions before it.
     let mut end = text.len();
     while let Some(at) = text[..end].rfind('@') {
         end = at;
@@ -22,7 +24,8 @@ pub fn redact_passwords(text: &str) -> String {
     redacted
 }
 
-/// Returns where the password is, in a text that an `@` follows. The path of a socket has none.
+/// Returns the position of the password in `text`, which is everything before an `@`. The path of a
+/// socket has no password.
 fn password_before(text: &str) -> Option<Range<usize>> {
     let (scheme, rest) = text.rsplit_once("://").unwrap_or(("", text));
     let is_socket = ["unix", "unixs"].iter().any(|name| {
@@ -33,6 +36,7 @@ fn password_before(text: &str) -> Option<Range<usize>> {
     if is_socket {
         return None;
     }
+
     let (_user, password) = rest.split_once(':')?;
     Some(text.len() - password.len()..text.len())
 }
