@@ -1,4 +1,5 @@
-//! The configuration of a member.
+//! The configuration of a member. The binary builds [`Options`] from its flags and its data
+//! directory, and passes them to `Node::start`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,14 +10,16 @@ use metastore_state_machine::membership::identity::InitialMember;
 
 use crate::versions::Versions;
 
+/// The rules for changes of the members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemberRules {
-    /// Reject changes that would endanger the quorum (etcd: --strict-reconfig-check).
+    /// Whether changes that would endanger the quorum are rejected (etcd: --strict-reconfig-check).
     pub strict: bool,
     /// Maximum number of learners (etcd: --max-learners).
     pub learners_max: usize,
 }
 
+/// The limits for requests and for the size of the store.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     /// Maximum size of a request in bytes (etcd: --max-request-bytes).
@@ -42,23 +45,26 @@ impl Limits {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct QuotaRules {
     pub recovery: QuotaRecovery,
-    /// The share of the quota for any one group, in percent; 0 for none.
+    /// The share of the quota that any one group of keys may use, in percent; 0 if there is no such
+    /// limit.
     pub group_percent: u64,
     /// If false, a group that exceeds its share only causes a warning.
     pub is_group_share_enforced: bool,
     pub prefixes: Vec<PrefixQuota>,
 }
 
-/// For which stores a member compacts the history at the quota, instead of raising the alarm
-/// NOSPACE.
+/// Selects the stores that recover at their quota: a member then compacts old revisions, instead of
+/// raising the alarm NOSPACE.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum QuotaRecovery {
+    /// Only a store that holds the data of Kubernetes recovers.
     #[default]
     Kubernetes,
     Always,
     Never,
 }
 
+/// The limits for the keys with one prefix.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PrefixQuota {
     pub prefix: Box<[u8]>,
@@ -66,27 +72,27 @@ pub struct PrefixQuota {
     pub max_keys: Option<u64>,
 }
 
-/// The groups of keys that metrics name. The others are summed up.
+/// Selects the groups of keys that the metrics name in a label. The other groups are summed up.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum GroupLabels {
-    /// The resources of Kubernetes, and the prefixes that quotas name.
+    /// Only the resources of Kubernetes, and the prefixes that quotas name.
     Public,
-    /// The public ones while authentication is enabled, and otherwise all.
+    /// The same as `Public` while authentication is enabled, and otherwise all groups.
     #[default]
     AllWithoutAuth,
     All,
 }
 
-/// The history that automatic compaction retains.
+/// The old revisions that automatic compaction retains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AutoCompaction {
-    /// The history of this duration (etcd: --auto-compaction-mode=periodic).
+    /// The revisions of this duration (etcd: --auto-compaction-mode=periodic).
     Periodic(Duration),
     /// This number of revisions (etcd: --auto-compaction-mode=revision).
     Revision(i64),
 }
 
-/// Intervals of the checks between members; None disables a check.
+/// The intervals of the leader's checks of all members; `None` disables a check.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ConsistencyChecks {
     /// Compares the current data (etcd: --corrupt-check-time).
@@ -96,8 +102,8 @@ pub struct ConsistencyChecks {
     /// Checks whether all members run the target version of a downgrade (etcd:
     /// --downgrade-check-time).
     pub downgrade: Option<Duration>,
-    /// Whether this member compares its data with the others before it joins the group (etcd: the
-    /// feature gate InitialCorruptCheck).
+    /// Whether this member compares its data with that of the others before it starts raft (etcd:
+    /// the feature gate InitialCorruptCheck).
     pub on_start: bool,
 }
 
@@ -115,9 +121,9 @@ pub struct Options {
     pub cluster_id: u64,
     pub name: String,
     pub client_urls: Vec<String>,
-    /// The URLs for other members.
+    /// The URLs at which other members reach this one.
     pub peer_urls: Vec<String>,
-    /// The peer URLs that the flags give to other members, which may be long outdated.
+    /// The peer URLs of the other members according to the flags. They may be long outdated.
     pub configured_urls: Vec<String>,
     /// The initial members for a member without data, including this one.
     pub initial_members: Vec<InitialMember>,
@@ -125,8 +131,8 @@ pub struct Options {
     pub joins: bool,
     /// Whether all other members are permanently lost (etcd: --force-new-cluster).
     pub force_new: bool,
-    /// By how much `force_new` raises the revision. Without a value it only raises that of a store
-    /// of Kubernetes.
+    /// The amount by which `force_new` raises the revision. With `None`, a default amount applies,
+    /// and only to a store of Kubernetes.
     pub revision_bump: Option<u64>,
     pub state_directory: PathBuf,
     /// The directory of the raft log.
@@ -135,7 +141,7 @@ pub struct Options {
     pub engine_options: metastore_engine::Options,
     pub store_options: metastore_mvcc::Options,
     pub raft: Settings,
-    /// The history that automatic compaction retains, if it is enabled.
+    /// The old revisions that automatic compaction retains, if it is enabled.
     pub auto_compaction: Option<AutoCompaction>,
     pub member_rules: MemberRules,
     pub limits: Limits,
