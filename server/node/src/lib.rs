@@ -9,6 +9,7 @@
 //! tasks in `background` use the handle.
 
 mod background;
+mod collect;
 mod command_cost;
 mod data_consistency;
 mod defragment;

@@ -51,8 +51,7 @@ impl TokenFile {
         SavedTokens::decode(&bytes[..]).unwrap_or_default()
     }
 
-    /// Replaces the file by a rename. It is not synced, because its loss only makes clients
-    /// authenticate again.
+    /// Replaces the file by a rename, without a sync.
     pub(crate) fn write(&self, tokens: &SavedTokens) -> io::Result<()> {
         let new = self.0.with_extension("new");
         fs::write(&new, tokens.encode_to_vec())?;
