@@ -15,6 +15,7 @@ mod growth;
 mod ledger;
 mod limits;
 mod recovery;
+mod report;
 mod waiting;
 
 use std::sync::Arc;
@@ -22,12 +23,11 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::{Duration, Instant};
 
-use metastore_metrics::{Collect, Scrape, metrics};
-use metastore_mvcc::{CompactionWaiter, Group, Store, Usage, human_size};
+use metastore_metrics::{Collect, Scrape};
+use metastore_mvcc::{CompactionWaiter, Store, human_size};
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
 use metastore_proto::metastorepb::UsageResponse;
-use metastore_proto::printable_key;
 use metastore_proto::requests::command;
 use metastore_raft::RaftHandle;
 use metastore_state_machine::{Error as ApplyError, StateView};
@@ -41,6 +41,7 @@ use growth::{Growths, Scope};
 use ledger::{Excess, Ledger, Verdict};
 use limits::ScopeLimits;
 use recovery::Recovery;
+use report::{QuotaMetrics, largest_group, named_usage};
 use waiting::{LARGE_WRITE_BYTES, Reason, WaitingWrites};
 
 /// The largest group is compared with its share of the quota whenever the size of the store has
@@ -48,13 +49,6 @@ use waiting::{LARGE_WRITE_BYTES, Reason, WaitingWrites};
 const SHARE_CHECK_STEPS: u64 = 64;
 /// Interval between two warnings of the same kind.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-
-metrics! {
-    struct QuotaMetrics {
-        rejections: CounterVec<1>(["quota"]) = "metastore_quota_rejections_total", "Writes that this member has rejected before proposing them, by the quota that they would exceed.";
-        compactions: Counter = "metastore_quota_compactions_total", "Compactions that this member has started because the store had reached its quota.";
-    }
-}
 
 /// The part of a member that admits writes.
 pub struct Quota {
@@ -429,14 +423,4 @@ fn is_warning_due(next: &Mutex<Instant>) -> bool {
         *next = now + WARNING_INTERVAL;
     }
     is_due
-}
-
-fn largest_group(store: &Store) -> Option<(String, Usage)> {
-    store.groups().into_iter().next().map(named_usage)
-}
-
-/// Returns the printable name and the usage of a group.
-fn named_usage(group: Group) -> (String, Usage) {
-    let name = group.prefix.as_deref().unwrap_or(b"other");
-    (printable_key(name), group.usage)
 }

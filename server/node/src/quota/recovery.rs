@@ -20,8 +20,8 @@ use metastore_raft::RaftHandle;
 use metastore_state_machine::{Error as ApplyError, StateView};
 
 use super::growth::{COMPACTOR_KEY, measure_puts};
+use super::report::{QuotaMetrics, largest_group};
 use super::waiting::{LARGE_WRITE_BYTES, Reason, WaitingWrites};
-use super::{QuotaMetrics, largest_group};
 use crate::command_cost::{Operation, measure};
 use crate::error::Error;
 use crate::kubernetes::is_kubernetes_store;
