@@ -21,6 +21,7 @@ mod frame_writer;
 mod ordered_start;
 mod requests;
 mod responder;
+mod response;
 mod selector;
 mod task;
 #[cfg(test)]
@@ -28,13 +29,14 @@ mod tests;
 mod upgrade;
 
 pub use append_session::AppendSession;
-#[cfg(any(test, feature = "fuzzing"))]
-pub(crate) use client::decode as decode_response;
-pub use client::{CallError, FrameClient, NewConnection, Opener};
+pub use client::{FrameClient, NewConnection, Opener};
 pub use frame::Kind;
 pub use frame_reader::PartialFrame;
 pub(crate) use requests::OpenConnection;
 pub use responder::{AppendFuture, AppendReply, RequestHandler, ResponseFuture};
+pub use response::CallError;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use response::decode as decode_response;
 pub(crate) use selector::Contact;
 pub(crate) use task::{Offer, serve_incoming};
 pub(crate) use upgrade::PeerDialer;

@@ -10,12 +10,10 @@ use futures::{Stream, StreamExt};
 use metastore_proto::peerpb::{AppendRequest, AppendResponse};
 use tokio::sync::mpsc;
 
-use super::client::{CallError, FrameClient, decode};
-use super::frame::Frame;
+use super::client::FrameClient;
+use super::frame::{Frame, MAX_IN_FLIGHT};
 use super::requests::OpenConnection;
-
-/// Maximum number of requests without a response.
-pub(super) const MAX_IN_FLIGHT: usize = 64;
+use super::response::{CallError, decode};
 
 /// A stream of the responses of a session, in the order of its requests. The last item may be an
 /// error. Polling the stream also sends the requests, which it takes from the stream `S`.

@@ -9,43 +9,19 @@ use std::io;
 use std::sync::Arc;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, Shared};
-use metastore_proto::peerpb::Refusal;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-use super::frame::{Frame, Kind};
+use super::frame::Kind;
 use super::requests::OpenConnection;
 use super::responder::RequestHandler;
-use super::selector::{ConnectionSelector, Contact};
+use super::response::{CallError, decode};
+use super::selector::{ConnectFuture, ConnectionSelector, Contact};
 use super::task::ConnectionTask;
 use super::upgrade::{PeerDialer, Purpose, UpgradeRejected};
-use crate::Malformed;
 use crate::peer_metrics::PeerMetrics;
-
-/// Why a request has no response.
-#[derive(Debug, thiserror::Error)]
-pub enum CallError {
-    /// The request was not sent.
-    #[error("not connected: {0}")]
-    NotSent(Arc<io::Error>),
-    /// The connection has ended. It is unknown whether the request has arrived.
-    #[error("the connection has ended")]
-    Lost,
-    /// The member has answered with an error.
-    #[error("{}", .0.text)]
-    Rejected(Refusal),
-    #[error(transparent)]
-    Malformed(#[from] Malformed),
-}
-
-impl CallError {
-    pub(super) fn not_connected() -> Self {
-        Self::NotSent(Arc::new(io::ErrorKind::NotConnected.into()))
-    }
-}
 
 /// A note that a connection with another member was established. raft collects these notes for its
 /// log lines.
@@ -66,11 +42,6 @@ pub enum Opener {
 /// A function that returns the handler for the requests that arrive over connections which this
 /// member has opened. It returns `None` before this member can handle requests.
 pub(crate) type FindHandler = Arc<dyn Fn() -> Option<Arc<dyn RequestHandler>> + Send + Sync>;
-
-/// An attempt to open a connection, which all waiting callers share. The attempt continues when a
-/// caller gives up, because a heartbeat's timeout may be shorter than a handshake.
-pub(super) type ConnectFuture =
-    Shared<BoxFuture<'static, Result<Arc<OpenConnection>, Arc<io::Error>>>>;
 
 /// Sends requests to one member, and opens a connection when there is none. All clones share the
 /// same connections.
@@ -260,16 +231,5 @@ impl FrameClient {
             connection.unwrap_or_else(|join_error| Err(Arc::new(io::Error::other(join_error))))
         };
         connecting.boxed().shared()
-    }
-}
-
-/// Decodes a response, or the error that replaces it.
-pub(crate) fn decode<A: Message + Default>(frame: Frame) -> Result<A, CallError> {
-    let malformed = |error: prost::DecodeError| CallError::Malformed(Malformed(error.to_string()));
-    match frame.kind {
-        Kind::Response => A::decode(frame.body).map_err(malformed),
-        _ => Err(CallError::Rejected(
-            Refusal::decode(frame.body).map_err(malformed)?,
-        )),
     }
 }

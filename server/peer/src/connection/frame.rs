@@ -15,6 +15,9 @@ use crate::{MAX_MESSAGE_BYTES, Malformed};
 pub(crate) const HEADER_BYTES: usize = 4 + 1 + 8;
 /// A frame with a longer body is invalid.
 const MAX_BODY_BYTES: usize = MAX_MESSAGE_BYTES;
+/// The maximum number of requests of an append session that have no response yet. The sender and
+/// the receiver both rely on it.
+pub(super) const MAX_IN_FLIGHT: usize = 64;
 
 /// The kind of a frame, which determines the message in its body. The numbers are part of the
 /// protocol and never change.

@@ -14,9 +14,9 @@ use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::{mpsc, oneshot};
 
-use super::client::CallError;
 use super::frame::{Frame, Kind};
 use super::frame_writer::FrameWriter;
+use super::response::CallError;
 use crate::peer_metrics::PeerMetrics;
 
 /// The frame number for pings whose response no caller waits for.

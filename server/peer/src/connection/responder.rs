@@ -16,8 +16,7 @@ use futures::future::BoxFuture;
 use metastore_proto::peerpb::{AppendResponse, Refusal};
 use prost::Message;
 
-use super::append_session::MAX_IN_FLIGHT;
-use super::frame::{Frame, Kind};
+use super::frame::{Frame, Kind, MAX_IN_FLIGHT};
 use super::frame_reader::PartialFrame;
 use super::ordered_start::OrderedStart;
 use super::requests::OpenConnection;

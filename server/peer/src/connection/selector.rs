@@ -9,13 +9,19 @@
 use std::io;
 use std::sync::Arc;
 
-use super::client::ConnectFuture;
+use futures::future::{BoxFuture, Shared};
+
 use super::requests::{Activity, OpenConnection};
 
 /// The factor by which the limit for missing responses is longer if a follower is alive, but slow
 /// to answer its entries. Its frames are then so far apart that one lost packet would exceed the
 /// usual limit, and sending the entries again would put the follower further behind.
 const SLOW_SESSION_FACTOR: u32 = 3;
+
+/// An attempt to open a connection, which all waiting callers share. The attempt continues when a
+/// caller gives up, because a heartbeat's timeout may be shorter than a handshake.
+pub(super) type ConnectFuture =
+    Shared<BoxFuture<'static, Result<Arc<OpenConnection>, Arc<io::Error>>>>;
 
 /// What the other member has done since the previous check, on all connections together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
