@@ -15,6 +15,8 @@
 mod call_channel;
 mod connection_monitor;
 mod incoming;
+mod links;
+mod metered_service;
 mod metered_transport;
 mod reconnector;
 
@@ -31,38 +33,26 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tonic::Status;
-use tonic::service::interceptor::InterceptedService;
 
 use crate::MAX_MESSAGE_BYTES;
-use crate::connection::{FrameClient, NewConnection, PeerDialer, Purpose, RequestHandler};
+use crate::connection::{
+    FrameClient, NewConnection, OpenConnection, PeerDialer, Purpose, RequestHandler,
+};
 use crate::dial::Connect;
 use crate::identity::{LocalIds, PeerHeaders};
 use crate::peer_metrics::{self, PeerMetrics};
 pub use call_channel::CallChannel;
 pub use connection_monitor::CHECK_INTERVAL;
+use connection_monitor::ConnectionMonitor;
 pub use incoming::{IncomingPeer, serve};
+pub use links::{Client, PeerLinks};
+pub use metered_service::MeteredService;
 use metered_transport::MeteredClient;
-pub use metered_transport::MeteredService;
 use reconnector::Reconnector;
 
 /// The factor by which the idle timeout is longer on the link for snapshots, because a ping waits
 /// there behind the chunks that are on their way.
 const BULK_IDLE_FACTOR: u32 = 6;
-
-pub type Client = PeerClient<InterceptedService<MeteredClient<CallChannel>, PeerHeaders>>;
-
-/// The links to one member.
-#[derive(Clone)]
-pub struct PeerLinks {
-    /// Short requests: heartbeats, read index, forwarded commands, leases.
-    pub control: FrameClient,
-    /// Entries of the log.
-    pub log: FrameClient,
-    /// Votes and hello requests.
-    pub calls: Client,
-    /// Snapshots.
-    pub bulk: Client,
-}
 
 struct Peer {
     urls: Arc<ArcSwap<Vec<String>>>,
@@ -89,13 +79,12 @@ pub struct Peers {
     local: LocalIds,
     connect: Connect,
     idle_timeout: Duration,
-    failover_timeout: Duration,
     runtime: Handle,
     handler: Arc<OnceLock<Weak<dyn RequestHandler>>>,
     peers: Mutex<HashMap<u64, Peer>>,
     /// Notified when a member stops responding.
     pub on_lost: Arc<Notify>,
-    leader: Mutex<connection_monitor::LeaderContact>,
+    monitor: Mutex<ConnectionMonitor>,
     /// The received bytes of snapshots, also from members that are not known here yet.
     snapshot_bytes: Arc<Counter>,
 }
@@ -107,12 +96,11 @@ impl Peers {
             local,
             connect,
             idle_timeout: timeouts.idle,
-            failover_timeout: timeouts.failover,
             runtime,
             handler: Arc::default(),
             peers: Mutex::default(),
             on_lost: Arc::default(),
-            leader: Mutex::default(),
+            monitor: Mutex::new(ConnectionMonitor::new(timeouts.failover)),
             snapshot_bytes: Arc::new(Counter::new()),
         }
     }
@@ -180,6 +168,52 @@ impl Peers {
         {
             peer.tasks.spawn_on(reconnector.run(), &self.runtime);
         }
+    }
+
+    /// Uses a connection that the member `from` has opened: counts its traffic, and sends requests
+    /// over it if it has a `purpose`. Returns false while the member is not known here.
+    pub(crate) fn accept(
+        &self,
+        from: u64,
+        purpose: Option<Purpose>,
+        connection: &Arc<OpenConnection>,
+    ) -> bool {
+        let peers = self.peers.lock();
+        let Some(peer) = peers.get(&from) else {
+            return false;
+        };
+        match purpose {
+            Some(Purpose::Control) => peer.links.control.accept(connection.clone()),
+            Some(Purpose::Log) => peer.links.log.accept(connection.clone()),
+            None => connection.set_metrics(peer.metrics.clone(), false),
+        }
+        true
+    }
+
+    /// Checks the connections to all members, and returns whether no response is missing. The
+    /// caller must call this every [`CHECK_INTERVAL`] while requests are sent or responses are
+    /// missing.
+    ///
+    /// If another member leads, `leader` has its ID, and whether it has been in contact within the
+    /// failover timeout.
+    pub fn check(&self, leader: Option<(u64, bool)>) -> bool {
+        let mut monitor = self.monitor.lock();
+        match leader {
+            Some((id, has_contact)) => monitor.set_leader(id, has_contact),
+            None => monitor.clear_leader(),
+        }
+
+        let mut is_answered = true;
+        for (id, peer) in &*self.peers.lock() {
+            is_answered &= monitor.check(*id, &peer.links, peer.metrics.last_round_trip());
+        }
+        is_answered
+    }
+
+    /// Returns how long requests to the leader have had no response over any connection. Zero if
+    /// the leader responds, if there was no request, or if no other member leads.
+    pub fn leader_unanswered_for(&self) -> Duration {
+        self.monitor.lock().leader_unanswered_for()
     }
 
     /// Removes the links to members for which `is_removed` returns true, with their metrics.

@@ -1,24 +1,32 @@
 //! Monitors whether the other members can be reached, and opens connections to a leader that
-//! cannot. raft calls [`Peers::check`] at a fixed interval, and the counters here count these
+//! cannot. raft calls `Peers::check` at a fixed interval, and the counters here count these
 //! *checks*.
 //!
 //! A leader that cannot open connections to a follower has no way to ask it for one. So a follower
 //! that misses its leader's heartbeats opens the connection itself.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use super::{PeerLinks, Peers};
-use crate::connection::{Contact, OpenConnection, Purpose};
+use super::links::PeerLinks;
+use crate::connection::Contact;
 
 pub const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The number of checks between two attempts to connect to a lost leader.
 const RETRY_CHECKS: u32 = 20;
 
+/// Checks the frame connections to each member, and keeps track of the contact with the leader.
+pub(super) struct ConnectionMonitor {
+    /// How long a response may be missing before another connection is used.
+    failover_timeout: Duration,
+    leader: LeaderContact,
+}
+
 /// The state of the connection to the leader, if another member leads.
 #[derive(Default)]
-pub(super) struct LeaderContact {
+struct LeaderContact {
     id: Option<u64>,
+    /// Whether the leader has been in contact within the failover timeout.
+    has_contact: bool,
     /// The number of checks since this member has learned of the leader.
     age: u32,
     /// The number of checks that have found a request without a response, since the leader last
@@ -36,65 +44,53 @@ fn checks(time: Duration) -> u32 {
     u32::try_from(checks).unwrap_or(u32::MAX).max(2)
 }
 
-impl Peers {
-    /// Uses a connection that the member `from` has opened: counts its traffic, and sends requests
-    /// over it if it has a `purpose`. Returns false while the member is not known here.
-    pub(crate) fn accept(
-        &self,
-        from: u64,
-        purpose: Option<Purpose>,
-        connection: &Arc<OpenConnection>,
-    ) -> bool {
-        let peers = self.peers.lock();
-        let Some(peer) = peers.get(&from) else {
-            return false;
-        };
-        match purpose {
-            Some(Purpose::Control) => peer.links.control.accept(connection.clone()),
-            Some(Purpose::Log) => peer.links.log.accept(connection.clone()),
-            None => connection.set_metrics(peer.metrics.clone(), false),
+impl ConnectionMonitor {
+    pub(super) fn new(failover_timeout: Duration) -> Self {
+        Self {
+            failover_timeout,
+            leader: LeaderContact::default(),
         }
-        true
     }
 
-    /// Checks the connections to all members, and returns whether no response is missing. The
-    /// caller must call this every [`CHECK_INTERVAL`] while requests are sent or responses are
-    /// missing.
-    ///
-    /// If another member leads, `leader` has its ID, and whether it has been in contact within the
-    /// failover timeout.
-    pub fn check(&self, leader: Option<(u64, bool)>) -> bool {
-        let mut contact_state = self.leader.lock();
-        let id = leader.map(|(id, _)| id);
-        if contact_state.id != id {
-            *contact_state = LeaderContact {
-                id,
+    /// Notes that the member `id` leads. The counters start again if that is a new leader.
+    pub(super) fn set_leader(&mut self, id: u64, has_contact: bool) {
+        if self.leader.id != Some(id) {
+            self.leader = LeaderContact {
+                id: Some(id),
                 ..LeaderContact::default()
             };
         }
-
-        let mut is_answered = true;
-        for (id, peer) in &*self.peers.lock() {
-            let limit = checks(self.failover_timeout + peer.metrics.last_round_trip() * 2);
-            let contact = peer.links.control.check(limit);
-            is_answered &= ![contact, peer.links.log.check(limit)].contains(&Contact::Unanswered);
-
-            if let Some((_, has_contact)) = leader.filter(|(leader, _)| leader == id) {
-                contact_state.update(contact);
-                // A second connection would stay open for good, so a new leader first gets the time
-                // to use the existing one.
-                let is_new = contact_state.age < limit && peer.links.control.is_open();
-                let is_lost = !(has_contact || is_new) || contact_state.unanswered >= limit;
-                contact_state.ensure_connections(&peer.links, is_lost);
-            }
-        }
-        is_answered
+        self.leader.has_contact = has_contact;
     }
 
-    /// Returns how long requests to the leader have had no response over any connection. Zero if
-    /// the leader responds, if there was no request, or if no other member leads.
-    pub fn leader_unanswered_for(&self) -> Duration {
-        CHECK_INTERVAL * self.leader.lock().unanswered
+    /// Notes that no other member leads.
+    pub(super) fn clear_leader(&mut self) {
+        self.leader = LeaderContact::default();
+    }
+
+    /// Checks the connections to the member `id`, and returns whether no response is missing.
+    /// `round_trip` is the last round-trip time to that member.
+    pub(super) fn check(&mut self, id: u64, links: &PeerLinks, round_trip: Duration) -> bool {
+        let limit = checks(self.failover_timeout + round_trip * 2);
+        let control = links.control.check(limit);
+        let log = links.log.check(limit);
+
+        let leader = &mut self.leader;
+        if leader.id == Some(id) {
+            leader.update(control);
+            // A second connection would stay open for good, so a new leader first gets the time to
+            // use the existing one.
+            let is_new = leader.age < limit && links.control.is_open();
+            let is_lost = !(leader.has_contact || is_new) || leader.unanswered >= limit;
+            leader.ensure_connections(links, is_lost);
+        }
+
+        control != Contact::Unanswered && log != Contact::Unanswered
+    }
+
+    /// Returns how long requests to the leader have had no response.
+    pub(super) fn leader_unanswered_for(&self) -> Duration {
+        CHECK_INTERVAL * self.leader.unanswered
     }
 }
 
