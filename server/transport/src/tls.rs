@@ -16,6 +16,7 @@ mod extensions;
 mod files;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+mod handshake;
 #[cfg(test)]
 mod handshake_tests;
 mod hostname;
@@ -32,11 +33,12 @@ mod server;
 mod signature;
 mod system;
 mod verify;
+mod x509;
 
 pub use client::PeerClientTls;
-pub use error::{Error, handshake_text, with_handshake_text};
+pub use error::Error;
+pub use handshake::{HANDSHAKE_TIMEOUT, handshake_text, with_handshake_text};
 pub use hostname::verify_same_hosts;
 pub use names::common_name;
 pub use options::{TlsOptions, Version};
-pub use server::HANDSHAKE_TIMEOUT;
 pub use server::{EndpointKind, ServerTls};

@@ -15,7 +15,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::error::{Error, with_handshake_text};
+use super::error::Error;
+use super::handshake::with_handshake_text;
 use super::names::{AllowedNames, common_name};
 use super::options::TlsOptions;
 use super::server::{client_files, display_path, provider, revocations};

@@ -1,16 +1,15 @@
-//! The errors of the TLS setup, the reasons to reject a certificate, and the texts with which
-//! failed handshakes are logged. Where etcd or Go has a message for the same case, the text is the
-//! same.
+//! The errors of the TLS setup, and the reasons to reject a certificate. Where etcd or Go has a
+//! message for the same case, the text is the same.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::{AlertDescription, CertificateError, OtherError};
+use rustls::{CertificateError, OtherError};
+use rustls_pki_types::UnixTime;
 use x509_parser::error::X509Error;
+use x509_parser::prelude::ASN1Time;
 
-use super::alert;
-use super::files::rfc3339;
 use crate::go_errors;
 
 /// Why TLS cannot be set up with the given flags and files.
@@ -62,6 +61,17 @@ pub enum Error {
     NoCipherSuite(Vec<String>),
     #[error("cannot generate a certificate: {0}")]
     SelfSigned(#[from] rcgen::Error),
+}
+
+impl Error {
+    /// Creates the error for a file or directory that cannot be read.
+    pub(super) fn open(path: &Path, error: io::Error) -> Self {
+        Self::File {
+            operation: "open",
+            path: path.to_owned(),
+            error,
+        }
+    }
 }
 
 /// Why a certificate is rejected, if rustls has no name for it.
@@ -118,60 +128,6 @@ impl From<X509Error> for CertificateRejection {
     }
 }
 
-/// Returns the log message for a failed handshake, as in Go: `remote error` if the other side has
-/// rejected the connection, and otherwise this side's reason.
-///
-/// The caller must call this directly after the handshake. The reason is kept in a thread-local
-/// variable, which the next handshake on this thread replaces.
-pub fn handshake_text(error: &io::Error) -> String {
-    let inner = error
-        .get_ref()
-        .and_then(|inner| inner.downcast_ref::<rustls::Error>());
-    match inner {
-        Some(rustls::Error::AlertReceived(alert)) => {
-            format!("remote error: tls: {}", alert_text(*alert))
-        }
-        Some(rustls::Error::NoCertificatesPresented) => {
-            "tls: client didn't provide a certificate".to_owned()
-        }
-        Some(rustls::Error::InvalidCertificate(error)) => {
-            rejection_text(&alert::take_reason(error))
-        }
-        Some(error) => error.to_string(),
-        None => go_errors::os_error(error),
-    }
-}
-
-fn rejection_text(reason: &CertificateError) -> String {
-    match reason {
-        // etcd checks names and revocations itself, and returns its own messages.
-        CertificateError::Other(other)
-            if matches!(
-                other.0.downcast_ref(),
-                Some(CertificateRejection::NotAllowed | CertificateRejection::Revoked(_))
-            ) =>
-        {
-            other.0.to_string()
-        }
-        reason => format!(
-            "tls: failed to verify certificate: {}",
-            certificate_text(reason)
-        ),
-    }
-}
-
-/// Replaces the text of an error of TLS by that of [`handshake_text`].
-pub fn with_handshake_text(error: io::Error) -> io::Error {
-    if error
-        .get_ref()
-        .is_some_and(|inner| inner.is::<rustls::Error>())
-    {
-        io::Error::new(error.kind(), handshake_text(&error))
-    } else {
-        error
-    }
-}
-
 /// Returns Go's message for a rejected certificate if there is one.
 pub(super) fn certificate_text(error: &CertificateError) -> String {
     let expired = "x509: certificate has expired or is not yet valid: current time";
@@ -205,22 +161,20 @@ pub(super) fn certificate_text(error: &CertificateError) -> String {
     }
 }
 
-/// Returns Go's name of an alert.
-fn alert_text(alert: AlertDescription) -> String {
-    let text = match alert {
-        AlertDescription::BadCertificate => "bad certificate",
-        AlertDescription::UnsupportedCertificate => "unsupported certificate",
-        AlertDescription::CertificateRevoked => "revoked certificate",
-        AlertDescription::CertificateExpired => "expired certificate",
-        AlertDescription::CertificateUnknown => "unknown certificate",
-        AlertDescription::CertificateRequired => "certificate required",
-        AlertDescription::UnknownCA => "unknown certificate authority",
-        AlertDescription::AccessDenied => "access denied",
-        AlertDescription::HandshakeFailure => "handshake failure",
-        AlertDescription::ProtocolVersion => "protocol version not supported",
-        AlertDescription::DecryptError => "error decrypting message",
-        AlertDescription::NoApplicationProtocol => "no application protocol",
-        other => return format!("{other:?}"),
+/// Formats a time as Go does, for example `2026-01-02T03:04:05Z`.
+pub(super) fn rfc3339(time: UnixTime) -> String {
+    let seconds = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
+    let Ok(time) = ASN1Time::from_timestamp(seconds) else {
+        return format!("{seconds} seconds since the Unix epoch");
     };
-    text.to_owned()
+    let time = time.to_datetime();
+    format!(
+        "{:04}-{:02}-{:02}T{:02}:{:02}:{:02}Z",
+        time.year(),
+        u8::from(time.month()),
+        time.day(),
+        time.hour(),
+        time.minute(),
+        time.second()
+    )
 }

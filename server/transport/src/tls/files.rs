@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
@@ -15,12 +14,13 @@ use rustls_pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer, PrivatePkcs1KeyDer,
     PrivatePkcs8KeyDer, PrivateSec1KeyDer, UnixTime,
 };
-use x509_parser::prelude::{ASN1Time, CertificateRevocationList, FromDer, X509Certificate};
+use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
-use super::error::{CertificateRejection, Error};
+use super::error::{CertificateRejection, Error, rfc3339};
 use super::path::TrustedCertificate;
 use super::pem::{self, Content, Skipped};
 use super::system;
+use super::x509::{parse, validity};
 
 /// CA certificates in two forms: `anchors` for webpki's verification, and `certificates` for the
 /// verification by Go's rules.
@@ -30,12 +30,8 @@ pub(super) struct CaCertificates {
     pub(super) certificates: Vec<TrustedCertificate>,
 }
 
-pub(super) fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    metastore_files::read(path).map_err(|error| Error::File {
-        operation: "open",
-        path: path.to_owned(),
-        error,
-    })
+fn read(path: &Path) -> Result<Vec<u8>, Error> {
+    metastore_files::read(path).map_err(|error| Error::open(path, error))
 }
 
 /// Creates the error for a file with invalid content.
@@ -154,36 +150,6 @@ pub(super) fn log_invalid_dates(path: &Path) {
     }
 }
 
-/// Returns the first and the last second of a certificate's validity.
-pub(super) fn validity(certificate: &X509Certificate<'_>) -> (UnixTime, UnixTime) {
-    let validity = certificate.validity();
-    let time = |seconds: i64| {
-        UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
-    };
-    (
-        time(validity.not_before.timestamp()),
-        time(validity.not_after.timestamp()),
-    )
-}
-
-/// Formats a time as Go does, for example `2026-01-02T03:04:05Z`.
-pub(super) fn rfc3339(time: UnixTime) -> String {
-    let seconds = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
-    let Ok(time) = ASN1Time::from_timestamp(seconds) else {
-        return format!("{seconds} seconds since the Unix epoch");
-    };
-    let time = time.to_datetime();
-    format!(
-        "{:04}-{:02}-{:02}T{:02}:{:02}:{:02}Z",
-        time.year(),
-        u8::from(time.month()),
-        time.day(),
-        time.hour(),
-        time.minute(),
-        time.second()
-    )
-}
-
 /// Reads the CA certificates in a file, or those of the system if no file is given.
 pub(super) fn read_ca_certificates(path: Option<&Path>) -> Result<CaCertificates, Error> {
     let mut anchors = RootCertStore::empty();
@@ -286,14 +252,4 @@ impl RevocationList {
 fn strip_leading_zeros(serial: &[u8]) -> &[u8] {
     let zeros = serial.iter().take_while(|byte| **byte == 0).count();
     &serial[zeros..]
-}
-
-pub(super) fn parse<'a>(
-    certificate: &'a CertificateDer<'_>,
-) -> Result<X509Certificate<'a>, CertificateRejection> {
-    match X509Certificate::from_der(certificate.as_ref()) {
-        Ok(([], parsed)) => Ok(parsed),
-        Ok(_) => Err(CertificateRejection::Unreadable("trailing data".to_owned())),
-        Err(error) => Err(CertificateRejection::Unreadable(error.to_string())),
-    }
 }

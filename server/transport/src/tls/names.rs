@@ -7,7 +7,7 @@ use x509_parser::certificate::X509Certificate;
 
 use super::error::{CertificateRejection, Error};
 use super::options::TlsOptions;
-use super::{files, hostname};
+use super::{hostname, x509};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum AllowedNames {
@@ -39,7 +39,7 @@ impl AllowedNames {
         let allowed = match self {
             Self::Any => true,
             Self::CommonNames(names) => {
-                let name = name_in(&files::parse(certificate)?);
+                let name = name_in(&x509::parse(certificate)?);
                 names.contains(&name.unwrap_or_default())
             }
             Self::Hostnames(names) => names
@@ -57,7 +57,7 @@ impl AllowedNames {
 /// Returns the common name of a certificate, which is empty if it has none. Returns `None` if the
 /// certificate cannot be parsed.
 pub fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
-    let parsed = files::parse(certificate).ok()?;
+    let parsed = x509::parse(certificate).ok()?;
     Some(name_in(&parsed).unwrap_or_default())
 }
 

@@ -10,8 +10,8 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
+use super::handshake::HANDSHAKE_TIMEOUT;
 use super::options::Version;
-use super::server::HANDSHAKE_TIMEOUT;
 
 /// The size of a TLS record's header: its type, a version and its length (RFC 8446, section 5.1).
 const RECORD_HEADER_BYTES: usize = 5;

@@ -18,7 +18,7 @@ use x509_parser::oid_registry::{OID_X509_EXT_NAME_CONSTRAINTS, OID_X509_EXT_SUBJ
 use x509_parser::x509::X509Version;
 
 use super::error::CertificateRejection;
-use super::{extensions, files};
+use super::{extensions, x509};
 
 /// The limit of signature checks for one certificate, as in Go (`maxChainSignatureChecks`).
 const MAX_SIGNATURE_CHECKS: usize = 100;
@@ -43,7 +43,7 @@ impl TrustedCertificate {
     /// # Errors
     /// Fails if the certificate cannot be parsed.
     pub(super) fn new(certificate: CertificateDer<'static>) -> Result<Self, CertificateRejection> {
-        let subject = files::parse(&certificate)?.subject().as_raw().to_vec();
+        let subject = x509::parse(&certificate)?.subject().as_raw().to_vec();
         Ok(Self {
             subject,
             certificate,
@@ -105,10 +105,10 @@ impl PathRules<'_> {
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
     ) -> Result<(), CertificateError> {
-        let leaf = files::parse(end_entity)?;
+        let leaf = x509::parse(end_entity)?;
         let intermediates = intermediates
             .iter()
-            .map(|certificate| files::parse(certificate))
+            .map(|certificate| x509::parse(certificate))
             .collect::<Result<Vec<_>, _>>()?;
 
         extensions::check(&leaf)?;
@@ -127,7 +127,7 @@ impl PathRules<'_> {
             .trusted
             .iter()
             .filter(is_issuer)
-            .map(|trusted| files::parse(&trusted.certificate))
+            .map(|trusted| x509::parse(&trusted.certificate))
             .collect::<Result<Vec<_>, _>>()?;
 
         let mut search = PathSearch::default();
@@ -323,7 +323,7 @@ impl PathRules<'_> {
     }
 
     fn check_validity(&self, certificate: &X509Certificate<'_>) -> Result<(), CertificateError> {
-        let (not_before, not_after) = files::validity(certificate);
+        let (not_before, not_after) = x509::validity(certificate);
         let time = self.now;
         if time < not_before {
             return Err(CertificateError::NotValidYetContext { time, not_before });

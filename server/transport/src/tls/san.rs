@@ -11,7 +11,7 @@ use std::time::Duration;
 use rustls_pki_types::CertificateDer;
 use x509_parser::extensions::GeneralName;
 
-use super::files;
+use super::x509;
 use crate::dns::{Resolver, hosts_file};
 use crate::lookup_cache::{Lookup, LookupCache};
 
@@ -68,7 +68,7 @@ pub(super) fn names_of(certificate: &CertificateDer<'_>) -> Result<Names, Mismat
         reason,
         names: Vec::new(),
     };
-    let parsed = files::parse(certificate).map_err(|error| unreadable(error.to_string()))?;
+    let parsed = x509::parse(certificate).map_err(|error| unreadable(error.to_string()))?;
 
     let mut names = Names::default();
     let extension = parsed

@@ -6,7 +6,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustls::crypto::CryptoProvider;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
@@ -17,8 +16,9 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::cipher;
-use super::error::{Error, handshake_text, with_handshake_text};
+use super::error::Error;
 use super::files::{self, RevocationList};
+use super::handshake::{HANDSHAKE_TIMEOUT, handshake_text, with_handshake_text};
 use super::names::AllowedNames;
 use super::options::{TlsOptions, Version};
 use super::passthrough;
@@ -27,9 +27,6 @@ use super::self_signed;
 use super::verify::{ChainRules, ClientVerifier, IdentityRules, ReloadedRevocations};
 use crate::reload::ReloadedFiles;
 use crate::url::Url;
-
-/// Timeout for a handshake, as in etcd (`tlsHandshakeTimeout`).
-pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether clients or other members connect to a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

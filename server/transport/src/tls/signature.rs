@@ -10,7 +10,7 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, PeerMisbehaved};
 use rustls_pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
 use webpki::RawPublicKeyEntity;
 
-use super::files;
+use super::x509;
 
 pub(super) fn verify_tls12(
     message: &[u8],
@@ -57,7 +57,7 @@ pub(super) fn webpki_error(error: &Error) -> Option<&webpki::Error> {
 }
 
 fn public_key(certificate: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDer<'static>, Error> {
-    let key = files::parse(certificate)?.public_key().raw.to_vec();
+    let key = x509::parse(certificate)?.public_key().raw.to_vec();
     Ok(SubjectPublicKeyInfoDer::from(key))
 }
 

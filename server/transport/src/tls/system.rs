@@ -14,7 +14,6 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
 use super::error::Error;
-use super::files;
 
 /// The paths in Go (`crypto/x509/root_linux.go`). The first file that exists is read.
 const FILES: [&str; 6] = [
@@ -52,12 +51,12 @@ fn read(
     let mut certificates = Vec::new();
     let mut errors = Vec::new();
     for path in &files {
-        match files::read(path) {
+        match metastore_files::read(path) {
             Ok(content) => {
                 add_certificates(&mut certificates, &content);
                 break;
             }
-            Err(error) => errors.push(error),
+            Err(error) => errors.push(Error::open(path, error)),
         }
     }
 
@@ -84,11 +83,7 @@ fn is_missing(error: &Error) -> bool {
 }
 
 fn list(directory: &Path) -> Result<Vec<PathBuf>, Error> {
-    let entries = fs::read_dir(directory).map_err(|error| Error::File {
-        operation: "open",
-        path: directory.to_owned(),
-        error,
-    })?;
+    let entries = fs::read_dir(directory).map_err(|error| Error::open(directory, error))?;
     Ok(entries.flatten().map(|entry| entry.path()).collect())
 }
 
