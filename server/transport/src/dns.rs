@@ -20,6 +20,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 
 use crate::go_errors;
+pub use question::Srv;
 use question::{DATAGRAM_BYTES, Question, RecordType, Reply};
 
 const CONFIGURATION: &str = "/etc/resolv.conf";
@@ -29,18 +30,6 @@ const MAX_SERVERS: usize = 3;
 /// The upper limit for the option `ndots`.
 const MAX_DOTS: u32 = 15;
 const MAX_NAME_BYTES: usize = 254;
-
-/// An SRV record (RFC 2782).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Srv {
-    /// The host without its trailing dot.
-    pub host: String,
-    pub port: u16,
-    /// Lower values are preferred.
-    pub priority: u16,
-    /// The share among records of the same priority.
-    pub weight: u16,
-}
 
 /// Why the lookup failed, with Go's messages.
 #[derive(Clone, Debug, PartialEq, Eq)]

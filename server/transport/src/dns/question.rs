@@ -7,8 +7,6 @@ use std::marker::PhantomData;
 use simple_dns::rdata::{OPT, RData};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, RCODE, TYPE, header_buffer};
 
-use super::Srv;
-
 /// The datagram size that most networks support (<https://www.dnsflagday.net/2020>); Go uses it,
 /// too.
 pub(super) const DATAGRAM_BYTES: u16 = 1232;
@@ -116,6 +114,18 @@ fn is_lame_referral(packet: &Packet<'_>) -> bool {
     let is_authoritative = packet.has_flags(PacketFlag::AUTHORITATIVE_ANSWER);
     let has_recursion = packet.has_flags(PacketFlag::RECURSION_AVAILABLE);
     packet.answers.is_empty() && !is_authoritative && !has_recursion && packet.opt().is_none()
+}
+
+/// An SRV record (RFC 2782).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Srv {
+    /// The host without its trailing dot.
+    pub host: String,
+    pub port: u16,
+    /// Lower values are preferred.
+    pub priority: u16,
+    /// The share among records of the same priority.
+    pub weight: u16,
 }
 
 impl RecordType for Srv {
