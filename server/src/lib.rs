@@ -6,7 +6,6 @@
 pub mod command;
 pub mod config;
 pub mod discovery;
-pub mod duration;
 pub mod file_budget;
 pub mod flag;
 mod freed_memory;
@@ -16,7 +15,6 @@ pub mod init_daemon;
 pub mod jwt;
 pub mod logging;
 pub mod memory_limit;
-pub mod moment;
 pub mod process;
 pub mod profiles;
 pub mod serve;
@@ -24,3 +22,5 @@ pub mod signal;
 pub mod tcp_proxy;
 pub mod trace_export;
 pub mod version;
+
+pub use metastore_time::{duration, moment};

@@ -1,14 +1,15 @@
 //! One-time operations, which a MetaStoreTask requests.
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use metastore_crd::{
     BackupSource, Compact, ConditionType, DefragmentMembers, Destination, MetaStoreTask,
     MetaStoreTaskSpec, MoveLeader, NewestBackup, RecoverQuorum, RecoveryStatus, RecoveryTarget,
     ReplaceMember, RestoreInPlace,
 };
+use metastore_time::moment::{self, Clock};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
@@ -83,10 +84,10 @@ pub(crate) enum TaskCommand {
         /// Restore the newest backup of the cluster. The URL is that of the directory with its backups.
         #[arg(long)]
         newest: bool,
-        /// Like --newest, but ignore backups that were taken after a time such as 2026-12-18T09:59:00Z.
+        /// Like --newest, but ignore backups that were taken after a time such as 09:59, "2026-12-18 09:59" or 2d.
         #[arg(long, value_name = "TIME", value_parser = parse_time)]
         before: Option<Time>,
-        /// Also restore changes since the backup: `all`, or up to a time such as 2026-12-18T09:59:00Z or to a revision.
+        /// Also restore changes since the backup: `all`, or up to a revision or to a time such as 09:59, "2026-12-18 09:59" or 20m.
         #[arg(long, value_name = "MOMENT", value_parser = parse_recovery_target)]
         until: Option<RecoveryTarget>,
         /// Replace all data. The cluster is unavailable meanwhile.
@@ -251,14 +252,21 @@ fn ordinal(cluster: &str, member: &str) -> anyhow::Result<i32> {
     })
 }
 
-/// Parses a time with its zone.
+/// Parses a time, or a duration before now. Prints how it has understood the text, unless that has
+/// a date and an offset.
 fn parse_time(text: &str) -> anyhow::Result<Time> {
-    let time = text.parse::<Timestamp>().ok();
-    time.map(Time)
-        .context("not a time such as 2026-12-18T09:59:00Z")
+    if let Ok(time) = text.parse::<Timestamp>() {
+        return Ok(Time(time));
+    }
+
+    // Kubernetes stores whole seconds.
+    let time = Clock::system().parse(text)?;
+    let time = time.checked_sub(SignedDuration::from_nanos(time.subsec_nanosecond().into()))?;
+    eprintln!("{text:?} means {}", moment::describe(&time));
+    Ok(Time(time.timestamp()))
 }
 
-/// Parses a time with its zone, or a revision.
+/// Parses `all`, a revision or a time.
 fn parse_recovery_target(text: &str) -> anyhow::Result<RecoveryTarget> {
     if text == "all" {
         return Ok(RecoveryTarget::default());
@@ -269,11 +277,11 @@ fn parse_recovery_target(text: &str) -> anyhow::Result<RecoveryTarget> {
             revision: Some(revision),
         });
     }
-    let time = text.parse::<Timestamp>().ok();
+    let time = parse_time(text);
     let time =
-        time.context("neither `all`, nor a revision, nor a time such as 2026-12-18T09:59:00Z")?;
+        time.map_err(|error| anyhow!("neither `all`, nor a revision, nor a time: {error}"))?;
     Ok(RecoveryTarget {
-        time: Some(Time(time)),
+        time: Some(time),
         revision: None,
     })
 }
@@ -404,7 +412,25 @@ mod tests {
                 {"restore":{"confirm":"6f1c","source":{"claim":{"name":"backups","path":"orders"},"newest":{"clusterName":"orders"},"revisionBump":1000000000}}}
                 {"restore":{"confirm":"6f1c","source":{"claim":{"name":"backups","path":"orders"},"newest":{"before":"2026-12-18T09:59:00Z","clusterName":"orders"},"revisionBump":1000000000}}}"#]],
         );
-        assert!(parse_time("2026-12-18T09:59:00").is_err());
+    }
+
+    #[test]
+    fn times_are_accepted_as_people_type_them() {
+        let time = |text| parse_recovery_target(text).unwrap().time.unwrap().0;
+        let expected = "2026-12-18T09:59:00Z";
+        assert_eq!(time("2026-12-18 9:59 UTC").to_string(), expected);
+        assert_eq!(time("2026-12-18 17:59:00.5 +08:00").to_string(), expected);
+        let age = Timestamp::now().duration_since(time("7d"));
+        assert_eq!((age.as_secs() + 1800) / 3600, 168);
+
+        for (text, cause) in [
+            ("monday", "expected a time such as"),
+            ("2026-12-18", "add the time of day"),
+            ("09:59 CST", "can mean several"),
+        ] {
+            let error = parse_recovery_target(text).unwrap_err().to_string();
+            assert!(error.contains(cause), "{error}");
+        }
     }
 
     #[test]
@@ -451,10 +477,6 @@ mod tests {
                 {"restore":{"confirm":"6f1c","source":{"backupName":"monday","revisionBump":1000000000,"until":{"revision":81234}}}}
                 {"restore":{"confirm":"6f1c","source":{"backupName":"monday","revisionBump":1000000000,"until":{}}}}"#]],
         );
-        // A time without a zone is ambiguous.
-        for text in ["monday", "2026-12-18T09:59:00"] {
-            assert!(parse_recovery_target(text).is_err(), "{text}");
-        }
     }
 
     #[test]
