@@ -70,7 +70,7 @@ pub(crate) async fn undelete(
     check_identities(&past_identity, &live_identity)?;
 
     let options = &args.options;
-    let (past, mut live) = Survey::read(&past_server, &live_server).await?;
+    let (past, mut live) = Survey::read(&past_server, &live_server, options).await?;
     for selector in options.only.iter().chain(&options.skip) {
         past.check_selector(selector)?;
     }

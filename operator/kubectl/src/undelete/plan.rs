@@ -44,6 +44,14 @@ impl Options {
         only.any(|selector| selector.name.is_some() && selector.matches(kind, name))
     }
 
+    /// Returns the names that `--only` has for a kind, unless it has none or selects the whole kind.
+    pub(super) fn selected_names(&self, kind: &Kind) -> Option<Vec<&str>> {
+        let only = self.only.iter();
+        let only = only.filter(|selector| selector.matches_kind(kind));
+        let names: Option<Vec<_>> = only.map(|selector| selector.name.as_deref()).collect();
+        names.filter(|names| !names.is_empty())
+    }
+
     /// Returns whether an object of this kind could be selected, whatever its name is.
     fn selects_kind(&self, kind: &Kind) -> bool {
         let mut only = self.only.iter();

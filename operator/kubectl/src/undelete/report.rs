@@ -179,6 +179,12 @@ impl Report {
                  Then run this command again.",
             );
         }
+        if self.count(Outcome::Unreadable) > 0 {
+            advice.push(
+                "One unreadable object hides its whole kind. The others return if you name them \
+                 with --only KIND/NAME.",
+            );
+        }
         if !self.applied {
             advice.push("Nothing was changed. Add --yes to carry out this plan.");
         }

@@ -106,6 +106,26 @@ impl Server {
         }
     }
 
+    /// Returns those of the named objects that exist, or the first refusal.
+    pub(super) async fn get_each(
+        &self,
+        kind: &Kind,
+        names: &[&str],
+    ) -> anyhow::Result<Answer<Vec<DynamicObject>>> {
+        let mut objects = Vec::new();
+        for name in names {
+            match self.send(self.api(kind).get(name)).await? {
+                Ok(object) => objects.push(object),
+                Err(status) if status.code == 404 => {}
+                Err(mut status) => {
+                    status.message = format!("{}: {}", kind.id(name), status.message);
+                    return Ok(Err(status));
+                }
+            }
+        }
+        Ok(Ok(objects))
+    }
+
     /// Turns a refusal into an error that ends the run.
     pub(super) fn require<T>(&self, answer: Answer<T>) -> anyhow::Result<T> {
         answer.map_err(|status| anyhow!("{}: {}", self.description, status.message))

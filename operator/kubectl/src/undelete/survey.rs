@@ -8,6 +8,7 @@ use kube::core::DynamicObject;
 use serde_json::Value;
 
 use super::kind::{Kind, ObjectId, Origin, Scope};
+use super::plan::Options;
 use super::server::{Answer, Objects as _, Server};
 use super::state::{Live, Past, PastObject, check_namespace};
 use super::volume::{items, volume_id};
@@ -18,6 +19,7 @@ type Kinds = BTreeMap<(String, String), Vec<Kind>>;
 pub(super) struct Survey<'a> {
     past_server: &'a Server,
     live_server: &'a Server,
+    options: &'a Options,
     past: Past,
     live: Live,
 }
@@ -26,10 +28,12 @@ impl<'a> Survey<'a> {
     pub(super) async fn read(
         past_server: &'a Server,
         live_server: &'a Server,
+        options: &'a Options,
     ) -> anyhow::Result<(Past, Live)> {
         let mut survey = Self {
             past_server,
             live_server,
+            options,
             past: Past::default(),
             live: Live::default(),
         };
@@ -119,22 +123,14 @@ impl<'a> Survey<'a> {
         let mut past_error = None;
         let mut only_in_the_past = None;
         for kind in versions {
-            let is_skipped = kind.skip_reason().is_some();
-            let extract = |mut object: DynamicObject| {
-                if is_skipped {
-                    object.data = Value::Null;
-                    object.metadata.managed_fields = None;
-                }
-                Some(object)
-            };
-            let past = match self.past_server.list(kind, extract).await? {
+            let past = match self.read_past_objects(kind).await? {
                 Ok(past) => past,
                 Err(status) => {
                     past_error.get_or_insert(status.message);
                     continue;
                 }
             };
-            if is_skipped || past.is_empty() {
+            if kind.skip_reason().is_some() || past.is_empty() {
                 self.add(kind, past, Ok(Vec::new()));
                 return Ok(());
             }
@@ -159,6 +155,28 @@ impl<'a> Survey<'a> {
             None => self.past.unreadable.push((kind.clone(), message)),
         }
         Ok(())
+    }
+
+    /// Lists a kind in the past. One unreadable object fails the whole list, and the API cannot
+    /// list names alone. The objects that `--only` names are then read one by one.
+    async fn read_past_objects(&self, kind: &Kind) -> anyhow::Result<Answer<Vec<DynamicObject>>> {
+        let is_skipped = kind.skip_reason().is_some();
+        let extract = |mut object: DynamicObject| {
+            if is_skipped {
+                object.data = Value::Null;
+                object.metadata.managed_fields = None;
+            }
+            Some(object)
+        };
+        let list = self.past_server.list(kind, extract).await?;
+
+        match self.options.selected_names(kind) {
+            // A workload would not wait for the claims that are not named.
+            Some(names) if list.is_err() && !kind.id("").is_claim() => {
+                self.past_server.get_each(kind, &names).await
+            }
+            _ => Ok(list),
+        }
     }
 
     fn add(&mut self, kind: &Kind, past: Vec<DynamicObject>, live: Answer<Vec<DynamicObject>>) {

@@ -14,6 +14,7 @@ const QUOTA: Shop = Shop("quota");
 const WEBHOOK: Shop = Shop("webhook");
 const VOLUME: Shop = Shop("volume");
 const DEFINITION: Shop = Shop("definition");
+const DAMAGED: Shop = Shop("damaged");
 const DATABASE: &str = "database.example.com/db";
 
 struct Scene<'a> {
@@ -26,9 +27,11 @@ struct Scene<'a> {
 #[ignore = "needs the lab's binaries: it starts a control plane of its own"]
 fn what_cannot_return_is_named() -> Result<()> {
     let mut cluster = LoopbackCluster::start(Store::MetaStore, Key::First)?;
-    let shops = [KEY, RECREATED, ADDRESS, QUOTA, WEBHOOK, VOLUME, DEFINITION];
+    let shops = [
+        KEY, RECREATED, ADDRESS, QUOTA, WEBHOOK, VOLUME, DEFINITION, DAMAGED,
+    ];
     shop::create_all(&cluster.live, &shops)?;
-    let revision = prepare_past(&cluster.live)?;
+    let revision = prepare_past(&cluster)?;
     shop::delete_all(&cluster.live, &shops)?;
     remove_definitions(&cluster.live)?;
     cluster.restart(Key::Second)?;
@@ -53,6 +56,7 @@ fn what_cannot_return_is_named() -> Result<()> {
     scene.with_a_refusing_webhook()?;
     scene.with_a_deleted_volume()?;
     scene.without_a_definition()?;
+    scene.with_an_unreadable_secret()?;
     let stranger = cluster.start_stranger()?;
     let output = cluster.undelete(&stranger.server, &["--namespace=default", "--yes"])?;
     expect_error(&output, "different clusters")?;
@@ -68,8 +72,10 @@ fn what_cannot_return_is_named() -> Result<()> {
     shop::list_everything(&cluster.live)
 }
 
-/// Returns a revision at which a conversion webhook is down, and a CronJob is about to run.
-fn prepare_past(live: &ApiServer) -> Result<u64> {
+/// Returns a revision at which a conversion webhook is down, a CronJob is about to run, and one
+/// Secret is unreadable.
+fn prepare_past(cluster: &LoopbackCluster) -> Result<u64> {
+    let live = &cluster.live;
     let metadata = json!({ "name": "one" });
     let gadget = json!({ "apiVersion": "example.com/v1", "kind": "Gadget", "metadata": metadata });
     live.apply(DEFINITION.0, &gadget.to_string())?;
@@ -82,7 +88,10 @@ fn prepare_past(live: &ApiServer) -> Result<u64> {
 
     let status = json!({ "status": { "lastScheduleTime": "2020-02-29T00:00:00Z" } });
     let flags = ["--namespace", KEY.0, "--subresource=status"];
+    let key = "/registry/secrets/damaged/broken";
+    cluster.etcdctl(&["put", key, "k8s:enc:aescbc:v1:lost:x"])?;
     let revision = patch(live, "cronjob/bill", &status, &flags)?;
+    cluster.etcdctl(&["del", key])?;
     wait_until("the Job of the missed schedule", TIMEOUT, || {
         let jobs = KEY.kubectl(live, &["get", "jobs", "--output=name"])?;
         Ok(jobs.contains("bill-").then_some(()))
@@ -245,6 +254,38 @@ impl Scene<'_> {
         DEFINITION
             .kubectl(self.live, &["get", "gadgets.v1.example.com/one"])
             .map(drop)
+    }
+
+    /// Follows the manual: the readable Secrets, then the rest, then the owners of the Secrets.
+    fn with_an_unreadable_secret(&self) -> Result<()> {
+        let report = self.undelete(DAMAGED, &[])?;
+        report.expect_failure()?;
+        report.expect("unreadable", "secrets", "damaged/broken")?;
+        let report = self.undelete(DAMAGED, &["--only=secret/broken"])?;
+        report.expect_failure()?;
+        report.expect("unreadable", "secrets", "secret/broken")?;
+
+        let password = ["--only=secret/password"];
+        let report = self.undelete(DAMAGED, &password)?;
+        report.expect("created", "secret/password", "without its owner")?;
+        let report = self.undelete(DAMAGED, &["--skip=secrets"])?;
+        report.expect("created", DATABASE, "")?;
+        report.expect_success()?;
+        self.undelete(DAMAGED, &password)?.expect_success()?;
+
+        let field = |server, object, path| {
+            let output = format!("--output=jsonpath={{{path}}}");
+            DAMAGED.kubectl(server, &["get", object, &output])
+        };
+        let secret = "secret/password";
+        let owner = field(self.live, secret, ".metadata.ownerReferences[0].uid")?;
+        ensure!(
+            owner == field(self.live, DATABASE, ".metadata.uid")?,
+            "{owner}"
+        );
+        let data = field(self.live, secret, ".data")?;
+        ensure!(data == field(self.past, secret, ".data")?, "{data}");
+        Ok(())
     }
 
     /// Repeats the command until the API server has noticed that an obstacle is gone.
