@@ -13,6 +13,7 @@ mod plan;
 mod sequence;
 mod statistics;
 mod step;
+mod timeline;
 mod verdict;
 mod writes;
 
@@ -22,7 +23,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
 use metastore_harness::released_binary;
-pub use motif::{MachineMotif, Motif};
+pub use motif::{CommandMotif, MachineMotif, Motif};
 use plan::Plan;
 pub use plan::Scope;
 use sequence::Sequence;

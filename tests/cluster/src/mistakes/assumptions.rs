@@ -31,7 +31,7 @@ fn each_assumption_has_a_step_or_a_limitation() {
 #[test]
 fn the_page_names_exactly_the_generated_steps() {
     let mut generated = BTreeSet::new();
-    for scope in [Scope::Directories, Scope::Machines] {
+    for scope in [Scope::Directories, Scope::Machines, Scope::Commands] {
         for seed in 0..300 {
             generated.extend(Plan::generate(seed, scope).steps.iter().map(Step::name));
         }

@@ -207,6 +207,11 @@ impl Checker {
         self.disks[node].lineage
     }
 
+    /// Returns the number of voters in the cluster of a member.
+    pub(super) fn voters(&self, node: Node) -> usize {
+        self.lineage(node).voters
+    }
+
     fn lineage(&self, node: Node) -> &Lineage {
         &self.lineages[self.disks[node].lineage]
     }

@@ -1,11 +1,13 @@
 //! Random steps, and short series of steps for the situations that single random steps rarely reach.
 
+mod commands;
 mod machines;
 
 use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
+pub use commands::CommandMotif;
 pub use machines::MachineMotif;
 
 use super::plan::{Scope, Setup};
@@ -33,6 +35,7 @@ pub enum Motif {
     SwitchWithoutData,
     QuorumLostInSwitch,
     Machines(MachineMotif),
+    Commands(CommandMotif),
 }
 
 /// The random choices for one cluster.
@@ -48,6 +51,8 @@ impl Dice {
         // Each has its weight, whether it follows the manual, and whether the cluster allows it.
         let table: &[(Motif, usize, bool, bool)] = if self.setup.scope == Scope::Machines {
             &self.machine_motifs()
+        } else if self.setup.scope == Scope::Commands {
+            &self.command_motifs(runs_etcd)
         } else if runs_etcd {
             &[
                 (RandomSteps, 1, false, true),
@@ -140,12 +145,15 @@ impl Dice {
             Motif::SwitchWithoutData => vec![Empty(a), start(a), Empty(b), start(b), Write(a), start(c), Write(c)],
             Motif::QuorumLostInSwitch => vec![start(a), Write(a), Empty(b), RecoverQuorum, Write(a)],
             Motif::Machines(motif) => self.steps_on_machines(motif),
+            Motif::Commands(motif) => self.steps_with_commands(motif),
         }
     }
 
     pub(super) fn step(&mut self) -> Step {
-        if self.setup.scope == Scope::Machines {
-            return self.step_on_machines();
+        match self.setup.scope {
+            Scope::Machines => return self.step_on_machines(),
+            Scope::Commands => return self.step_with_commands(),
+            Scope::Directories | Scope::Automation => {}
         }
 
         let [a, b, _] = self.roles();

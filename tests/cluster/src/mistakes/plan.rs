@@ -16,6 +16,8 @@ pub enum Scope {
     Automation,
     /// Whole machines, with their addresses, clocks, disks and backups. Some sequences need root.
     Machines,
+    /// The commands that show a cluster and its past, back it up, and undo a deletion.
+    Commands,
 }
 
 /// How the cluster begins.
@@ -63,6 +65,7 @@ impl Plan {
         let setup = match scope {
             Scope::Directories | Scope::Automation => draw_setup(&mut random, scope),
             Scope::Machines => draw_machines(&mut random),
+            Scope::Commands => draw_commands(&mut random),
         };
         let is_harmless = random.random_bool(0.15);
         // The motifs of machines wait for seconds, so half of their sequences have only one.
@@ -72,6 +75,9 @@ impl Plan {
         let mut dice = Dice { random, setup };
         let everyone = || Step::Start((0..setup.size).collect(), Binary::Tested);
         let (mut motifs, mut steps) = (Vec::new(), Vec::new());
+        if scope == Scope::Commands {
+            steps.extend([Step::StartBackup, Step::FillPrefix]);
+        }
         for round in 0..rounds {
             let runs_etcd = round == 0 && setup.first_binary == Binary::Etcd;
             let motif = dice.motif(runs_etcd, is_harmless);
@@ -137,6 +143,21 @@ fn draw_machines(random: &mut StdRng) -> Setup {
     }
 }
 
+fn draw_commands(random: &mut StdRng) -> Setup {
+    let runs_etcd = random.random_bool(0.25);
+    Setup {
+        first_binary: if runs_etcd {
+            Binary::Etcd
+        } else {
+            Binary::Tested
+        },
+        // `undelete` refuses these.
+        is_kubernetes: random.random_bool(0.15),
+        uses_previous_release: false,
+        ..draw_setup(random, Scope::Commands)
+    }
+}
+
 fn draw_engine(random: &mut StdRng) -> Engine {
     if random.random_bool(0.6) {
         Engine::RocksDb
@@ -197,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_seed_decides_the_plan() {
-        for scope in [Scope::Directories, Scope::Machines] {
+        for scope in [Scope::Directories, Scope::Machines, Scope::Commands] {
             assert_eq!(Plan::generate(7, scope), Plan::generate(7, scope));
             assert_ne!(
                 Plan::generate(7, scope).steps,
@@ -227,5 +248,6 @@ mod tests {
     fn each_kind_of_step_follows_each_other() {
         assert_all_pairs(Scope::Directories, 1000, 23);
         assert_all_pairs(Scope::Machines, 8000, 33);
+        assert_all_pairs(Scope::Commands, 4000, 27);
     }
 }

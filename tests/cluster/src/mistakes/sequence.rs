@@ -4,7 +4,9 @@ mod addresses;
 mod automation;
 mod backups;
 mod clients;
+mod commands;
 mod directories;
+mod keys;
 mod machines;
 mod membership;
 mod own_backups;
@@ -60,12 +62,13 @@ pub(super) struct Sequence {
     clocks: Vec<SteppedClock>,
     past: Past,
     own_backups: Vec<own_backups::OwnBackups>,
+    commands: commands::Commands,
     clone: Option<strays::RunningClone>,
     /// The member that is paused, and so is not asked.
     frozen: Option<Node>,
     /// The file system of the cluster, if the plan lets it fill up. It is dropped after the members.
     disk: Option<MemoryDisk>,
-    /// Selects the times that are restored.
+    /// Selects the times that are restored, and the keys that are changed.
     random: StdRng,
     /// Whether the checker cannot follow any further.
     is_over: bool,
@@ -116,6 +119,7 @@ impl Sequence {
             clocks: Vec::new(),
             past: Past::default(),
             own_backups: vec![Default::default(); setup.size],
+            commands: commands::Commands::default(),
             clone: None,
             frozen: None,
             disk,
@@ -142,6 +146,9 @@ impl Sequence {
 
         for step in steps {
             self.reap().await?;
+            if self.setup.scope == Scope::Commands {
+                self.observe().await?;
+            }
             self.trace.push(format!(
                 "{:5.1}s {step:?}",
                 self.began.elapsed().as_secs_f32()
@@ -166,6 +173,7 @@ impl Sequence {
         match self.setup.scope {
             Scope::Automation if !self.is_over => self.check_automation().await?,
             Scope::Machines if !self.is_over => self.check_machines().await?,
+            Scope::Commands if !self.is_over => self.check_commands().await?,
             _ => {}
         }
         self.end(&self.checker.running_nodes(), Signal::KILL)
@@ -232,12 +240,14 @@ impl Sequence {
                 self.restore(nodes, Changes::None, &flags).await
             }
             Step::RestoreAsSoleMembers => self.restore_as_sole_members().await,
+            _ => self.perform_command(step).await,
         }
     }
 
     /// Kills the members and keeps their files. Returns the steps so far, and the last warnings of each member.
     pub(super) fn preserve(&mut self, seed: u64) -> Result<String> {
         self.clone = None;
+        self.commands.backup = None;
         let mut lines = self.trace.clone();
         for node in 0..self.setup.size {
             if self.cluster.member(node).process_id().is_some() {

@@ -91,6 +91,60 @@ pub(crate) enum Step {
     RestoreWithBump(Vec<Node>),
     /// Restores the newest snapshot on two machines with the same flags, and tries both out.
     RestoreAsSoleMembers,
+    /// `metastore status`
+    Status(Endpoints),
+    /// Puts all keys that can be undeleted, some with a lease.
+    FillPrefix,
+    /// Puts or deletes a few of them.
+    ChangeKeys,
+    /// Deletes all of them, and a key beside their prefix.
+    DeletePrefix,
+    /// Starts `metastore backup` for all members, unless it runs.
+    StartBackup,
+    /// Waits until that process has archived the last change.
+    WaitForBackup,
+    StopBackup,
+    KillBackup,
+    /// Runs `metastore backup` for an unrelated cluster, into this directory.
+    BackUpOtherCluster(Backups),
+    /// `metastore history --key`
+    ListVersions(Backups),
+    /// `metastore history --deleted`, and then `snapshot serve` for a revision and for a time.
+    ServePast(Backups),
+    /// `metastore history --deleted`, and then `undelete` with a revision that it prints.
+    Undelete(Backups, Haste),
+}
+
+/// The members that a command is given.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Endpoints {
+    All,
+    One(Node),
+}
+
+/// The directory from which a command reads the past.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Backups {
+    /// That of `metastore backup`.
+    Process,
+    /// The same with `--history=1`, which after a restore is the abandoned one.
+    FirstHistory,
+    /// The `--backup-dir` of a member.
+    Member(Node),
+    OtherCluster,
+}
+
+/// How `undelete` is run. After a kill it is run again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Haste {
+    /// First without `--yes`.
+    None,
+    /// In two processes at once.
+    Twice,
+    /// It is killed after its first key.
+    Killed,
+    /// All members are killed after its first key, and then started again.
+    ClusterKilled,
 }
 
 /// The name of a process, compared with that of the member whose address it has.

@@ -64,6 +64,20 @@ pub(crate) enum Violation {
     TwinServes(Node),
     /// A member with intact files does not return after its log was mounted.
     StuckAfterMount(Node),
+    /// `status` finds a cluster all right that is not, or shows what it cannot have seen.
+    WrongStatus(Node),
+    /// `metastore backup` does not reach the state of an intact cluster, or stops before it silently.
+    BackupBehind,
+    /// `history` lists a change that was not made, omits one, or mixes two histories.
+    WrongListing,
+    /// `snapshot serve` accepts a write, or has another state than the cluster had at this revision.
+    WrongPast(i64),
+    /// This revision of `undelete` is not the return of a missing key without a lease.
+    WrongUndelete(Node, i64),
+    /// `undelete` has succeeded, and a key is still missing.
+    IncompleteUndelete(Node),
+    /// The output or the exit code of `undelete` does not say what has happened.
+    WrongReport(Node),
     /// A member or a command has refused intact data.
     FalseAlarm(Node),
     /// A panic, a signal, an unknown exit code, or an exit without a message.

@@ -4,7 +4,7 @@ use std::env;
 use std::num::NonZeroUsize;
 
 use anyhow::{Context, Result, ensure};
-use metastore_cluster_tests::mistakes::{self, MachineMotif, Motif, Options, Scope};
+use metastore_cluster_tests::mistakes::{self, CommandMotif, MachineMotif, Motif, Options, Scope};
 use metastore_cluster_tests::soak;
 use metastore_harness::binary_of_release;
 
@@ -51,6 +51,36 @@ const MACHINE_SEEDS: [(u64, MachineMotif); 12] = [
     // The snapshot of a copy has the writes of the live log.
     (76, MachineMotif::SeparateLog),
 ];
+
+/// Two short sequences that together use each command.
+const COMMAND_SEEDS: [(u64, [CommandMotif; 2]); 2] = [
+    (
+        22,
+        [
+            CommandMotif::AccidentInEtcd,
+            CommandMotif::BackupThroughRestore,
+        ],
+    ),
+    (
+        60,
+        [
+            CommandMotif::UndeleteWithoutQuorum,
+            CommandMotif::HurriedUndelete,
+        ],
+    ),
+];
+
+#[test]
+fn commands_show_and_undo_only_what_has_happened() -> Result<()> {
+    for (seed, motifs) in COMMAND_SEEDS {
+        ensure!(
+            mistakes::motifs(seed, Scope::Commands) == motifs.map(Motif::Commands),
+            "seed {seed} no longer has {motifs:?}: select one that has"
+        );
+    }
+    let options = Options::new(Scope::Commands, COMMAND_SEEDS.len());
+    mistakes::run(&COMMAND_SEEDS.map(|(seed, _)| seed), options)
+}
 
 #[test]
 fn the_fixed_seeds_for_machines_keep_their_motifs() -> Result<()> {
@@ -115,6 +145,12 @@ fn soak_members_repair_themselves_and_keep_backups() -> Result<()> {
 #[ignore = "takes minutes, and needs root"]
 fn soak_machines_claim_only_what_they_have_seen() -> Result<()> {
     run_selected(Scope::Machines)
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn soak_commands_show_and_undo_only_what_has_happened() -> Result<()> {
+    run_selected(Scope::Commands)
 }
 
 /// `METASTORE_MISTAKES` selects seeds, such as `1..1001` or `7,12`, and `METASTORE_MISTAKES_PARALLEL` how many run at a time.

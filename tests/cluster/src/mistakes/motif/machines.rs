@@ -189,7 +189,7 @@ impl Dice {
         FoundOtherCluster(node, self.pick(&[Name::Same, Name::Other]))
     }
 
-    fn damage_backups(&mut self, node: Node) -> Step {
+    pub(super) fn damage_backups(&mut self, node: Node) -> Step {
         let damage = step::Damage {
             files: Files::Any,
             ..self.draw_damage()

@@ -15,7 +15,8 @@ use crate::clock::SteppedClock;
 use crate::mistakes::checker::has_reason;
 use crate::mistakes::files;
 use crate::mistakes::past::{PRECISION_MS, Time};
-use crate::mistakes::step::{Binary, Node};
+use crate::mistakes::plan::Scope;
+use crate::mistakes::step::{Binary, Endpoints, Node};
 use crate::mistakes::verdict::{Violation, require};
 
 /// The name of the mount point of a separate log.
@@ -96,6 +97,9 @@ impl Sequence {
 
         self.write(node).await?;
         self.wait().await?;
+        if self.setup.scope == Scope::Commands {
+            self.check_status(Endpoints::All).await?;
+        }
 
         self.frozen = None;
         self.cluster.member(node).resume()

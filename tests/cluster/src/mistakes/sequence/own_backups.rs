@@ -30,7 +30,7 @@ const NANOS_PER_MS: i128 = 1_000_000;
 pub(super) struct OwnBackups {
     /// The snapshots that were seen since an administrator last changed the directory.
     snapshots: BTreeSet<PathBuf>,
-    was_damaged: bool,
+    pub(super) was_damaged: bool,
     /// Whether the backups had no disk space, or were taken away.
     pub(super) was_interrupted: bool,
     /// Whether the member was stopped while nothing had gone wrong, and has not started since.
@@ -343,7 +343,7 @@ fn parse_time(text: &str) -> Option<Time> {
     Time::try_from(time.unix_timestamp_nanos() / NANOS_PER_MS).ok()
 }
 
-fn format_time(time: Time) -> Result<String> {
+pub(super) fn format_time(time: Time) -> Result<String> {
     let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(time) * NANOS_PER_MS)?;
     Ok(time.format(&Rfc3339)?)
 }
