@@ -61,26 +61,87 @@ impl Burst {
         self.first_revision - 1
     }
 
+    /// Adds a burst that begins after the end of this one.
+    pub(crate) fn append(&mut self, later: Self) {
+        self.keep_common_prefix(&later.prefix);
+        self.keys += later.keys;
+        self.last_revision = later.last_revision;
+        self.ended = later.ended;
+
+        for (resource, count) in later.resources {
+            let unreadable = later.unreadable.get(&resource).copied();
+            self.count_objects(resource, count, unreadable);
+        }
+    }
+
+    fn keep_common_prefix(&mut self, key: &[u8]) {
+        let pairs = self.prefix.iter().zip(key);
+        let common = pairs.take_while(|(one, other)| one == other).count();
+        self.prefix.truncate(common);
+    }
+
     pub(crate) fn count_key(&mut self, change: &Change<'_>) {
         if self.keys == 0 {
             self.prefix = change.key.to_vec();
         }
-        let pairs = self.prefix.iter().zip(change.key);
-        let common = pairs.take_while(|(one, other)| one == other).count();
-        self.prefix.truncate(common);
+        self.keep_common_prefix(change.key);
 
         self.keys += 1;
         self.last_revision = change.revision;
         self.ended = change.time;
     }
 
-    pub(crate) fn count_object(&mut self, mut resource: String, unreadable: Option<Unreadable>) {
+    pub(crate) fn count_objects(
+        &mut self,
+        mut resource: String,
+        count: u64,
+        unreadable: Option<Unreadable>,
+    ) {
         if self.resources.len() >= MAX_RESOURCES && !self.resources.contains_key(&resource) {
             resource = OTHER_RESOURCES.to_owned();
         }
         if let Some(unreadable) = unreadable {
             self.unreadable.insert(resource.clone(), unreadable);
         }
-        *self.resources.entry(resource).or_default() += 1;
+        *self.resources.entry(resource).or_default() += count;
     }
+}
+
+/// A burst that has not ended. Its last revision is kept apart, because any key of that can still
+/// show that the whole revision begins the next burst.
+#[derive(Debug)]
+pub(crate) struct OpenBurst {
+    pub(crate) earlier: Option<Burst>,
+    pub(crate) last: Burst,
+}
+
+impl OpenBurst {
+    pub(crate) fn begin(subject: Subject, change: &Change<'_>) -> Self {
+        Self {
+            earlier: None,
+            last: Burst::begin(subject, change),
+        }
+    }
+
+    /// Makes the revision of a change the last one, without counting the change.
+    pub(crate) fn advance_to(&mut self, change: &Change<'_>) {
+        if change.revision == self.last.first_revision {
+            return;
+        }
+        let next = Burst::begin(self.last.subject.clone(), change);
+        let previous = std::mem::replace(&mut self.last, next);
+        self.earlier = Some(join(self.earlier.take(), previous));
+    }
+
+    pub(crate) fn finish(self) -> Burst {
+        join(self.earlier, self.last)
+    }
+}
+
+fn join(earlier: Option<Burst>, later: Burst) -> Burst {
+    let Some(mut burst) = earlier else {
+        return later;
+    };
+    burst.append(later);
+    burst
 }

@@ -2,15 +2,20 @@
 //!
 //! An object of Kubernetes counts when it is marked, or when it is deleted without a mark. A burst
 //! has the deletions in one namespace, or below the first segment of other keys, until they pause.
-//! That of a marked namespace or definition lasts until this object is gone.
+//! That of a marked namespace or definition lasts until this object is gone. Changes without a time
+//! show no pause, so there a burst of other keys ends when one below its segment is put.
+//!
+//! Guarantees that the revision before a burst has the last value of each key in it, except in a
+//! marked namespace or definition. For that, the deletion of a later value begins the next burst.
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, HashMap};
+use std::hash::BuildHasher;
 
-use crate::burst::{Burst, Subject};
-use crate::change::Change;
+use crate::burst::{Burst, OpenBurst, Subject};
+use crate::change::{Change, When};
 use crate::metadata::{self, Unreadable};
 use crate::object_key::{ObjectKey, Roots};
 
@@ -20,6 +25,8 @@ const MAX_PAUSE_MS: i64 = 10_000;
 pub const MAX_BURST_MS: i64 = 300_000;
 /// With more bursts at a time, all of them end.
 const MAX_OPEN_BURSTS: usize = 10_000;
+/// If more keys are put and not deleted, all bursts end, and these puts are forgotten.
+const MAX_PUTS: usize = 900_000;
 /// The memory for the keys of marked objects, and what each needs besides its key.
 const MAX_MARK_BYTES: usize = 256 << 20;
 const BYTES_PER_MARK: usize = 512;
@@ -61,7 +68,9 @@ pub struct Deletions {
     /// The resources of which a value could not be decoded.
     unreadable: HashMap<String, Unreadable>,
     /// The bursts that end with a pause.
-    open: BTreeMap<Scope, Burst>,
+    open: BTreeMap<Scope, OpenBurst>,
+    /// The revision of the last put of each key, by the hash of the key. Marks do not count.
+    puts: HashMap<u64, i64>,
     /// The bursts of marked namespaces and definitions.
     terminating: BTreeMap<Scope, Burst>,
     /// By their first revision, and the order in which they have ended.
@@ -85,10 +94,7 @@ impl Deletions {
         match roots.parse(change.key) {
             Some(key) if key.is_expiring() => {}
             Some(key) => self.add_object(change, &key)?,
-            None if change.is_deletion() && self.is_wanted(change, None) => {
-                let scope = (first_segment(change.key).to_vec(), Subject::Keys);
-                self.open_burst(scope, change).count_key(change);
-            }
+            None if self.is_wanted(change, None) => self.add_key(change),
             None => {}
         }
         Ok(())
@@ -97,7 +103,7 @@ impl Deletions {
     /// Ends the bursts that a pause would end, because the time until the next change is unknown.
     pub fn pause(&mut self) {
         for burst in std::mem::take(&mut self.open).into_values() {
-            self.end(burst);
+            self.end(burst.finish());
         }
     }
 
@@ -110,6 +116,30 @@ impl Deletions {
             items: self.ended.into_values().collect(),
             omitted: self.omitted,
         }
+    }
+
+    fn add_key(&mut self, change: &Change<'_>) {
+        let scope = || (first_segment(change.key).to_vec(), Subject::Keys);
+        if change.is_deletion() {
+            self.open_burst(scope(), change).count_key(change);
+            return;
+        }
+
+        self.add_put(change);
+        if !matches!(change.time, When::At(_))
+            && let Some(burst) = self.open.remove(&scope())
+        {
+            self.end(burst.finish());
+        }
+    }
+
+    fn add_put(&mut self, change: &Change<'_>) {
+        if self.puts.len() >= MAX_PUTS {
+            self.pause();
+            self.puts.clear();
+        }
+        let hash = self.puts.hasher().hash_one(change.key);
+        self.puts.insert(hash, change.revision);
     }
 
     fn add_object(&mut self, change: &Change<'_>, key: &ObjectKey<'_>) -> Result<(), TooManyMarks> {
@@ -142,6 +172,8 @@ impl Deletions {
         if is_marked {
             self.add_mark(change, key)?;
             self.count_object(change, key);
+        } else {
+            self.add_put(change);
         }
         Ok(())
     }
@@ -209,7 +241,7 @@ impl Deletions {
             }
         };
         burst.count_key(change);
-        burst.count_object(resource, unreadable);
+        burst.count_objects(resource, 1, unreadable);
     }
 
     fn is_wanted(&self, change: &Change<'_>, namespace: Option<&str>) -> bool {
@@ -217,23 +249,28 @@ impl Deletions {
         change.key.starts_with(&self.filter.prefix) && (wanted.is_none() || wanted == namespace)
     }
 
-    /// Returns the burst that a change continues or begins.
+    /// Returns the part of a burst that counts a mark or a deletion.
     fn open_burst(&mut self, scope: Scope, change: &Change<'_>) -> &mut Burst {
-        let is_over = |burst: &Burst| {
+        let hash = self.puts.hasher().hash_one(change.key);
+        let last_put = self.puts.remove(&hash);
+        let is_over = |burst: &mut Burst| {
             !burst.ended.is_near(change.time, MAX_PAUSE_MS)
                 || !burst.began.is_near(change.time, MAX_BURST_MS)
+                || last_put.is_some_and(|put| put > burst.revision_before())
         };
-        if self.open.get(&scope).is_some_and(is_over)
-            && let Some(burst) = self.open.remove(&scope)
-        {
-            self.end(burst);
-        }
-        if self.open.len() >= MAX_OPEN_BURSTS && !self.open.contains_key(&scope) {
+        if let Some(open) = self.open.get_mut(&scope) {
+            open.advance_to(change);
+            if let Some(burst) = open.earlier.take_if(is_over) {
+                self.end(burst);
+            }
+        } else if self.open.len() >= MAX_OPEN_BURSTS {
             self.pause();
         }
 
         let entry = self.open.entry(scope);
-        entry.or_insert_with_key(|(_, subject)| Burst::begin(subject.clone(), change))
+        let open =
+            entry.or_insert_with_key(|(_, subject)| OpenBurst::begin(subject.clone(), change));
+        &mut open.last
     }
 
     fn end(&mut self, burst: Burst) {

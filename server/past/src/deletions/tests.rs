@@ -1,19 +1,27 @@
 use super::*;
-use crate::change::When;
 use crate::metadata::EXAMPLES;
 
 /// Returns the bursts of a script. A line has a second, an action and a key, and its number is its
-/// revision. Keys without a leading slash are below the root of Kubernetes.
+/// revision. Keys without a leading slash are below the root of Kubernetes. `?` is an unknown second.
+/// A line with `&` as its second belongs to the transaction of the line before it.
 fn bursts(filter: Filter, script: &str) -> Vec<String> {
     let mut roots = Roots::default();
     roots.learn(b"/k8s/namespaces/kube-system", b"k8s:enc:");
     let mut deletions = Deletions::new(filter);
     let mut created = HashMap::new();
 
-    for (revision, line) in (1..).zip(script.lines()) {
+    let mut revision = 0;
+    let mut time = When::Unknown;
+    for line in script.lines() {
         let [second, action, key] = line.split_whitespace().collect::<Vec<_>>()[..] else {
             panic!("{line}");
         };
+        if second != "&" {
+            revision += 1;
+            time = second
+                .parse()
+                .map_or(When::Unknown, |second: i64| When::At(second * 1000));
+        }
         let key = if key.starts_with('/') {
             key.to_owned()
         } else {
@@ -36,7 +44,7 @@ fn bursts(filter: Filter, script: &str) -> Vec<String> {
         };
         let change = Change {
             revision,
-            time: When::At(second.parse::<i64>().unwrap() * 1000),
+            time,
             key: key.as_bytes(),
             create_revision,
             lease: 0,
@@ -88,6 +96,45 @@ fn a_namespace_goes_back_to_before_its_own_mark_however_long_it_terminates() {
         "10 Objects(Some(shop)) pods=1",
     ];
     assert_eq!(bursts(all(), script), expected);
+}
+
+#[test]
+fn without_times_a_burst_of_keys_ends_at_a_put_below_their_segment() {
+    let script = "? delete /app/old
+        ? put /app/new
+        ? delete /app/a
+        ? put /other/c
+        ? delete /app/b";
+    let expected = ["0 Keys /app/old=1", "2 Keys /app/=2"];
+    assert_eq!(bursts(all(), script), expected);
+    assert_eq!(bursts(all(), &script.replace('?', "0")), ["0 Keys /app/=3"]);
+}
+
+#[test]
+fn the_revision_before_a_burst_has_the_last_value_of_each_deleted_key() {
+    let keys = "0 put /app/password
+        0 delete /app/job1
+        5 put /app/kept
+        5 delete /app/job2
+        6 put /app/password
+        10 delete /app/job3
+        11 delete /app/job4
+        & delete /app/password
+        & delete /app/size
+        12 delete /app/tail";
+    assert_eq!(bursts(all(), keys), ["1 Keys /app/job=3", "6 Keys /app/=4"]);
+
+    let objects = "0 put pods/shop/b
+        0 delete pods/shop/a
+        5 put secrets/shop/s
+        5 mark pods/shop/b
+        6 delete pods/shop/b
+        10 delete secrets/shop/s";
+    let expected = [
+        "1 Objects(Some(shop)) pods=2",
+        "5 Objects(Some(shop)) secrets=1",
+    ];
+    assert_eq!(bursts(all(), objects), expected);
 }
 
 #[test]
