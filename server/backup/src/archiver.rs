@@ -78,10 +78,10 @@ impl Archiver {
             let result = task(&runtime, &mut |update| {
                 *last_active.lock() = Instant::now();
                 record(&progress, &update);
-                if let ArchiveProgress::Retrying(error) = update
+                if let ArchiveProgress::Retrying(failure) = update
                     && !stop.is_cancelled()
                 {
-                    errors.report(&*source, &error);
+                    errors.report(&*source, &failure);
                 }
                 !stop.is_cancelled()
             });

@@ -8,13 +8,14 @@ mod changes;
 mod connection;
 mod metrics;
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use futures::future::{LocalBoxFuture, join_all};
+use metastore_change_archive::Origin;
 use metastore_migration::SourceCluster;
 use metastore_proto::etcdserverpb::StatusResponse;
 use metastore_snapshot::STORAGE_VERSION;
@@ -28,6 +29,7 @@ use crate::layout::Name;
 use crate::snapshot::{Part, PartSender, SnapshotReader};
 use crate::source::{ArchiveRequest, ArchiveTask, Position, Refresh, Source, Terms, Users};
 use changes::{FinalHash, log_id_of};
+pub use connection::reject_proxy;
 use connection::{Connection, REQUEST_TIMEOUT, is_out_of_range};
 pub use metrics::ClusterMetrics;
 
@@ -238,12 +240,12 @@ impl Source for Cluster {
         true
     }
 
-    fn read_snapshot(&self) -> io::Result<SnapshotReader> {
+    fn read_snapshot(&self) -> anyhow::Result<SnapshotReader> {
         if let Some(damage) = self.report().and_then(|report| report.damage) {
-            let reason = format!(
-                "it could displace the last good copy, because the cluster reports {damage:?}"
+            let reason = anyhow!(
+                "a snapshot could displace the last good copy, because the cluster reports {damage:?}"
             );
-            return Err(io::Error::other(reason));
+            return Err(reason.context(Origin::Source));
         }
 
         self.state.lock().users = None;
@@ -323,16 +325,19 @@ fn find_damage(errors: Vec<String>) -> Option<String> {
 /// Passes a snapshot on. It ends with its checksum, which the writer compares.
 async fn download(connection: &Connection, sender: PartSender) -> anyhow::Result<()> {
     let request = async |client: &SourceCluster| client.snapshot().await;
-    let mut stream = connection.call(SNAPSHOT_PART_TIMEOUT, request).await?;
+    let stream = connection.call(SNAPSHOT_PART_TIMEOUT, request).await;
+    let mut stream = stream.context(Origin::Source)?;
     let mut receive = async || {
         let response = timeout(SNAPSHOT_PART_TIMEOUT, stream.message()).await;
         let response = response
             .context("the member sends nothing")
             .and_then(|result| Ok(result?));
-        response.with_context(|| connection.endpoint().to_owned())
+        let response = response.with_context(|| connection.endpoint().to_owned());
+        response.context(Origin::Source)
     };
 
-    let first = receive().await?.context("the snapshot is empty")?;
+    let first = receive().await?.context("the snapshot is empty");
+    let first = first.context(Origin::Source)?;
     sender.send(Part::Start {
         bytes: first
             .remaining_bytes

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use metastore_change_archive::{Failure, Origin};
+
 use crate::directory::BackupDirectory;
 use crate::layout::Name;
 use crate::retention::{Exception, LastCopy, Spared};
@@ -15,16 +17,25 @@ const SPARED_LOG_INTERVAL: Duration = Duration::from_secs(600);
 /// Counts each error, and logs one of each kind in a while.
 #[derive(Default)]
 pub(crate) struct ErrorLog {
+    failed_read: Throttle,
     failed_write: Throttle,
     unusable_directory: Throttle,
 }
 
 impl ErrorLog {
-    pub(crate) fn report(&mut self, source: &dyn Source, error: &str) {
+    pub(crate) fn report(&mut self, source: &dyn Source, failure: &Failure) {
         source.count_error();
-        if self.failed_write.try_pass(LOG_INTERVAL) {
-            let flag = source.terms().directory;
-            tracing::warn!(error, "failed to write to {flag}; retrying");
+
+        let terms = source.terms();
+        let (throttle, action) = match failure.origin {
+            Origin::Source => (&mut self.failed_read, format!("read from {}", terms.store)),
+            Origin::Files => (
+                &mut self.failed_write,
+                format!("write to {}", terms.directory),
+            ),
+        };
+        if throttle.try_pass(LOG_INTERVAL) {
+            tracing::warn!(error = failure.message, "failed to {action}; retrying");
         }
     }
 

@@ -29,7 +29,7 @@ mod verifier;
 mod worker;
 mod writer;
 
-pub use cluster::{Cluster, ClusterMetrics};
+pub use cluster::{Cluster, ClusterMetrics, reject_proxy};
 pub use context::{ClusterOptions, Options};
 pub use hold::Hold;
 pub use reserve::default_reserve_bytes;

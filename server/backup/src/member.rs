@@ -1,6 +1,6 @@
 //! The member itself as the source of backups, which therefore need neither a port nor credentials.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -92,7 +92,7 @@ impl Source for Member {
         name.log_id == self.log_id
     }
 
-    fn read_snapshot(&self) -> io::Result<SnapshotReader> {
+    fn read_snapshot(&self) -> anyhow::Result<SnapshotReader> {
         let node = self.node.clone();
         SnapshotReader::start(move |sender| send_snapshot(&node, sender))
     }

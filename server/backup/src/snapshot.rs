@@ -39,7 +39,7 @@ impl SnapshotReader {
     /// Starts a thread on which `read` sends the parts.
     pub(crate) fn start(
         read: impl FnOnce(PartSender) -> anyhow::Result<()> + Send + 'static,
-    ) -> io::Result<Self> {
+    ) -> anyhow::Result<Self> {
         let (sender, parts) = sync_channel(MAX_QUEUED_CHUNKS);
         let cancel = CancellationToken::new();
         let sender = PartSender {

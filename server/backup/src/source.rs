@@ -1,6 +1,5 @@
 //! What the writer of the backups needs from the store that it copies.
 
-use std::io;
 use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
@@ -114,7 +113,7 @@ pub(crate) trait Source: Send + Sync {
     fn can_resume(&self, name: Name) -> bool;
 
     /// Starts to read a snapshot of the history of the last [`Position`].
-    fn read_snapshot(&self) -> io::Result<SnapshotReader>;
+    fn read_snapshot(&self) -> anyhow::Result<SnapshotReader>;
 
     fn prepare_archiver(&self, request: ArchiveRequest) -> ArchiveTask;
 

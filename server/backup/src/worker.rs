@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
+use metastore_change_archive::{Failure, Origin};
 use metastore_transport::remote::explain;
 
 use crate::context::Context;
@@ -50,7 +51,7 @@ fn use_directory(
         if let Err(error) = writer.step()
             && !context.finish.is_cancelled()
         {
-            errors.report(context.source(), &explain(&error));
+            errors.report(context.source(), &Failure::new(&error, Origin::Files));
         }
         if !pause(context, CHECK_INTERVAL) {
             if let Err(error) = writer.finish() {

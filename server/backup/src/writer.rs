@@ -7,8 +7,8 @@ use std::io::Write;
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
-use metastore_change_archive::unix_time;
+use anyhow::{Context as _, anyhow, ensure};
+use metastore_change_archive::{Origin, unix_time};
 use metastore_engine::sync_parent;
 use metastore_snapshot::{Integrity, SnapshotFile, read_auth, read_revision};
 
@@ -243,7 +243,8 @@ impl<'c> BackupWriter<'c> {
     fn add_backup(&mut self) -> anyhow::Result<()> {
         let source = self.context.source();
         self.make_room(source.snapshot_bytes())?;
-        let position = self.context.run_until_stopped(source.read_position())??;
+        let position = self.context.run_until_stopped(source.read_position())?;
+        let position = position.context(Origin::Source)?;
         self.pruner.check_for_loss(&mut self.directory, position);
 
         let previous = self.directory.newest();
@@ -294,8 +295,11 @@ impl<'c> BackupWriter<'c> {
             if archiver.progress().revision >= revision && archiver.archive.last_revision()? > 0 {
                 break;
             }
-            let can_continue = !has_ended && since.elapsed() < CATCH_UP_TIMEOUT;
-            ensure!(can_continue, "the changes up to it were not archived");
+            if has_ended || since.elapsed() >= CATCH_UP_TIMEOUT {
+                // The archiver itself reports a file that it cannot write.
+                let error = anyhow!("the changes up to the snapshot were not archived");
+                return Err(error.context(Origin::Source));
+            }
             std::thread::sleep(POLL_INTERVAL);
         }
         archiver.archive.rename(&backup.changes)?;
@@ -316,10 +320,12 @@ impl<'c> BackupWriter<'c> {
         let snapshot = SnapshotFile::open(&path, Integrity::Required, &unless_stopped)?;
 
         let revision = read_revision(&snapshot)?;
-        ensure!(
-            revision >= min_revision,
-            "it ends at revision {revision}, but the member had revision {min_revision} before"
-        );
+        if revision < min_revision {
+            let error = anyhow!(
+                "the snapshot ends at revision {revision}, but the member had revision {min_revision} before"
+            );
+            return Err(error.context(Origin::Source));
+        }
         Ok(revision)
     }
 

@@ -11,12 +11,12 @@ use std::pin::Pin;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use metastore_proto::etcdserverpb::{HashKvResponse, WatchResponse};
 use metastore_proto::mvccpb::Event;
-use metastore_transport::remote::explain;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
+use crate::failure::{Failure, Origin};
 use crate::files::{ArchiveDirectory, ArchiveEnd, FileWriter};
 use crate::observation::Moment;
 use crate::recorder::{Probe, Recorder};
@@ -54,7 +54,7 @@ pub enum ArchiveProgress {
     /// The files contain everything up to this revision, and the cluster may have newer ones.
     CatchingUp(i64),
     /// The cluster does not respond, or a file cannot be written; retrying.
-    Retrying(String),
+    Retrying(Failure),
     /// Nothing has changed.
     Idle,
 }
@@ -124,7 +124,8 @@ pub async fn archive_changes<S: ChangeSource>(
         let flushed = archiver.flush(observe);
         match followed {
             Err(error) if !error.is::<HistoryLost>() => {
-                if !observe(ArchiveProgress::Retrying(explain(&error))) {
+                let failure = Failure::new(&error, Origin::Source);
+                if !observe(ArchiveProgress::Retrying(failure)) {
                     return flushed;
                 }
                 sleep(RETRY_INTERVAL).await;
@@ -263,7 +264,7 @@ impl ChangeArchiver<'_> {
         if self.recorder.is_incomplete() && self.recorder.pending_bytes() >= MAX_PENDING_BYTES {
             self.write_file(false)?;
             if self.recorder.pending_bytes() >= MAX_PENDING_BYTES {
-                let append = |name, pieces| self.writer.append(name, pieces);
+                let append = |name, pieces| self.writer.append(name, pieces).context(Origin::Files);
                 self.recorder.write_beginning(now().wall_ms, append)?;
             }
         }
@@ -362,7 +363,7 @@ impl ChangeArchiver<'_> {
     }
 
     fn write_file(&mut self, is_final: bool) -> anyhow::Result<()> {
-        let finish = |name, pieces| self.writer.finish(name, pieces);
+        let finish = |name, pieces| self.writer.finish(name, pieces).context(Origin::Files);
         self.recorder.write_file(now().wall_ms, is_final, finish)
     }
 }
@@ -464,7 +465,67 @@ fn now() -> Moment {
 
 #[cfg(test)]
 mod tests {
+    use metastore_state_machine::Lease;
+
     use super::*;
+
+    /// An empty store, or one that fails with this text.
+    struct IdleSource(Option<String>);
+
+    impl ChangeWatch for () {
+        async fn next(&mut self) -> anyhow::Result<WatchResponse> {
+            pending().await
+        }
+    }
+
+    impl ChangeSource for IdleSource {
+        type Watch = ();
+
+        async fn watch(&self, _: i64) -> anyhow::Result<()> {
+            Ok(())
+        }
+
+        async fn revision_range(&self, _: i64) -> anyhow::Result<(i64, i64)> {
+            match &self.0 {
+                Some(text) => Err(std::io::Error::other(text.clone()).into()),
+                None => Ok((0, FIRST_REVISION)),
+            }
+        }
+
+        async fn existing_leases(&self, _: &[i64]) -> anyhow::Result<Vec<Lease>> {
+            Ok(Vec::new())
+        }
+
+        async fn hash_kv(&self, _: i64) -> anyhow::Result<HashKvResponse> {
+            Ok(HashKvResponse::default())
+        }
+    }
+
+    #[tokio::test]
+    async fn a_failure_has_its_origin_whatever_its_text_is() {
+        let parent = tempfile::tempdir().unwrap();
+        let path = parent.path().join("changes");
+        let like_file_error = format!("{}: no space left on device", path.display());
+
+        for (error, expected) in [
+            (Some(like_file_error), Origin::Source),
+            (None, Origin::Files),
+        ] {
+            std::fs::create_dir_all(&path).unwrap();
+            let archive = ArchiveDirectory::at(&path);
+            let mut origin = None;
+            let mut observe = |update| {
+                let _ = std::fs::remove_dir_all(&path);
+                if let ArchiveProgress::Retrying(failure) = update {
+                    origin = Some(failure.origin);
+                }
+                origin.is_none()
+            };
+            let mut source = IdleSource(error);
+            let _ = archive_changes(&mut source, &archive, 0, Duration::ZERO, &mut observe).await;
+            assert_eq!(origin, Some(expected));
+        }
+    }
 
     #[test]
     fn another_change_proves_another_history_only_after_the_compaction() {

@@ -14,6 +14,7 @@
 mod archiver;
 mod change_times;
 mod coverage;
+mod failure;
 mod files;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
@@ -34,6 +35,7 @@ mod windows;
 pub use archiver::{ArchiveProgress, HistoryLost, LossKind, ProgressCallback, archive_changes};
 pub use change_times::ChangeTimes;
 pub use coverage::{Branch, Coverage, read_coverage};
+pub use failure::{Failure, Origin};
 pub use files::{ArchiveDirectory, ArchiveReader, disk_bytes};
 pub use hash::hash_archived;
 pub use observation::PRECISION_MS;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use metastore_change_archive::{
-    ArchiveProgress, ArchiveReader, ChangeSource, HistoryLost, LossKind, ProgressCallback,
+    ArchiveProgress, ArchiveReader, ChangeSource, HistoryLost, LossKind, Origin, ProgressCallback,
     archive_changes, hash_archived,
 };
 use metastore_migration::SourceCluster;
@@ -23,6 +23,7 @@ use tonic::Streaming;
 
 use super::connection::{Connection, REQUEST_TIMEOUT, is_out_of_range};
 use crate::errors::{LOG_INTERVAL, Throttle};
+use crate::retention::marks::MIN_RAISED_REVISIONS;
 use crate::source::{ArchiveRequest, STOP_TIMEOUT, Start, WRITE_INTERVAL};
 
 /// A member reads all its keys for a hash.
@@ -55,10 +56,10 @@ pub(super) async fn archive(
     let mut throttle = Throttle::default();
     let mut observe = |update| match update {
         // The metric of errors is for the directory. A member that is down shows in the lag.
-        ArchiveProgress::Retrying(error) if !is_about_file(&error, request) => {
+        ArchiveProgress::Retrying(failure) if failure.origin == Origin::Source => {
             if !request.stop.is_cancelled() && throttle.try_pass(LOG_INTERVAL) {
                 tracing::warn!(
-                    error,
+                    error = failure.message,
                     "failed to watch the cluster; trying the next endpoint"
                 );
             }
@@ -83,11 +84,6 @@ pub(super) async fn archive(
         "the archiver has stopped at revision {archived}, and the cluster may have later changes"
     );
     Ok(())
-}
-
-/// Returns whether the error of an archiver names a file of its backup.
-fn is_about_file(error: &str, request: &ArchiveRequest) -> bool {
-    error.contains(&request.backup.name)
 }
 
 /// Returns the last part of the names of a cluster's backups.
@@ -119,6 +115,32 @@ impl ClusterChanges<'_> {
             result = self.connection.call(REQUEST_TIMEOUT, send) => result,
             () = stopped => bail!("{} does not respond", self.connection.endpoint()),
         }
+    }
+
+    /// Returns what it means that the member's hash cannot be compared with that of the backup. A
+    /// cluster with another id may never have had its data, unless a restore has raised the revision.
+    async fn judge_unverifiable(
+        &self,
+        archived: i64,
+        cause: String,
+    ) -> anyhow::Result<HistoryLost> {
+        let status = self.call(async |client| client.status().await).await?;
+        let header = status.header.context("a response without a header")?;
+        let is_raised = header.revision.saturating_sub(archived) >= MIN_RAISED_REVISIONS;
+        if log_id_of(header.cluster_id) == self.request.name.log_id || is_raised {
+            return Ok(HistoryLost::new(LossKind::Unverifiable, cause));
+        }
+
+        tracing::warn!(
+            backup = self.request.backup.name,
+            "backup-cluster-id-suffix" = format!("{:08x}", self.request.name.log_id),
+            "cluster-id" = format!("{:x}", header.cluster_id),
+            endpoint = self.connection.endpoint(),
+            "the last backup is of a cluster with another id, and is kept as another history; \
+             unless you have restored the cluster, check --from and --into"
+        );
+        let message = "the cluster has another id".to_owned();
+        Ok(HistoryLost::new(LossKind::Diverged, message))
     }
 
     /// Returns the hash of the backup at the revisions of a member's hash.
@@ -178,7 +200,7 @@ impl ChangeSource for ClusterChanges<'_> {
         let hash = match hash.await.context("the process stops")? {
             Err(error) if is_out_of_range(&error) => {
                 let message = format!("the cluster has compacted revision {archived}");
-                return lost(LossKind::Unverifiable, message);
+                return Err(self.judge_unverifiable(archived, message).await?.into());
             }
             result => result?,
         };
@@ -193,7 +215,7 @@ impl ChangeSource for ClusterChanges<'_> {
             Err(error) => {
                 let message =
                     format!("the hash at revision {archived} cannot be compared: {error:#}");
-                return lost(LossKind::Unverifiable, message);
+                return Err(self.judge_unverifiable(archived, message).await?.into());
             }
         }
 

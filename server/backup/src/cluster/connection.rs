@@ -10,8 +10,9 @@ use std::time::Duration;
 use anyhow::{anyhow, ensure};
 use futures::FutureExt;
 use metastore_migration::SourceCluster;
-use metastore_proto::etcdserverpb::WatchResponse;
-use metastore_transport::remote::{ClusterAccess, connect_error};
+use metastore_proto::etcdserverpb::cluster_client::ClusterClient as MembersClient;
+use metastore_proto::etcdserverpb::{MemberListRequest, WatchResponse};
+use metastore_transport::remote::{ClusterAccess, ClusterClient, connect_error};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
@@ -116,13 +117,13 @@ impl Connection {
 
     /// Reads the files for TLS again, so that a renewed certificate needs no restart.
     async fn open(&self) -> anyhow::Result<Opened> {
-        let access = ClusterAccess {
+        let access = || ClusterAccess {
             endpoints: vec![self.endpoint().to_owned()],
             ..self.endpoints.access.clone()
         };
         let client = {
             let _runtime = self.endpoints.runtime.enter();
-            SourceCluster::new(access)?
+            SourceCluster::new(access())?
         };
         let idle_stream = client.open_idle_stream().await;
 
@@ -130,9 +131,16 @@ impl Connection {
         if url.starts_with("https://") {
             self.endpoints.secure_urls[self.position].get_or_init(|| url);
         }
+        let idle_stream = idle_stream?;
+
+        let members_client = {
+            let _runtime = self.endpoints.runtime.enter();
+            ClusterClient::new(access())?
+        };
+        reject_proxy(&members_client).await?;
         Ok(Opened {
             client,
-            idle_stream: Mutex::new(idle_stream?),
+            idle_stream: Mutex::new(idle_stream),
         })
     }
 }
@@ -145,6 +153,25 @@ impl Opened {
         }
         Ok(())
     }
+}
+
+/// Fails if the endpoint is a gRPC proxy, which lists itself as a member without an id. With
+/// `--namespace`, its keys and watches are not those of the snapshots that it passes on.
+pub async fn reject_proxy(client: &ClusterClient) -> anyhow::Result<()> {
+    let token = client.authenticate().await?;
+    let request = client.unary_request(&token, MemberListRequest::default());
+    let response = MembersClient::new(client.channel())
+        .member_list(request)
+        .await?;
+    ensure!(
+        response
+            .get_ref()
+            .members
+            .iter()
+            .all(|member| member.id != 0),
+        "this is a gRPC proxy, which can hide and rename keys: name the members themselves"
+    );
+    Ok(())
 }
 
 /// Returns whether a request has failed for a revision that is compacted, or in the future.

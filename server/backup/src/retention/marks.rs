@@ -8,7 +8,7 @@ use super::Usage;
 use crate::layout::Name;
 
 /// No cluster writes so many revisions while a member is down, so a recovery has raised them.
-const MIN_RAISED_REVISIONS: i64 = 500_000_000;
+pub(crate) const MIN_RAISED_REVISIONS: i64 = 500_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mark {

@@ -1,0 +1,37 @@
+//! Tells the failures of the store that is copied from those of the files that are written.
+
+use std::fmt;
+
+/// Where a failure lies. An error has it as its context.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    Source,
+    Files,
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Source => "read from the store",
+            Self::Files => "write a file",
+        })
+    }
+}
+
+/// An error after which the work is tried again.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Failure {
+    pub origin: Origin,
+    pub message: String,
+}
+
+impl Failure {
+    /// `default` is the origin of an error that has none as its context.
+    pub fn new(error: &anyhow::Error, default: Origin) -> Self {
+        Self {
+            origin: error.downcast_ref().copied().unwrap_or(default),
+            message: metastore_transport::remote::explain(error),
+        }
+    }
+}
