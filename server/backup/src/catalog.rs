@@ -23,6 +23,8 @@ use crate::retention::marks::Mark;
 const MAX_NAMED_WINDOWS: usize = 10;
 /// Maximum number of backups that a selection holds at once. Each needs a file descriptor.
 const MAX_HOLDS: usize = 100;
+/// How far [`Since::Recently`] reaches back at least, if two backups have that time.
+const RECENT_MS: i64 = 3_600_000;
 
 /// Called regularly with the backup that is being read. It can cancel the operation.
 pub type ProgressCallback<'p> = &'p dyn Fn(&Backup) -> ControlFlow<()>;
@@ -54,9 +56,53 @@ pub struct Selected {
     pub hold: Hold,
 }
 
+/// The time from which changes are wanted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Since {
+    /// Unix time in milliseconds.
+    Time(i64),
+    /// The beginning of the target's backup, or of the one before it if the target is within its
+    /// first hour. So the cost does not grow with the number of backups.
+    Recently,
+}
+
+impl Since {
+    /// Returns the position of the first backup to read, given the times at which all begin and at
+    /// which the last ends. Returns none if an even older one would be needed.
+    fn first_backup(self, begins_ms: &[Option<i64>], end_ms: Option<i64>) -> Option<usize> {
+        let last_begun_by = |time_ms: i64| {
+            let has_begun = |begin: &Option<i64>| begin.is_some_and(|begin| begin <= time_ms);
+            begins_ms.iter().rposition(has_begun)
+        };
+        match self {
+            Self::Time(time_ms) => last_begun_by(time_ms),
+            Self::Recently => {
+                let first = end_ms.and_then(|end| last_begun_by(end.saturating_sub(RECENT_MS)));
+                first.max(begins_ms.len().checked_sub(2))
+            }
+        }
+    }
+}
+
+/// Where selected backups begin within their history. Times are Unix time in milliseconds.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SelectionStart {
+    /// The first time that they have.
+    pub time_ms: Option<i64>,
+    /// The number of backups before them.
+    pub older_backups: usize,
+    /// The first time of the whole history.
+    pub oldest_time_ms: Option<i64>,
+}
+
 /// Returns whether a path is a directory with backups, or one that a member has prepared for them.
+/// One that the user may not read counts too, so that [`Catalog::open`] names that cause.
 pub fn is_backup_directory(path: &Path) -> bool {
-    path.join(BACKUPS_MARKER).exists() || layout::list(path).is_ok_and(|list| !list.is_empty())
+    let may_have_backups = || match layout::list(path) {
+        Ok(backups) => !backups.is_empty(),
+        Err(error) => error.kind() == io::ErrorKind::PermissionDenied && path.is_dir(),
+    };
+    path.join(BACKUPS_MARKER).exists() || may_have_backups()
 }
 
 /// What the names in a directory of backups show.
@@ -90,7 +136,13 @@ pub struct Catalog {
 
 impl Catalog {
     pub fn open(directory: &Path) -> anyhow::Result<Self> {
-        let backups = layout::list(directory).with_context(|| directory.display().to_string())?;
+        let backups = match layout::list(directory) {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => bail!(
+                "{}: permission denied: run the command as the owner of the backups, or with sudo",
+                directory.display()
+            ),
+            result => result.with_context(|| directory.display().to_string())?,
+        };
         ensure!(
             !backups.is_empty(),
             "{} has no complete backup, which is a file <name>.db beside a directory <name>.changes",
@@ -134,17 +186,17 @@ impl Catalog {
         Selected::hold(&backups, &histories, selection, target.point)
     }
 
-    /// Returns the backups that have the changes from a Unix time in milliseconds up to the target,
-    /// oldest first. The target of each is where the next one begins.
+    /// Returns the backups that have the changes from a time up to the target, oldest first. The
+    /// target of each is where the next one begins.
     ///
     /// # Errors
     /// As for [`Self::select`], and if a damaged backup may have some of these changes.
     pub fn select_since(
         &self,
-        since_ms: Option<i64>,
+        since: Since,
         target: Target,
         progress: ProgressCallback<'_>,
-    ) -> anyhow::Result<Vec<Selected>> {
+    ) -> anyhow::Result<(SelectionStart, Vec<Selected>)> {
         let _holds = self.hold_oldest();
         let backups = self.verify(progress)?;
         let histories = find_histories(&backups);
@@ -153,15 +205,23 @@ impl Catalog {
         let parts = &histories[last.history - 1].parts;
         let end = parts.iter().position(|it| it.archive == last.part.archive);
         let parts = &parts[..=end.unwrap_or_default()];
-        let begins_earlier = |part: &Part<'_>| {
-            let begin_ms = part.branch().spans.first().map(|span| span.from_ms);
-            begin_ms
-                .zip(since_ms)
-                .is_some_and(|(begin, since)| begin <= since)
+        let begin_ms = |part: &Part<'_>| part.branch().spans.first().map(|span| span.from_ms);
+        let begins_ms = Vec::from_iter(parts.iter().map(begin_ms));
+        let end_ms = match target.point {
+            RecoveryTarget::End => Some(last.part.branch().end_ms),
+            RecoveryTarget::Time(time_ms) => Some(time_ms),
+            RecoveryTarget::Revision(_) => None,
         };
-        let first = parts.iter().rposition(begins_earlier);
+        let first = since.first_backup(&begins_ms, end_ms);
         let earliest = first.map(|first| &backups[parts[first].archive].backup);
-        let parts = &parts[first.unwrap_or(0)..];
+
+        let older_backups = first.unwrap_or(0);
+        let parts = &parts[older_backups..];
+        let start = SelectionStart {
+            time_ms: parts.iter().find_map(begin_ms),
+            older_backups,
+            oldest_time_ms: begins_ms.iter().flatten().copied().min(),
+        };
 
         let latest = &backups[last.part.archive].backup;
         for (position, other) in backups.iter().enumerate() {
@@ -187,7 +247,7 @@ impl Catalog {
             selected.push(Selected::hold(&backups, &histories, selection, point)?);
         }
         selected.push(Selected::hold(&backups, &histories, last, target.point)?);
-        Ok(selected)
+        Ok((start, selected))
     }
 
     /// A member deletes its oldest backups first.
@@ -350,4 +410,25 @@ fn read_backup(backup: &Backup, progress: ProgressCallback<'_>) -> anyhow::Resul
     let pieces = archive.pieces();
     let pieces = pieces.take_while(|_| progress(backup).is_continue());
     Ok(read_coverage(revision, pieces))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recent_changes_need_the_previous_backup_only_in_the_first_hour_of_the_newest() {
+        let first = |begins: &[i64], end: Option<i64>| {
+            let to_ms = |minutes: i64| minutes * 60_000;
+            let begins_ms = Vec::from_iter(begins.iter().map(|begin| Some(to_ms(*begin))));
+            Since::Recently.first_backup(&begins_ms, end.map(to_ms))
+        };
+        assert_eq!(first(&[0, 1000, 2000], Some(2060)), Some(2));
+        assert_eq!(first(&[0, 1000, 2000], Some(2010)), Some(1));
+        assert_eq!(first(&[0, 1000, 2000], None), Some(1));
+        // A third backup is not read, although the last hour has begun in it.
+        assert_eq!(first(&[0, 1995, 2000], Some(2010)), Some(1));
+        // A damaged backup before the only intact one can have recent changes.
+        assert_eq!(first(&[2000], Some(2010)), None);
+    }
 }

@@ -2,6 +2,7 @@
 
 mod changes;
 mod report;
+mod searched;
 
 use std::io;
 use std::process::ExitCode;
@@ -19,15 +20,15 @@ use report::{BurstRow, Report, Row, VersionRow};
 
 /// List the versions of a key, or the bursts of deletions, with the revisions to go back to.
 ///
-/// The command verifies and restores the backups in a private temporary copy, and prints nothing from damaged ones. It does not connect to the cluster.
+/// The command verifies and restores the backups in a private temporary copy, and prints nothing from damaged ones. It ends with the span that it has searched, and does not connect to the cluster.
 #[derive(Parser)]
 #[command(group = ArgGroup::new("question").required(true), after_help = "Example:
-  metastore history /var/lib/metastore/backups --deleted --since 1h
+  metastore history /var/lib/metastore/backups --deleted --since 2d
   metastore history /var/lib/metastore/backups --key /app/config --value")]
 pub(super) struct Arguments {
-    /// List the versions of this key.
-    #[arg(long, group = "question")]
-    key: Option<String>,
+    /// List the versions of this key. \xff stands for a byte.
+    #[arg(long, group = "question", value_parser = Key::parse)]
+    key: Option<Key>,
     /// Also print the values of the versions.
     #[arg(long, conflicts_with = "deleted")]
     value: bool,
@@ -35,12 +36,12 @@ pub(super) struct Arguments {
     #[arg(long, group = "question")]
     deleted: bool,
     /// Count only the deletions of keys with this prefix.
-    #[arg(long, conflicts_with = "key")]
-    prefix: Option<String>,
+    #[arg(long, conflicts_with = "key", value_parser = Key::parse)]
+    prefix: Option<Key>,
     /// Count only the deletions in this namespace of Kubernetes.
     #[arg(short, long, conflicts_with = "key")]
     namespace: Option<String>,
-    /// List nothing before this time, such as 13:45, or 2h for two hours ago. Older backups are then not restored.
+    /// Search from this time, such as 13:45, or 2d for two days ago. By default the newest backup is searched, and during its first hour also the one before it.
     #[arg(long, value_name = "TIME", value_parser = values::time)]
     since: Option<i64>,
     /// List only this many of the newest versions or bursts.
@@ -52,6 +53,30 @@ pub(super) struct Arguments {
     output: OutputArgs,
 }
 
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Key(Vec<u8>);
+
+impl Key {
+    fn parse(text: &str) -> Result<Self, &'static str> {
+        // The arguments have this character in place of each byte that is not UTF-8.
+        if text.contains(char::REPLACEMENT_CHARACTER) {
+            return Err("write each byte that is not UTF-8 like \\xff");
+        }
+
+        let mut parts = text.split("\\x");
+        let mut key = Vec::from(parts.next().unwrap_or_default());
+        for part in parts {
+            let digits = part
+                .get(..2)
+                .filter(|it| it.bytes().all(|it| it.is_ascii_hexdigit()));
+            let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
+            key.push(byte.ok_or("\\x needs two hexadecimal digits; a backslash is \\x5c")?);
+            key.extend_from_slice(&part.as_bytes()[2..]);
+        }
+        Ok(Self(key))
+    }
+}
+
 pub(super) fn run(arguments: &[String]) -> ExitCode {
     print::run("history", arguments, |arguments: &Arguments| {
         print::exit_code(match &arguments.key {
@@ -61,9 +86,9 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
     })
 }
 
-fn list_versions(arguments: &Arguments, key: &str) -> anyhow::Result<()> {
+fn list_versions(arguments: &Arguments, key: &Key) -> anyhow::Result<()> {
     let progress = ProgressPrinter::install()?;
-    let mut versions = Versions::new(key.as_bytes(), arguments.since, arguments.limit as usize);
+    let mut versions = Versions::new(&key.0, arguments.since, arguments.limit as usize);
     if arguments.value {
         versions.keep_values();
     }
@@ -72,7 +97,7 @@ fn list_versions(arguments: &Arguments, key: &str) -> anyhow::Result<()> {
     let listed = versions.finish();
     let rows = listed.items.into_iter();
     let rows = rows.map(|version| VersionRow::new(version, &range));
-    let report = Report::new(&range, rows.collect(), listed.omitted);
+    let report = Report::new(&range, arguments.since, rows.collect(), listed.omitted);
     print_report(&report, &range, arguments, &progress);
     Ok(())
 }
@@ -80,7 +105,7 @@ fn list_versions(arguments: &Arguments, key: &str) -> anyhow::Result<()> {
 fn list_deletions(arguments: &Arguments) -> anyhow::Result<()> {
     let progress = ProgressPrinter::install()?;
     let mut deletions = Deletions::new(Filter {
-        prefix: arguments.prefix.clone().unwrap_or_default().into_bytes(),
+        prefix: arguments.prefix.clone().unwrap_or_default().0,
         namespace: arguments.namespace.clone(),
         since_ms: arguments.since,
         limit: arguments.limit as usize,
@@ -90,7 +115,7 @@ fn list_deletions(arguments: &Arguments) -> anyhow::Result<()> {
     let listed = deletions.finish();
     let rows = listed.items.into_iter();
     let rows = rows.map(|burst| BurstRow::new(burst, &range));
-    let report = Report::new(&range, rows.collect(), listed.omitted);
+    let report = Report::new(&range, arguments.since, rows.collect(), listed.omitted);
     print_report(&report, &range, arguments, &progress);
     Ok(())
 }
@@ -124,4 +149,5 @@ fn print_report<R: Row>(
             "to see a state: metastore snapshot serve {source} --until-revision REVISION"
         ));
     }
+    progress.print(&report.searched.text);
 }

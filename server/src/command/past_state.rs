@@ -1,20 +1,24 @@
 //! The arguments that name a state of the past, for the commands that only read it.
 
-use std::path::PathBuf;
+mod rewind;
 
-use anyhow::ensure;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::{Context, ensure};
 use clap::Args;
 use metastore_backup::Hold;
 use metastore_backup::catalog::is_backup_directory;
-use metastore_change_archive::{ArchiveReader, Target};
-use metastore_engine::Kind;
+use metastore_change_archive::{ArchiveReader, RecoveryTarget, Restored};
+use metastore_engine::{Engine, Kind};
 use metastore_files::shell_word;
 use metastore_snapshot::{Integrity, SnapshotFile};
 
 use super::backups;
 use super::private_copy::{CopyArgs, PrivateCopy};
 use super::progress::ProgressPrinter;
-use super::recovery::{Recovery, TargetArgs};
+use super::recovery::{Recovery, TargetArgs, describe_reached};
+pub(super) use rewind::{FIRST_REVISION, oldest_revision};
 
 /// The engine of a copy. Its memory must not grow with the data.
 pub(super) const ENGINE: Kind = if cfg!(feature = "rocksdb") {
@@ -25,7 +29,7 @@ pub(super) const ENGINE: Kind = if cfg!(feature = "rocksdb") {
 
 #[derive(Args)]
 pub(super) struct PastArgs {
-    /// A directory of backups, or a snapshot file.
+    /// A directory of backups, or a snapshot file, which has all revisions since its compaction.
     #[arg(value_name = "BACKUPS")]
     pub(super) path: PathBuf,
     /// The changes after a snapshot file: the directory of `metastore archive-changes`, or its files concatenated in the order of their names.
@@ -60,9 +64,12 @@ impl PastArgs {
             return backups::select(&self.path, target, Some(0), 0, progress);
         }
 
+        let needs_changes =
+            target.history.is_some() || matches!(target.point, RecoveryTarget::Time(_));
         ensure!(
-            self.changes.is_some() || target == Target::default(),
-            "{} is not a directory of backups, so --history, --until-time and --until-revision need --changes",
+            self.changes.is_some() || !needs_changes,
+            "{} is not a directory of backups, so --history and --until-time need --changes; a \
+             snapshot alone has no times, and takes --until-revision",
             self.path.display()
         );
         let archive = self.path.with_extension("changes");
@@ -93,4 +100,29 @@ pub(super) fn open_files(
     let archive_bytes = archive.as_ref().map_or(0, |archive| archive.bytes);
     copy.check_space_for(snapshot.bytes() + archive_bytes)?;
     Ok((snapshot, archive))
+}
+
+/// Takes a restored snapshot without changes back to its target. Prints the state that the engine
+/// has then, and returns its revision.
+pub(super) fn reach_target(
+    recovery: &Recovery,
+    engine: &Arc<dyn Engine>,
+    restored: Restored,
+    progress: &ProgressPrinter,
+) -> anyhow::Result<i64> {
+    let newest = restored.revision;
+    match (recovery.target.point, restored.replayed) {
+        (RecoveryTarget::Revision(revision), None) if revision != newest => {
+            let rewound = rewind::rewind(engine, newest, revision);
+            rewound.with_context(|| recovery.snapshot.display().to_string())?;
+            progress.print(&format!(
+                "reached revision {revision} of the snapshot, which ends at revision {newest}"
+            ));
+            Ok(revision)
+        }
+        (_, replayed) => {
+            progress.print(&describe_reached(replayed, newest, &recovery.snapshot));
+            Ok(newest)
+        }
+    }
 }

@@ -2,6 +2,7 @@
 //!
 //! Guarantees that only its owner can read it, and that it leaves a member on the same disk its
 //! reserve. It is removed when it is dropped, or by the next command if its process was killed.
+//! A closed terminal does not kill that process, but stops it like SIGTERM.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -12,6 +13,8 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use metastore_backup::default_reserve_bytes;
 use metastore_files::Space;
+use signal_hook::consts::{SIGHUP, SIGTERM};
+use signal_hook::iterator::Signals;
 
 use super::print::size;
 use super::write_line;
@@ -63,6 +66,8 @@ pub(super) struct PrivateCopy {
 impl PrivateCopy {
     /// Removes the copies of killed processes, and creates an empty directory.
     pub(super) fn create(arguments: &CopyArgs) -> anyhow::Result<Self> {
+        terminate_on_hangup().context("handle SIGHUP")?;
+
         let parent = arguments.parent();
         let advice = || {
             let parent = parent.display();
@@ -136,6 +141,31 @@ impl Drop for PrivateCopy {
             warn_not_removed(&self.path, &error);
         }
     }
+}
+
+/// Turns each SIGHUP into SIGTERM, unless the process ignores it, as under `nohup`.
+fn terminate_on_hangup() -> io::Result<()> {
+    if is_hangup_ignored() {
+        return Ok(());
+    }
+
+    let mut hangups = Signals::new([SIGHUP])?;
+    // The thread ends with the process.
+    std::thread::Builder::new().spawn(move || {
+        for _ in hangups.forever() {
+            // It fails only for an unknown signal.
+            let _ = signal_hook::low_level::raise(SIGTERM);
+        }
+    })?;
+    Ok(())
+}
+
+/// Reads the kernel's mask of the ignored signals, because `sigaction` would need unsafe code.
+fn is_hangup_ignored() -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (SIGHUP - 1)) != 0)
 }
 
 /// Locks a directory of this user. Returns none if it is in use, gone, or something else.

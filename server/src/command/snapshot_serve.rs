@@ -17,11 +17,10 @@ use metastore_transport::url::Url;
 use rustix::fs::Mode;
 use serde::Serialize;
 
-use super::past_state::{ENGINE, PastArgs, open_files};
+use super::past_state::{ENGINE, PastArgs, open_files, reach_target};
 use super::print::{self, Format, Printable, RequestedFormat};
 use super::private_copy::PrivateCopy;
 use super::progress::ProgressPrinter;
-use super::recovery::describe_reached;
 use crate::config::{self, Config};
 use crate::flag::command_line;
 use crate::process;
@@ -163,7 +162,7 @@ fn restore(
     let (snapshot, archive) = open_files(&recovery, copy, progress)?;
 
     let identity = config.identity_in_new_cluster()?;
-    let restored = build_data_dir(&config.data.location, &identity, 0, |engine, _| {
+    let revision = build_data_dir(&config.data.location, &identity, 0, |engine, _| {
         let restored = recovery.restore(engine, &snapshot, archive, progress)?;
         // The user can read the files anyway, and cannot show a certificate on the socket.
         let mut users = read_auth(&snapshot)?;
@@ -173,11 +172,8 @@ fn restore(
             users.put_into(&mut batch);
             engine.write(&batch)?;
         }
-        Ok(restored)
+        reach_target(&recovery, engine, restored, progress)
     })?;
     copy.check_reserve()?;
-
-    let reached = describe_reached(restored.replayed, restored.revision, &recovery.snapshot);
-    progress.print(&reached);
-    Ok(restored.revision)
+    Ok(revision)
 }

@@ -16,17 +16,17 @@ use metastore_proto::etcdserverpb::RangeResponse;
 use metastore_proto::mvccpb::KeyValue;
 use metastore_proto::printable_key;
 use metastore_proto::requests::prefix_end;
+use metastore_transport::remote::explain;
 use prost::Message;
 use serde::Serialize;
 
 use super::cluster::ClusterArgs;
-use super::past_state::{ENGINE, PastArgs, open_files};
+use super::past_state::{ENGINE, PastArgs, open_files, reach_target};
 use super::print::{self, OutputArgs};
 use super::private_copy::PrivateCopy;
 use super::progress::ProgressPrinter;
-use super::recovery::describe_reached;
 use super::write_line;
-use live::LiveCluster;
+use live::{LiveCluster, is_about_key};
 
 /// The size of the past's keys and values that are in memory at once.
 const PAGE_BYTES: usize = 1 << 20;
@@ -62,6 +62,8 @@ enum Outcome {
     /// It was created again after the past state.
     ExistsAgain,
     HadLease,
+    /// The cluster does not accept it, for example for its size.
+    Rejected,
     /// It was not deleted.
     Exists,
 }
@@ -86,7 +88,7 @@ struct Line {
 }
 
 #[derive(Default)]
-struct Counts([u64; 5]);
+struct Counts([u64; 6]);
 
 impl Counts {
     fn of(&self, outcome: Outcome) -> u64 {
@@ -128,11 +130,11 @@ fn undelete(arguments: &Arguments) -> anyhow::Result<()> {
     let engine = metastore_engine::open(ENGINE, &copy.path().join("state"), Default::default())?;
     let restored = recovery.restore(&engine, &snapshot, archive, &progress)?;
     copy.check_reserve()?;
-    let reached = describe_reached(restored.replayed, restored.revision, &recovery.snapshot);
-    progress.print(&reached);
+    let revision = reach_target(&recovery, &engine, restored, &progress)?;
 
     let (past, _writer) = Store::open(engine, metastore_mvcc::Options::default())?;
     check_past(&past, &arguments.prefix, &progress)?;
+    progress.print(&live.describe(revision));
 
     let mut counts = Counts::default();
     let visiting = visit_keys(arguments, &past, &mut live, &mut counts, &progress);
@@ -154,6 +156,11 @@ fn undelete(arguments: &Arguments) -> anyhow::Result<()> {
             "{missing} keys would be created; {others}\nnothing was written: add --yes for that"
         ),
     });
+    let rejected = counts.of(Outcome::Rejected);
+    ensure!(
+        rejected == 0,
+        "the cluster has rejected {rejected} keys; remove the causes above, and run the command again"
+    );
     Ok(())
 }
 
@@ -220,7 +227,13 @@ async fn visit_keys(
 
         let mut outcomes = outcomes.buffered(MAX_CONCURRENT_REQUESTS);
         while let Some((key, outcome)) = outcomes.next().await {
-            let outcome = outcome.with_context(|| format!("the key \"{key}\""))?;
+            let outcome = match outcome.with_context(|| format!("the key \"{key}\"")) {
+                Err(error) if is_about_key(&error) => {
+                    progress.print(&explain(&error));
+                    Outcome::Rejected
+                }
+                result => result?,
+            };
             counts.0[outcome as usize] += 1;
             print_line(&Line { key, outcome }, &arguments.output);
 
@@ -255,6 +268,7 @@ fn print_line(line: &Line, output: &OutputArgs) {
         Outcome::Created => "created",
         Outcome::ExistsAgain => "skip, exists again",
         Outcome::HadLease => "skip, had a lease",
+        Outcome::Rejected => "rejected",
     };
     let text = format!("{action:19} {}\n", line.key);
     write_line(io::stdout(), &output.select(text, line));

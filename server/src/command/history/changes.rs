@@ -6,16 +6,17 @@ use std::fs;
 use std::ops::{ControlFlow, RangeInclusive};
 
 use anyhow::{Context, ensure};
-use metastore_backup::catalog::{Backup, Catalog};
+use metastore_backup::catalog::{Backup, Catalog, SelectionStart, Since};
 use metastore_change_archive::{ChangeTimes, ReachedTime, RestoreStage, restore_all_revisions};
+use metastore_data_dir::state_of;
 use metastore_mvcc::{KeyValue, Snapshot};
 use metastore_past::{Change, Deletions, MAX_BURST_MS, Roots, Versions, When};
 use metastore_snapshot::Integrity;
 
-use crate::command::past_state::{ENGINE, PastArgs, open_files};
+use crate::command::past_state::{ENGINE, PastArgs, oldest_revision, open_files, reach_target};
 use crate::command::private_copy::PrivateCopy;
 use crate::command::progress::ProgressPrinter;
-use crate::command::recovery::{Recovery, describe_reached};
+use crate::command::recovery::Recovery;
 use crate::process;
 
 /// The progress is checked once for this many changes.
@@ -45,9 +46,20 @@ impl Visitor for Deletions {
     }
 }
 
+/// Where the changes that were read begin.
+#[derive(Clone, Copy)]
+pub(super) enum Beginning {
+    /// At the compaction of a file that the user has named.
+    Snapshot {
+        oldest_revision: i64,
+    },
+    Backup(SelectionStart),
+}
+
 /// What was read.
-#[derive(Default)]
 pub(super) struct Range {
+    pub(super) beginning: Beginning,
+    pub(super) end: ReachedTime,
     /// The number of the history, if the files have several.
     pub(super) history: Option<usize>,
     /// The revisions that can be restored. Between two ranges, changes can be missing.
@@ -61,7 +73,7 @@ impl Range {
         is_kept.then_some(revision)
     }
 
-    fn last_revision(&self) -> i64 {
+    pub(super) fn last_revision(&self) -> i64 {
         self.revisions.last().map_or(0, |kept| *kept.end())
     }
 
@@ -75,7 +87,8 @@ impl Range {
     }
 }
 
-/// Visits the changes up to the target. Those before `since_ms` can be left out.
+/// Visits the changes up to the target. Those before `since_ms` can be left out, and without it all
+/// but those of the most recent backups.
 pub(super) fn read_changes(
     past: &PastArgs,
     since_ms: Option<i64>,
@@ -86,21 +99,33 @@ pub(super) fn read_changes(
     let _ = process::raise_file_limit();
     let mut reader = Reader {
         copy: PrivateCopy::create(&past.copy)?,
-        range: Range::default(),
+        range: Range {
+            beginning: Beginning::Backup(SelectionStart::default()),
+            end: ReachedTime::Unknown,
+            history: None,
+            revisions: Vec::new(),
+        },
         roots: Roots::default(),
         visitor,
         progress,
     };
     if !past.is_directory()? {
-        reader.read(&past.select(progress)?)?;
+        let oldest_revision = reader.read(&past.select(progress)?)?;
+        reader.range.beginning = Beginning::Snapshot { oldest_revision };
         return Ok(reader.range);
     }
 
     // A burst that ends after the time is needed from its beginning.
-    let since_ms = since_ms.map(|time| time.saturating_sub(MAX_BURST_MS));
+    let since = match since_ms {
+        Some(time) => Since::Time(time.saturating_sub(MAX_BURST_MS)),
+        None => Since::Recently,
+    };
     let report = |backup: &Backup| progress.report(|| format!("verifying {}", backup.name));
     let catalog = Catalog::open(&past.path)?;
-    for selected in catalog.select_since(since_ms, past.target.target(), &report)? {
+    let (start, backups) = catalog.select_since(since, past.target.target(), &report)?;
+    reader.range.beginning = Beginning::Backup(start);
+
+    for selected in backups {
         progress.print(&format!("reading the backup {}", selected.backup.name));
         reader.read(&Recovery {
             snapshot: selected.backup.snapshot,
@@ -131,7 +156,8 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn read(&mut self, recovery: &Recovery) -> anyhow::Result<()> {
+    /// Returns the oldest revision that the snapshot has.
+    fn read(&mut self, recovery: &Recovery) -> anyhow::Result<i64> {
         let progress = self.progress;
         let (file, archive) = open_files(recovery, &self.copy, progress)?;
         let directory = self.copy.path().join("state");
@@ -141,12 +167,14 @@ impl Reader<'_> {
         let mut observe = |stage| progress.report(|| describe_stage(stage));
         let restored = restore_all_revisions(&engine, &file, changes, &mut observe);
         let name = || recovery.snapshot.display().to_string();
-        let (restored, all) = restored.with_context(name)?;
+        let (restored, mut all) = restored.with_context(name)?;
         self.copy.check_reserve()?;
+        let revision = reach_target(recovery, &engine, restored, progress)?;
+        if revision < restored.revision {
+            all.state = state_of(&engine)?;
+        }
 
-        let snapshot = restored
-            .replayed
-            .map_or(restored.revision, |it| it.snapshot);
+        let snapshot = restored.replayed.map_or(revision, |it| it.snapshot);
         let last = self.range.last_revision();
         if last > 0 && snapshot > last {
             progress.print(&format!(
@@ -156,15 +184,20 @@ impl Reader<'_> {
         }
         self.visit_records(&all.state, snapshot, &all.times)?;
 
-        self.range.extend(snapshot..=restored.revision);
-        if let Some(history) = restored.replayed.and_then(|it| it.found_history) {
-            self.range.history = Some(history);
+        let oldest = oldest_revision(&all.state)?;
+        match restored.replayed {
+            Some(replayed) => {
+                self.range.extend(snapshot..=revision);
+                self.range.end = replayed.time;
+                self.range.history = replayed.found_history.or(self.range.history);
+            }
+            None => self.range.extend(oldest..=revision),
         }
-        let reached = describe_reached(restored.replayed, restored.revision, &recovery.snapshot);
-        progress.print(&reached);
+
         drop(all);
         drop(engine);
-        Ok(fs::remove_dir_all(directory)?)
+        fs::remove_dir_all(directory)?;
+        Ok(oldest)
     }
 
     /// Visits the records that no earlier backup had.

@@ -9,6 +9,7 @@ use metastore_proto::printable_key;
 use serde::{Serialize, Serializer};
 
 use super::changes::Range;
+use super::searched::Searched;
 use crate::command::print::size;
 
 #[derive(Serialize)]
@@ -17,17 +18,19 @@ pub(super) struct Report<R> {
     history: Option<usize>,
     /// The first and the last revision of each range that can be restored.
     revisions: Vec<[i64; 2]>,
+    pub(super) searched: Searched,
     /// The number of earlier items that exceed the limit.
     omitted: u64,
     pub(super) items: Vec<R>,
 }
 
 impl<R: Row> Report<R> {
-    pub(super) fn new(range: &Range, items: Vec<R>, omitted: u64) -> Self {
+    pub(super) fn new(range: &Range, since_ms: Option<i64>, items: Vec<R>, omitted: u64) -> Self {
         let revisions = range.revisions.iter();
         Self {
             history: range.history,
             revisions: revisions.map(|kept| [*kept.start(), *kept.end()]).collect(),
+            searched: Searched::new(range, since_ms),
             omitted,
             items,
         }
@@ -52,7 +55,11 @@ impl<R: Row> Report<R> {
             ));
         }
         if self.items.iter().any(|row| row.go_back_to().is_none()) {
-            notes.push("-: the backups that were read cannot restore the state before it".into());
+            notes.push(
+                "-: the files that were read cannot restore the state before it; an older backup \
+                 may, or the next snapshot file alone"
+                    .into(),
+            );
         }
         if self.items.iter().any(Row::is_unreadable) {
             notes.push(
@@ -163,7 +170,7 @@ impl VersionRow {
 
 impl Row for VersionRow {
     const HEADING: &str = "CHANGE";
-    const NOTHING_FOUND: &str = "the backups have no version of this key in that time";
+    const NOTHING_FOUND: &str = "found no version of this key in the span that was searched";
 
     fn time(&self) -> &Time {
         &self.time
@@ -253,7 +260,7 @@ impl BurstRow {
 
 impl Row for BurstRow {
     const HEADING: &str = "DELETED";
-    const NOTHING_FOUND: &str = "the backups have no such deletion in that time";
+    const NOTHING_FOUND: &str = "found no such deletion in the span that was searched";
 
     fn time(&self) -> &Time {
         &self.time

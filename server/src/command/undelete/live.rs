@@ -3,14 +3,16 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, ensure};
+use metastore_backup::reject_proxy;
 use metastore_past::is_of_kubernetes;
 use metastore_proto::etcdserverpb::compare::{CompareResult, TargetUnion};
 use metastore_proto::etcdserverpb::kv_client::KvClient;
-use metastore_proto::etcdserverpb::{RangeRequest, RangeResponse};
+use metastore_proto::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use metastore_proto::mvccpb::KeyValue;
 use metastore_proto::requests::{IntoOp, all, compare, get, put, txn};
 use metastore_transport::remote::{ClusterAccess, ClusterClient, MAX_MESSAGE_BYTES, Token};
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 use crate::command::progress::ProgressPrinter;
 
@@ -23,6 +25,8 @@ pub(super) struct LiveCluster {
     client: ClusterClient,
     token: Token,
     authenticated: Option<Instant>,
+    /// That of the first response.
+    header: ResponseHeader,
 }
 
 impl LiveCluster {
@@ -33,6 +37,7 @@ impl LiveCluster {
             client: ClusterClient::new(access)?,
             token: None,
             authenticated: None,
+            header: ResponseHeader::default(),
         };
 
         let mut failure = anyhow!("no endpoint");
@@ -49,7 +54,27 @@ impl LiveCluster {
 
     async fn probe(&mut self) -> anyhow::Result<()> {
         self.renew_token().await?;
-        self.read_keys(get("\0")).await.map(drop)
+        self.header = self.read_keys(get("\0")).await?.header.unwrap_or_default();
+        reject_proxy(&self.client).await
+    }
+
+    /// Names the cluster, and warns if it cannot be the one that had the past revision.
+    pub(super) fn describe(&self, past_revision: i64) -> String {
+        let url = self.client.url();
+        let ResponseHeader {
+            cluster_id,
+            revision,
+            ..
+        } = self.header;
+        let mut text =
+            format!("the live cluster is {cluster_id:x} at {url}, with revision {revision}");
+        if revision < past_revision {
+            text += &format!(
+                "\nwarning: the past has the higher revision {past_revision}, so this is another \
+                 cluster, or one that was restored or has lost data"
+            );
+        }
+        text
     }
 
     pub(super) async fn renew_token(&mut self) -> anyhow::Result<()> {
@@ -113,4 +138,16 @@ impl LiveCluster {
     fn kv(&self) -> KvClient<Channel> {
         KvClient::new(self.client.channel()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
+}
+
+/// Returns whether the cluster has rejected a request for its key or its size, and may accept others.
+pub(super) fn is_about_key(error: &anyhow::Error) -> bool {
+    error
+        .downcast_ref()
+        .is_some_and(|status: &Status| match status.code() {
+            Code::InvalidArgument | Code::PermissionDenied | Code::OutOfRange => true,
+            // The store uses this code for its quota, and gRPC for a large message.
+            Code::ResourceExhausted => !status.message().starts_with("etcdserver:"),
+            _ => false,
+        })
 }

@@ -10,11 +10,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::client::{lazy_clients, write};
+use metastore_cluster_tests::proxy::Proxy;
 use metastore_cluster_tests::verify::urls;
 use metastore_harness::requests::{delete, physical_compaction};
 use metastore_harness::{
-    Cluster, Engine, Member, Metrics, Port, Process, Signal, Spec, TOKEN, Target, metastore_binary,
-    reference_binary,
+    Cluster, Engine, Member, Metrics, Port, Process, Signal, Spec, TOKEN, Target, eventually,
+    metastore_binary, reference_binary,
 };
 use metastore_proto::etcdserverpb::{HashKvRequest, SnapshotRequest};
 
@@ -32,9 +33,13 @@ fn directory(cluster: &Cluster) -> PathBuf {
 
 /// Starts the command for all members, and waits until it has accepted them.
 pub(crate) async fn start_backup(cluster: &Cluster, flags: &[String]) -> Result<Process> {
+    start_backup_of(cluster, &urls(cluster).join(","), flags).await
+}
+
+async fn start_backup_of(cluster: &Cluster, endpoints: &str, flags: &[String]) -> Result<Process> {
     let mut command = Command::new(metastore_binary()?);
     command
-        .args(["backup", "--from", &urls(cluster).join(",")])
+        .args(["backup", "--from", endpoints])
         .arg("--into")
         .arg(directory(cluster))
         // The default would need a share of the test machine's disk.
@@ -204,6 +209,94 @@ async fn enabled_authentication_causes_a_snapshot() -> Result<()> {
     ensure!(metrics.value("metastore_backup_bytes")? > 0.0);
     ensure!(metrics.has("metastore_backup_lag_seconds"));
     stop_backup(&mut backup).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connection_that_is_lost_during_a_snapshot_is_no_failure_of_the_directory() -> Result<()>
+{
+    let cluster = Cluster::start(&Spec::new(Target::MetaStore(Engine::Memory), 1)).await?;
+    let member = &cluster.members()[0];
+    for key in 0..8 {
+        write(member.client_url(), &key.to_string(), &"v".repeat(1 << 20)).await?;
+    }
+    let (proxy, url) = Proxy::for_clients(member, Duration::from_millis(20)).await?;
+    let backups = directory(&cluster);
+    let mut backup = start_backup_of(&cluster, &url, &[]).await?;
+
+    eventually("no snapshot has begun", async || {
+        let is_begun = |file: fs::DirEntry| {
+            let is_snapshot = file.file_name().to_string_lossy().contains(".db");
+            is_snapshot && file.metadata().is_ok_and(|file| file.len() > 0)
+        };
+        Ok(fs::read_dir(&backups)?.flatten().any(is_begun))
+    })
+    .await?;
+    proxy.cut();
+    proxy.set_pace(Duration::ZERO);
+
+    let line = backup.wait_for_text("save a snapshot", WAIT).await?;
+    ensure!(line.contains("failed to read from the cluster"), "{line}");
+    wait_for_snapshot(&backups, 1).await?;
+    ensure!(!backup.tail(100).contains("failed to write"));
+    stop_backup(&mut backup).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_last_backup_of_another_cluster_is_kept() -> Result<()> {
+    let spec = Spec::new(Target::MetaStore(Engine::Memory), 1);
+    let (one, other) = tokio::try_join!(Cluster::start(&spec), Cluster::start(&spec))?;
+    let backups = directory(&one);
+    write(one.members()[0].client_url(), "owner", "one").await?;
+    let mut backup = start_backup(&one, &[]).await?;
+    wait_for_snapshot(&backups, 1).await?;
+    stop_backup(&mut backup).await?;
+
+    // Neither the revision nor a hash shows the difference.
+    let url = other.members()[0].client_url();
+    for _ in 0..4 {
+        write(url, "owner", "other").await?;
+    }
+    lazy_clients(url)?
+        .kv
+        .compact(physical_compaction(5))
+        .await?;
+    let mut backup = start_backup_of(&one, url, &[]).await?;
+    backup
+        .wait_for_text("of a cluster with another id", WAIT)
+        .await?;
+    wait_for_snapshot(&backups, 2).await?;
+    stop_backup(&mut backup).await?;
+
+    ensure!(count_kept(&backups)? == 1);
+    ensure!(hash_newest_state(&one, 2)? == hash_member(url).await?);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_proxy_is_refused() -> Result<()> {
+    let cluster = Cluster::start(&Spec::new(Target::MetaStore(Engine::Memory), 1)).await?;
+    let port = Port::reserve()?;
+    let mut command = Command::new(reference_binary("etcd")?);
+    command
+        .args(["grpc-proxy", "start", "--namespace=/ns/"])
+        .args(["--endpoints", cluster.members()[0].client_url()])
+        .arg(format!("--listen-addr=127.0.0.1:{}", port.number()))
+        .current_dir(cluster.directory());
+    let mut proxy = Process::spawn(
+        "proxy",
+        &mut command,
+        &cluster.directory().join("proxy.log"),
+    )?;
+    proxy.wait_for_text("started gRPC proxy", WAIT).await?;
+
+    let from = format!("--from={}", port.url());
+    expect_refusal(
+        &format!("{from} --into=/dev/null/unused"),
+        "is a gRPC proxy",
+    )?;
+    let output = run(&["undelete", "unused.db", "--prefix=/", &from])?;
+    ensure!(String::from_utf8(output.stderr)?.contains("is a gRPC proxy"));
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

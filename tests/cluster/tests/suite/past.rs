@@ -3,6 +3,8 @@
 mod cost;
 mod scene;
 mod serve;
+mod snapshot;
+mod span;
 mod undelete;
 
 use std::collections::BTreeMap;
@@ -24,7 +26,7 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::backups::{snapshot_path, wait_for_snapshot};
+use crate::backups::snapshot_path;
 use crate::damage_while_running::etcdctl;
 use crate::runbooks::back_up;
 use scene::{METASTORE, Scene, WAIT, revision_of};
@@ -111,10 +113,7 @@ async fn hash(clients: &mut Clients, revision: i64) -> Result<(u32, i64)> {
 
 /// Enables authentication for a moment, which begins a backup. Only the live store asks for a user.
 async fn begin_next_backup(scene: &Scene) -> Result<()> {
-    let member = &scene.cluster.members()[0];
-    etcdctl(member, &["user", "add", "root:root"])?;
-    etcdctl(member, &["auth", "enable"])?;
-    wait_for_snapshot(&scene.backups, 2).await?;
+    scene.begin_backup(2).await?;
 
     let file = snapshot_path(&scene.backups, 2)?;
     let (mut process, mut past) = scene.serve(&file, "-w=simple").await?;
@@ -124,6 +123,7 @@ async fn begin_next_backup(scene: &Scene) -> Result<()> {
     ensure!(scene.command(plan, &file)?.output()?.status.success());
     scene.expect_error("undelete --prefix=/a/", &file, "--user")?;
 
+    let member = &scene.cluster.members()[0];
     etcdctl(member, &["--user=root:root", "auth", "disable"])
 }
 
@@ -165,7 +165,7 @@ async fn compare_with_live_store(target: Target, hashes: usize) -> Result<()> {
         ensure!(process.wait(WAIT).await? == Exit::Code(0));
     }
     for key in KEYS {
-        let listed = scene.history(&format!("--key={key} --value --limit=9999"))?;
+        let listed = scene.history(&format!("--key={key} --value --limit=9999 --since=1d"))?;
         let summary = |it: &Value| json!([it["revision"], it["event"], it["value"]]);
         let listed = Vec::from_iter(listed.iter().map(summary));
         ensure!(listed == observed.versions(key), "{key}: {listed:?}");
@@ -178,7 +178,8 @@ async fn compare_with_live_store(target: Target, hashes: usize) -> Result<()> {
     if target != Target::Etcd {
         // The newest backup alone would hide that earlier changes are missing.
         flip_byte(&snapshot_path(&scene.backups, 1)?, 9000)?;
-        scene.expect_error("history --deleted", &scene.backups, "a later --since")?;
+        let line = "history --deleted --since=1d";
+        scene.expect_error(line, &scene.backups, "a later --since")?;
         ensure!(
             scene
                 .history("--deleted --since=2999-01-01T00:00:00Z")?

@@ -1,4 +1,5 @@
-//! The processor time of the commands, against that of a restore.
+//! The processor time of the commands, against that of a restore, in a directory with four backups
+//! of which two have 400,000 changes each.
 
 use std::fs;
 use std::process::{Command, Stdio};
@@ -6,7 +7,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 use metastore_harness::metastore_binary;
-use metastore_harness::requests::{IntoOp, delete, put, txn};
+use metastore_harness::requests::{IntoOp, delete, physical_compaction, put, txn};
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 
 use super::scene::{METASTORE, Scene};
@@ -61,24 +62,42 @@ async fn fill(scene: &Scene) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "writes 400,000 changes: make soak"]
+#[ignore = "writes 800,000 changes: make soak"]
 #[allow(clippy::print_stdout)]
 async fn soak_reading_the_past_costs_at_most_two_restores() -> Result<()> {
     let mut scene = Scene::start(METASTORE).await?;
-    fill(&scene).await?;
-    scene.archive().await?;
+    let mut revision = 0;
+    for next_backup in [2, 4] {
+        fill(&scene).await?;
+        revision = scene.archive().await?;
+        // Otherwise the next snapshot would have the measured revision, too.
+        let compacted = scene.put("/compacted", "").await?;
+        scene.archive().await?;
+        scene
+            .clients()
+            .await?
+            .kv
+            .compact(physical_compaction(compacted))
+            .await?;
+        scene.begin_backup(next_backup).await?;
+        if next_backup == 2 {
+            scene.begin_backup(3).await?;
+        }
+    }
     scene.stop_backups().await?;
+    // The newest backup has just begun, and an accident would be at the end of the third.
+    let target = format!("--until-revision={revision}");
 
     let mut restore = Command::new(metastore_binary()?);
     restore
-        .args(["snapshot", "restore", "--bump-revision=0"])
+        .args(["snapshot", "restore", "--bump-revision=0", &target])
         .arg(&scene.backups);
     restore
         .arg("--data-dir")
         .arg(scene.cluster.directory().join("restored"));
     let restore = measure(&mut restore)?;
 
-    let (served, _) = scene.serve(&scene.backups, "--history=1").await?;
+    let (served, _) = scene.serve(&scene.backups, &target).await?;
     let mut costs = vec![("snapshot serve", ticks(served.id())?)];
     for line in [
         "history --deleted",

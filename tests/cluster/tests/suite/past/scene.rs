@@ -14,6 +14,7 @@ use metastore_harness::{
 use serde_json::Value;
 
 use crate::backups::wait_for_snapshot;
+use crate::damage_while_running::etcdctl;
 use crate::offline::run;
 
 pub(super) const WAIT: Duration = Duration::from_secs(120);
@@ -123,6 +124,29 @@ impl Scene {
         Ok(revision)
     }
 
+    /// Saves a snapshot of the live store with etcdctl.
+    pub(super) fn save_snapshot(&self) -> Result<PathBuf> {
+        let file = self.cluster.directory().join("now.db");
+        let member = &self.cluster.members()[0];
+        etcdctl(member, &["snapshot", "save", &file.to_string_lossy()])?;
+        Ok(file)
+    }
+
+    /// Begins the backup with this number, which follows the newest one. For that it enables
+    /// authentication for an even number, and disables it for an odd one.
+    pub(super) async fn begin_backup(&self, number: u64) -> Result<()> {
+        let member = &self.cluster.members()[0];
+        if number == 2 {
+            etcdctl(member, &["user", "add", "root:root"])?;
+        }
+        if number.is_multiple_of(2) {
+            etcdctl(member, &["auth", "enable"])?;
+        } else {
+            etcdctl(member, &["--user=root:root", "auth", "disable"])?;
+        }
+        wait_for_snapshot(&self.backups, number).await
+    }
+
     /// Returns a command that reads `source`. Spaces separate the words of `line`.
     pub(super) fn command(&self, line: &str, source: &Path) -> Result<Command> {
         let mut command = Command::new(metastore_binary()?);
@@ -168,7 +192,11 @@ impl Scene {
 
     /// Starts `metastore snapshot serve`, and connects to the endpoint that it prints.
     pub(super) async fn serve(&self, source: &Path, flag: &str) -> Result<(Process, Clients)> {
-        let mut command = self.command(&format!("snapshot serve {flag}"), source)?;
+        let command = self.command(&format!("snapshot serve {flag}"), source)?;
+        self.start_server(command).await
+    }
+
+    pub(super) async fn start_server(&self, mut command: Command) -> Result<(Process, Clients)> {
         let log = self.cluster.directory().join("serve.log");
         let mut process = Process::spawn("serve", &mut command, &log)?;
         let is_endpoint = |line: &str| line.starts_with("unix://");

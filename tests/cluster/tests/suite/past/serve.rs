@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -134,5 +135,32 @@ async fn the_served_past_is_private_and_does_not_change() -> Result<()> {
     process.signal(Signal::INT)?;
     ensure!(process.wait(WAIT).await? == Exit::Code(0));
     ensure!(scene.copies()?.is_empty() && !socket.exists());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hangup_removes_the_copy_unless_it_is_ignored() -> Result<()> {
+    let scene = Scene::start(METASTORE).await?;
+    let serve = scene.command("snapshot serve", &scene.backups)?;
+    let start = async |disposition: &str| {
+        let mut command = Command::new("env");
+        command.arg(disposition).env("TMPDIR", &scene.temp);
+        command.arg(serve.get_program()).args(serve.get_args());
+        scene.start_server(command).await
+    };
+
+    let (mut process, _) = start("--default-signal=HUP").await?;
+    process.signal(Signal::HUP)?;
+    ensure!(process.wait(WAIT).await? == Exit::Code(0));
+    ensure!(scene.copies()?.is_empty());
+
+    let (process, mut past) = start("--ignore-signal=HUP").await?;
+    process.signal(Signal::HUP)?;
+    revision_of(&mut past).await?;
+    // A handler could still act later. The kernel discards an ignored signal at once.
+    let status = fs::read_to_string(format!("/proc/{}/status", process.id()))?;
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = u64::from_str_radix(ignored.unwrap_or_default().trim(), 16)?;
+    ensure!(ignored & 1 == 1, "{status}");
     Ok(())
 }
