@@ -13,7 +13,7 @@ MAX_SECONDS=300
 scratch="$(mktemp -d)"
 trap 'rm -rf "$scratch"' EXIT
 
-extract_commands "${member_pages[@]}" "${operator_pages[@]}"
+extract_commands etcd-backups "${member_pages[@]}" "${operator_pages[@]}"
 # None of its commands can run here.
 compare_commands installation
 # tests/kubeadm runs those for kubeadm.
@@ -21,6 +21,7 @@ compare_commands control-planes
 compare_commands deleted-data
 
 command -v ip >/dev/null || install_packages "a network for the commands of the pages" iproute2
+command -v openssl >/dev/null || install_packages "a certificate for the commands of the pages" openssl
 if [ -z "${METASTORE_BIN:-}" ]; then
   # The same build as for the cluster tests.
   "$root/scripts/cargo.sh" test "${server_packages[@]}" --test start_and_stop --no-run
@@ -33,12 +34,13 @@ mkdir "$scratch/bin"
 ln -s "$(realpath "$METASTORE_BIN")" "$scratch/bin/metastore"
 ln -s "$reference/etcd" "$reference/etcdctl" "$reference/etcdutl" "$scratch/bin/"
 
-say "running the commands of: ${member_pages[*]}"
+say "running the commands of: etcd-backups ${member_pages[*]}"
 as_root=()
 [ "$(id -u)" -eq 0 ] || as_root=(--user --map-root-user)
 run_commands "$MAX_SECONDS" env -i HOME="$scratch" LC_ALL="$LC_ALL" PATH="$scratch/bin:$PATH:/usr/sbin:/sbin" \
   unshare "${as_root[@]}" --net --pid --fork --kill-child --mount-proc <<END
 ip link set lo up
+. $(printf %q "$root/scripts/pages-beside-etcd.sh")
 for page in ${member_pages[*]}; do . "../docs/en/\$page.md"; done
 END
-echo "the commands in the pages succeed in order: ${member_pages[*]}"
+echo "the commands in the pages succeed in order: etcd-backups ${member_pages[*]}"
