@@ -11,14 +11,7 @@ CERTIFICATE_KEY="$(printf %064d 1)"
 kubectl() { on worker kubectl --kubeconfig=admin.conf --request-timeout=30s "$@"; }
 
 # build_release MINOR: compiles the Kubernetes that v<MINOR>/go.mod pins, in about 15 CPU minutes, and prints its directory.
-build_release() {
-  local modules="$root/tests/kubeadm/v$1" cache="$STATE/releases/$1" binary
-  mkdir -p "$cache"
-  for binary in kubeadm kubelet kube-apiserver kube-controller-manager kube-scheduler; do
-    build_go "$modules" "$binary" "k8s.io/kubernetes/cmd/$binary" "$(kubernetes_flags "v$(module_version "$modules" k8s.io/kubernetes)")"
-  done
-  echo "$cache"
-}
+build_release() { "$root/tests/kubeadm/build.sh" "$1" kubeadm kubelet kube-apiserver kube-controller-manager kube-scheduler; }
 
 # install_release RELEASE: gives all machines its binaries and images. RELEASE is a minor version, or a directory.
 install_release() {
@@ -70,6 +63,8 @@ join_node() {
 # Upgrades all nodes to the installed release.
 upgrade_nodes() {
   local name command=apply
+  # On a busy machine a kubelet can still be recovering from the previous step, and kubeadm would refuse.
+  eventually "the nodes to be ready" kubectl wait nodes --all --for=condition=Ready
   for name in "${CONTROL_PLANES[@]}" worker; do
     upgrade_configuration 5m >"$(home_of "$name")/upgrade.yaml"
     on "$name" kubeadm upgrade "$command" --config=upgrade.yaml

@@ -11,6 +11,8 @@
 #                   This is the default if all cases run; 0 turns it off
 #   LAB_STORE=metastore  stores the objects of this Kubernetes in three members of MetaStore; LAB_STORE=member in one
 #   LAB_NETWORK=ipv6|dual  gives its pods and services IPv6 addresses only, or dual-stack ones
+#   E2E_CONTROL_PLANE=1.37  the version of the cases that start a control plane of their own (`serial::undelete`): 1.36, 1.37, or a
+#                   directory with kube-apiserver and kube-controller-manager. By default it is that of the lab
 #   E2E_KEEP=1      does not stop Kubernetes and its clusters, for inspection or for another run:
 #                   export KUBECONFIG="$(tests/kubernetes/lab/up.sh)". It keeps only the first lab
 # To use an existing Kubernetes (never the one in KUBECONFIG, which could be production):
@@ -99,9 +101,21 @@ build() {
   # kubectl searches this directory for plugins.
   mkdir "$scratch/plugins"
   ln -s "$CARGO_TARGET_DIR/debug/kubectl-metastore" "$scratch/plugins/"
+  [ -z "${E2E_CONTROL_PLANE:-}" ] || link_control_plane "$E2E_CONTROL_PLANE"
   [ -z "$external" ] || return 0
   "$here/lab/up.sh" --build
   if is_selected from_a_registry; then prepare_release; fi
+}
+
+# link_control_plane MINOR|DIRECTORY: puts its binaries before those of the lab on the PATH of the cases.
+link_control_plane() {
+  local directory="$1" components=(kube-apiserver kube-controller-manager) component
+  [ -d "$directory" ] || directory="$("$root/tests/kubeadm/build.sh" "$1" "${components[@]}")"
+  for component in "${components[@]}"; do
+    [ -x "$directory/$component" ] || die "$directory has no $component"
+    ln -s "$(realpath "$directory/$component")" "$scratch/plugins/"
+  done
+  echo "soak: control planes of $("$directory/kube-apiserver" --version)"
 }
 
 # select_cases [WORD...]: sets `cases` to those whose names contain one of the words.
