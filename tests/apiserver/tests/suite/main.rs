@@ -25,6 +25,7 @@
 //! | sizes | `sizes::*` |
 //! | a switch from etcd, one node at a time | `switch::*` |
 //! | no revision is used again after a lost quorum | `recovery::*`, in which etcd leaves the cache outdated |
+//! | a second apiserver reads a state before a deletion | `past::*` |
 //! | a store that one resource cannot fill, and that recovers when it is full | `quota::*`, in which etcd becomes read-only |
 //! | gate ConsistentListFromCache | `cache::lists_of_the_newest_state_come_from_the_cache` |
 //! | gate ListFromCacheSnapshot | `cache::pages_and_exact_lists_come_from_snapshots` |
@@ -42,6 +43,7 @@ mod health;
 mod kubectl;
 mod lists;
 mod objects;
+mod past;
 mod quota;
 mod recovery;
 mod restarts;
