@@ -164,24 +164,43 @@ struct PutCounts {
     unknown: usize,
 }
 
-/// Puts this number of values of 1 MiB on each of many streams of many connections, and ignores the results.
-async fn flood(url: &str, puts: usize) -> Result<PutCounts> {
+/// What the streams of a flood do after their planned puts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FloodEnd {
+    Stop,
+    /// The streams go on until a put of any stream is rejected. The member rejects puts only while
+    /// nearly all streams wait, and on a busy machine the first puts time out before the last begin.
+    WaitForRejection,
+}
+
+/// The number of puts after which a stream gives up waiting for a rejection.
+const MAX_STREAM_PUTS: usize = 5;
+
+/// Puts this number of values of 1 MiB on each of many streams of many connections.
+async fn flood(url: &str, puts: usize, end: FloodEnd) -> Result<PutCounts> {
     let value = Bytes::from(vec![7; 1 << 20]);
+    let must_go_on = Arc::new(AtomicBool::new(end == FloodEnd::WaitForRejection));
+
     let mut streams = JoinSet::new();
     for connection in 0..20 {
         let clients = Clients::new(connect(url).await?);
         for stream in 0..60 {
-            let (mut kv, value) = (clients.kv.clone(), value.clone());
+            let mut kv = clients.kv.clone();
+            let request = put(format!("flood/{connection}/{stream}"), value.clone());
+            let must_go_on = must_go_on.clone();
             streams.spawn(async move {
                 let mut counts = PutCounts::default();
-                for _ in 0..puts {
-                    let key = format!("flood/{connection}/{stream}");
-                    match kv.put(put(key, value.clone())).await {
+                for sent in 0..MAX_STREAM_PUTS {
+                    if sent >= puts && !must_go_on.load(Ordering::Relaxed) {
+                        break;
+                    }
+                    match kv.put(request.clone()).await {
                         Ok(_) => counts.succeeded += 1,
                         Err(status)
                             if (status.code(), status.message()) == (Code::Unknown, TOO_MANY) =>
                         {
                             counts.rejected += 1;
+                            must_go_on.store(false, Ordering::Relaxed);
                         }
                         Err(_) => counts.unknown += 1,
                     }
@@ -190,6 +209,7 @@ async fn flood(url: &str, puts: usize) -> Result<PutCounts> {
             });
         }
     }
+
     let mut total = PutCounts::default();
     while let Some(counts) = streams.join_next().await {
         let counts = counts?;
@@ -216,7 +236,7 @@ async fn flood_without_a_quorum(puts: usize) -> Result<()> {
     for other in (0..3).filter(|other| *other != leader_index) {
         cluster.member(other).pause()?;
     }
-    let counts = flood(&url, puts).await?;
+    let counts = flood(&url, puts, FloodEnd::WaitForRejection).await?;
     let peak = memory.peak()?;
     ensure!(counts.rejected > 0, "nothing was refused: {counts:?}");
     ensure_below("puts without end", peak.saturating_sub(baseline), FLOOD)?;
@@ -238,7 +258,7 @@ async fn flood_single_member(puts: usize) -> Result<()> {
     let url = cluster.members()[0].client_url().to_owned();
     let memory = Memory::of(&mut cluster, 0)?;
     let baseline = memory.current()?;
-    let counts = flood(&url, puts).await?;
+    let counts = flood(&url, puts, FloodEnd::Stop).await?;
     let peak = memory.peak()?;
     ensure!(counts.succeeded > 0, "nothing was written: {counts:?}");
     ensure_below("puts without end", peak.saturating_sub(baseline), FLOOD)?;
