@@ -1,5 +1,5 @@
 //! The RPCs on the client port. The methods and their dispatch are generated from the rows of one table, so a method
-//! cannot exist without a handler, a permission, a rule for learners and a list of JSON paths.
+//! cannot exist without a handler, a permission, a rule for learners, an effect and a list of JSON paths.
 
 mod table;
 
@@ -31,6 +31,15 @@ pub(crate) enum OnLearner {
     ByHandler,
 }
 
+/// Whether a call changes the store or the cluster. A read-only member rejects the calls that do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Effect {
+    Read,
+    Write,
+    /// The handler must call `read_only::check_write` for a request that changes something.
+    ByRequest,
+}
+
 /// The type of a method (the label `grpc_type` of etcd's metrics).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -55,7 +64,7 @@ impl Kind {
 
 macro_rules! methods {
     ($($service:literal $field:ident {
-        $($variant:ident $name:literal $kind:ident $handler:ident $(($inline:ident))? $permission:ident $on_learner:ident [$($path:literal),*];)*
+        $($variant:ident $name:literal $kind:ident $handler:ident $(($inline:ident))? $permission:ident $on_learner:ident $effect:ident [$($path:literal),*];)*
     })*) => {
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         #[repr(u8)]
@@ -85,6 +94,10 @@ macro_rules! methods {
 
             pub(crate) const fn on_learner(self) -> OnLearner {
                 match self { $($(Self::$variant => OnLearner::$on_learner,)*)* }
+            }
+
+            pub(crate) const fn effect(self) -> Effect {
+                match self { $($(Self::$variant => Effect::$effect,)*)* }
             }
 
             pub(crate) const fn json_paths(self) -> &'static [&'static str] {

@@ -210,7 +210,7 @@ const WRONG_KIND: RpcError = RpcError::new(Code::Internal, "the method is of ano
 
 macro_rules! dispatch {
     ($($service_name:literal $service:ident {
-        $($variant:ident $name:literal $kind:ident $handler:ident $(($inline:ident))? $permission:ident $on_learner:ident $paths:tt;)*
+        $($variant:ident $name:literal $kind:ident $handler:ident $(($inline:ident))? $permission:ident $on_learner:ident $effect:ident $paths:tt;)*
     })*) => {
         impl Services {
             /// Calls a unary method with an encoded request.

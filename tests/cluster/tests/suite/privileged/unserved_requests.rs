@@ -30,7 +30,7 @@ const MAX_VALUE_BYTES: usize = (3 << 19) - 64;
 
 macro_rules! rpcs {
     ($($service:literal $field:ident {
-        $($variant:ident $name:literal $kind:ident $handler:ident $(($inline:ident))? $permission:ident $on_learner:ident [$($path:literal),*];)*
+        $($variant:ident $name:literal $kind:ident $handler:ident $(($inline:ident))? $permission:ident $on_learner:ident $effect:ident [$($path:literal),*];)*
     })*) => {
         const RPCS: &[Rpc] = &[$($(Rpc { service: $service, name: $name, json_paths: &[$($path),*] },)*)*];
     };
