@@ -46,7 +46,7 @@ impl Index {
 
     /// Returns whether a new value is cached. None is while the eviction lags far behind, because
     /// the clock hand passes leaves that have nothing to evict.
-    pub(super) fn admits_value(&self) -> bool {
+    pub(super) fn can_cache_value(&self) -> bool {
         let budget = self.cache.budget;
         self.is_cache_enabled() && self.cache.bytes <= budget.saturating_add(budget / 8)
     }
@@ -81,7 +81,7 @@ impl Index {
     /// Caches a value from the engine, if it is still the current one and no reader uses its leaf.
     pub(crate) fn cache_value(&mut self, key: &[u8], revision: Revision, kv: Arc<[u8]>) {
         let bytes = kv.len();
-        let is_admitted = self.admits_value();
+        let is_admitted = self.can_cache_value();
         let Some(entry) = self.tree.try_get_mut(key) else {
             return;
         };

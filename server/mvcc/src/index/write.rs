@@ -104,7 +104,7 @@ impl Index {
         revision: Revision,
         scratch: &mut Vec<u8>,
     ) -> PutResult {
-        let caches = self.admits_value();
+        let caches = self.can_cache_value();
         let mut replaced = None;
         let mut written: Option<(Arc<[u8]>, Version)> = None;
         self.tree.edit(key, &mut |entry| {
