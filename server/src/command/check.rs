@@ -17,9 +17,9 @@ use metastore_proto::requests::{get, put};
 use metastore_transport::remote::{ClusterClient, explain};
 
 use super::cluster::ClusterArgs;
-use super::print::{self, exit_code};
+use super::print::{self, OutputArgs, exit_code};
 use super::write_line;
-use outcome::{Format, Outcome};
+use outcome::Outcome;
 
 /// Prefix of the key. The lease id follows, so that several checks can run at the same time.
 const PREFIX: &str = "metastore-probe/";
@@ -44,9 +44,8 @@ pub(super) struct Arguments {
     /// The flags of that etcd. By default, those of the process that runs on the directory.
     #[arg(last = true, requires = "data_dir")]
     flags: Vec<String>,
-    /// The output's format.
-    #[arg(short, long, value_name = "FORMAT", default_value = "simple")]
-    write_out: Format,
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 pub(super) fn run(arguments: &[String]) -> ExitCode {
@@ -55,7 +54,7 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
 
 fn check(arguments: &Arguments) -> anyhow::Result<()> {
     if let Some(data_dir) = &arguments.data_dir {
-        return switch::check(data_dir, &arguments.flags, arguments.write_out);
+        return switch::check(data_dir, &arguments.flags, &arguments.output);
     }
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -72,7 +71,7 @@ fn check(arguments: &Arguments) -> anyhow::Result<()> {
             Ok(revision) => {
                 let message =
                     format!("{url} has stored and returned a key, at revision {revision}");
-                if arguments.write_out == Format::Simple {
+                if !arguments.output.is_json() {
                     write_line(io::stdout(), &format!("{message}\n"));
                 }
                 outcomes.push(Outcome {
@@ -80,7 +79,7 @@ fn check(arguments: &Arguments) -> anyhow::Result<()> {
                     ..Outcome::new(&url, Ok(message))
                 });
             }
-            Err(error) if arguments.write_out == Format::Simple => return Err(error.context(url)),
+            Err(error) if !arguments.output.is_json() => return Err(error.context(url)),
             Err(error) => {
                 let error = error.context(url.clone());
                 outcomes.push(Outcome::new(&url, Err(explain(&error))));
@@ -90,7 +89,7 @@ fn check(arguments: &Arguments) -> anyhow::Result<()> {
         remote.use_next_endpoint();
     }
 
-    if arguments.write_out == Format::Json {
+    if arguments.output.is_json() {
         outcome::print_json(&outcomes);
     }
     first_error.map_or(Ok(()), Err)

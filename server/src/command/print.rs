@@ -58,13 +58,13 @@ pub(super) struct OutputArgs {
 }
 
 impl OutputArgs {
+    pub(super) fn is_json(&self) -> bool {
+        self.write_out == "json"
+    }
+
     /// Returns the output in the requested format.
     pub(super) fn select(&self, text: String, report: &impl Serialize) -> String {
-        if self.write_out == "json" {
-            json(report)
-        } else {
-            text
-        }
+        if self.is_json() { json(report) } else { text }
     }
 }
 

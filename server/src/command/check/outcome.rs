@@ -2,17 +2,10 @@
 
 use std::io;
 
-use clap::ValueEnum;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::command::write_line;
-
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum Format {
-    Simple,
-    Json,
-}
 
 #[derive(Serialize)]
 pub(super) struct Outcome {

@@ -8,8 +8,8 @@ use metastore_data_dir::etcd::EtcdInspection;
 use metastore_switch::TrialOutcome;
 use metastore_transport::tls::ServerTls;
 
-use super::outcome::{self, Format, Outcome};
-use crate::command::print::size;
+use super::outcome::{self, Outcome};
+use crate::command::print::{OutputArgs, size};
 use crate::command::write_line;
 use crate::config::{self, Config};
 use crate::flag::command_line;
@@ -24,7 +24,7 @@ struct Invocation {
 }
 
 /// Prints a line for each check, and fails if one has failed.
-pub(super) fn check(data_dir: &Path, flags: &[String], format: Format) -> anyhow::Result<()> {
+pub(super) fn check(data_dir: &Path, flags: &[String], output: &OutputArgs) -> anyhow::Result<()> {
     let data_dir = std::path::absolute(data_dir)?;
     let config = find_invocation(&data_dir, flags)
         .and_then(|invocation| Ok((load_config(&invocation)?, invocation.source)));
@@ -52,10 +52,12 @@ pub(super) fn check(data_dir: &Path, flags: &[String], format: Format) -> anyhow
         Outcome::new(name, result.map_err(|error| format!("{error:#}")))
     };
     let outcomes = Vec::from_iter(results.into_iter().map(outcome));
-    match format {
-        Format::Json => outcome::print_json(&outcomes),
-        Format::Simple => outcomes.iter().for_each(print_line),
+    if output.is_json() {
+        outcome::print_json(&outcomes);
+    } else {
+        outcomes.iter().for_each(print_line);
     }
+
     let has_passed = outcomes.iter().all(|outcome| outcome.has_passed);
     ensure!(has_passed, "{} cannot be switched", data_dir.display());
     Ok(())
