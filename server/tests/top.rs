@@ -1,17 +1,17 @@
 //! `metastore top` with running members, and with their snapshot.
 
 use std::fs;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use metastore_harness::requests::physical_compaction;
-use metastore_harness::{Clients, Cluster, Engine, Spec, Target, metastore_binary};
+use metastore_harness::{Clients, Cluster, Engine, Spec, Target, Terminal, metastore_binary};
 use metastore_mvcc::{EMPTY_STORE_BYTES, MAX_GROUPS};
 use metastore_proto::etcdserverpb::SnapshotRequest;
 use metastore_proto::requests::{IntoOp, delete, get, put, txn, watch_prefix};
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt};
 
 const PODS: &str = "/registry/pods/";
 /// Default limit of the operations in a transaction.
@@ -136,26 +136,14 @@ async fn members_and_their_snapshot_have_the_same_figures() -> Result<()> {
 async fn q_ends_the_live_view_and_restores_the_terminal() -> Result<()> {
     let cluster = Cluster::start(&Spec::new(Target::MetaStore(Engine::Memory), 1)).await?;
     let commands = r#"modes=$(stty -g) && "$BINARY" top && test "$(stty -g)" = "$modes""#;
-    // `script` of util-linux runs the commands in a terminal of their own.
-    let mut terminal = tokio::process::Command::new("script")
-        .args(["--quiet", "--return", "--command", commands, "/dev/null"])
-        .env("SHELL", "/bin/sh")
-        .env("BINARY", metastore_binary()?)
-        .env("ETCDCTL_ENDPOINTS", cluster.members()[0].client_url())
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()?;
-    let mut keyboard = terminal.stdin.take().context("the input")?;
-    let mut screen = BufReader::new(terminal.stdout.take().context("the output")?);
+    let mut terminal = Terminal::start(commands, cluster.members()[0].client_url())?;
     let session = async {
         let mut text = String::new();
         while !text.contains("at revision") {
-            ensure!(screen.read_line(&mut text).await? > 0, "{text:?}");
+            ensure!(terminal.screen.read_line(&mut text).await? > 0, "{text:?}");
         }
-        keyboard.write_all(b"xq").await?;
-        screen.read_to_string(&mut text).await?;
-        ensure!(terminal.wait().await?.success(), "{text:?}");
+        terminal.keyboard.write_all(b"xq").await?;
+        terminal.wait_success().await?;
         Ok(())
     };
     tokio::time::timeout(Duration::from_secs(60), session).await?

@@ -1,14 +1,14 @@
 //! The flags with which the client commands connect, and their errors.
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use metastore_harness::{
-    CertificateAuthority, Cluster, Engine, Identity, Port, Spec, Target, metastore_binary,
+    CertificateAuthority, Cluster, Engine, Identity, Port, Spec, Target, Terminal, metastore_binary,
 };
 use serde_json::Value;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt};
 
 use crate::auth::{authenticate, enable_auth};
 use crate::member;
@@ -143,27 +143,14 @@ async fn a_terminal_is_asked_for_the_password_and_does_not_show_it() -> Result<(
         ("root's secret\n", "has stored and returned a key"),
         ("root's secret\x03", "no password was entered"),
     ] {
-        // `script` of util-linux runs the commands in a terminal of their own.
-        let mut terminal = tokio::process::Command::new("script")
-            .args(["--quiet", "--return", "--command", commands, "/dev/null"])
-            .env("SHELL", "/bin/sh")
-            .env("BINARY", metastore_binary()?)
-            .env("ETCDCTL_ENDPOINTS", cluster.members()[0].client_url())
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()?;
-        let mut keyboard = terminal.stdin.take().context("the input")?;
-        let mut screen = BufReader::new(terminal.stdout.take().context("the output")?);
+        let mut terminal = Terminal::start(commands, cluster.members()[0].client_url())?;
         let session = async {
             let mut prompt = Vec::new();
-            screen.read_until(b':', &mut prompt).await?;
+            terminal.screen.read_until(b':', &mut prompt).await?;
             ensure!(prompt == b"Password:", "{prompt:?}");
-            keyboard.write_all(keys.as_bytes()).await?;
+            terminal.keyboard.write_all(keys.as_bytes()).await?;
 
-            let mut text = String::new();
-            screen.read_to_string(&mut text).await?;
-            ensure!(terminal.wait().await?.success(), "{text:?}");
+            let text = terminal.wait_success().await?;
             ensure!(text.contains(expected), "{text:?}");
             ensure!(!text.contains("secret"), "{text:?}");
             Ok(())

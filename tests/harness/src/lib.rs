@@ -21,6 +21,7 @@ mod process;
 pub mod requests;
 mod seed;
 mod statistics;
+mod terminal;
 mod tls;
 mod wait;
 
@@ -46,5 +47,6 @@ pub use process::{Exit, Process};
 pub use rustix::process::Signal;
 pub use seed::seed;
 pub use statistics::{median, median_and_range};
+pub use terminal::Terminal;
 pub use tls::{CertificateAuthority, Identity};
 pub use wait::{eventually, retry};
