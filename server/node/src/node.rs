@@ -188,9 +188,14 @@ impl Node {
         Ok(self.inner.raft.wait_all_applied().await?)
     }
 
+    /// Returns whether the member rejects writes for lack of disk space.
+    pub fn is_disk_full(&self) -> bool {
+        self.inner.raft.is_disk_full()
+    }
+
     /// Returns whether the member needs the space of old data, which unfinished lists and snapshots retain.
     pub fn needs_retained_space(&self) -> bool {
-        self.inner.raft.is_disk_full() || self.store().is_retaining_too_much()
+        self.is_disk_full() || self.store().is_retaining_too_much()
     }
 
     pub fn store(&self) -> &Store {

@@ -55,12 +55,12 @@ async fn one_endpoint_shows_all_members_an_alarm_and_a_lost_quorum() -> Result<(
             Some(6),
             "{report}"
         );
-        assert_eq!(
-            report["findings"].as_array().map(Vec::len),
-            Some(1),
-            "{report}"
-        );
-        assert_eq!(report["findings"][0]["kind"], "backup");
+        let findings = report["findings"].as_array().context("findings")?;
+        let kinds = Vec::from_iter(findings.iter().map(|finding| finding["kind"].clone()));
+        match target {
+            Target::Etcd => assert_eq!(kinds, ["disk", "backup"], "{report}"),
+            Target::MetaStore(_) => assert_eq!(kinds, ["backup"], "{report}"),
+        }
 
         let alarm = AlarmRequest {
             action: AlarmAction::Activate.into(),

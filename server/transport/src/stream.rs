@@ -36,12 +36,17 @@ pub enum Stream {
 impl Stream {
     /// Returns the certificate that the server has presented, or none without TLS.
     pub fn server_certificate(&self) -> Option<&CertificateDer<'static>> {
+        self.server_chain().first()
+    }
+
+    /// Returns the server's certificate, and then those of the CAs that it has sent with it.
+    pub fn server_chain(&self) -> &[CertificateDer<'static>] {
         let connection = match self {
             Self::TcpTls(stream) => stream.get_ref().1,
             Self::UnixTls(stream) => stream.get_ref().1,
-            Self::Tcp(_) | Self::Unix(_) => return None,
+            Self::Tcp(_) | Self::Unix(_) => return &[],
         };
-        connection.peer_certificates()?.first()
+        connection.peer_certificates().unwrap_or_default()
     }
 }
 

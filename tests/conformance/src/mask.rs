@@ -109,6 +109,7 @@ pub const MASK: &[Masked] = &[
             "etcdserverpb.StatusResponse.committedLogIndex",
             "etcdserverpb.StatusResponse.appliedLogIndex",
             "etcdserverpb.StatusResponse.historySize",
+            "etcdserverpb.StatusResponse.isDiskFull",
         ],
     },
     Masked {

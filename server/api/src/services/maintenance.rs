@@ -70,6 +70,7 @@ impl MaintenanceService {
             committed_log_index: status.committed_index,
             applied_log_index: status.applied_index,
             history_size: bytes(store.history_bytes()),
+            is_disk_full: self.node.is_disk_full(),
         }))
     }
 

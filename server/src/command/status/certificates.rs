@@ -13,7 +13,13 @@ use x509_parser::parse_x509_certificate;
 
 use super::observation::Validity;
 
-pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<Validity> {
+/// Returns the period of the certificate of a chain that expires first, which ends the whole chain.
+pub(super) fn chain_validity(chain: &[CertificateDer<'_>]) -> Option<Validity> {
+    let periods = chain.iter().filter_map(validity);
+    periods.min_by_key(|period| period.not_after)
+}
+
+fn validity(certificate: &CertificateDer<'_>) -> Option<Validity> {
     let (_, certificate) = parse_x509_certificate(certificate).ok()?;
     Some(Validity {
         not_before: certificate.validity().not_before.timestamp(),
@@ -34,11 +40,11 @@ pub(super) async fn of_peer(url: &str, access: &ClusterAccess) -> anyhow::Result
     };
     let stream = Dialer::new(Some(tls), None, timeouts).connect(url).await;
     let stream = stream.map_err(|error| anyhow::anyhow!("{url}: {}", os_error(&error)))?;
-    let certificate = stream.server_certificate().and_then(validity);
+    let certificate = chain_validity(stream.server_chain());
     certificate.with_context(|| format!("{url}: the certificate is unreadable"))
 }
 
-/// Returns the client certificate, and the CAs in `--cacert` that have issued those of the servers. Other CAs of that file
+/// Returns the client certificate, and the CAs in `--cacert` that have issued one in the chains of the servers. Other CAs of that file
 /// may expire without harm.
 pub(super) fn of_files(
     tls: &TlsOptions,
@@ -47,7 +53,7 @@ pub(super) fn of_files(
     let mut found = Vec::new();
     if let Some(file) = &tls.cert_file
         && !servers.is_empty()
-        && let Some(validity) = read(file).first().and_then(validity)
+        && let Some(validity) = chain_validity(&read(file))
     {
         let name = format!("the client certificate in {}", file.display());
         found.push((name, validity));

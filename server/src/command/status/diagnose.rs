@@ -147,16 +147,10 @@ impl<'o> Diagnosis<'o> {
 
         let mut asked = self.observation.endpoints.iter();
         let endpoint = asked.find(|endpoint| listed.client_urls.contains(&endpoint.url));
-        let is_waiting = |endpoint: &Endpoint| {
-            let metrics = endpoint.metrics.as_ref();
-            metrics.is_ok_and(|metrics| metrics.is_waiting_to_switch)
-        };
         match endpoint.map(|endpoint| (endpoint, &endpoint.status)) {
-            Some((endpoint, _)) if is_waiting(endpoint) => self.findings.problem(
-                Kind::Membership,
-                &format!("{name} waits for the others to switch from etcd, and does not vote"),
-                "switch the next member to MetaStore",
-            ),
+            Some((endpoint, _)) if endpoint.is_waiting_to_switch() => {
+                member::report_waiting(name, &mut self.findings);
+            }
             Some((_, Err(error))) => {
                 let subject = format!("{name} gives no status: ");
                 self.findings.explained(Kind::Unreachable, &subject, error);
@@ -274,7 +268,6 @@ impl<'o> Diagnosis<'o> {
             return Some(true);
         }
 
-        let has_failed = |one: &Endpoint| one.has_leader() == Some(false) || one.read.is_some();
         if responding.is_empty() {
             self.findings.unknown(
                 Kind::Quorum,
@@ -282,6 +275,20 @@ impl<'o> Diagnosis<'o> {
             );
             return None;
         }
+
+        // A learner is not asked for a read, and keeps naming a leader that is gone.
+        let responding =
+            Vec::from_iter(responding.into_iter().filter(|(_, one)| !one.is_learner()));
+        if responding.is_empty() {
+            self.findings.problem(
+                Kind::Quorum,
+                "only learners respond, which cannot confirm the quorum",
+                "name a voting member in --endpoints, and start those that are down",
+            );
+            return None;
+        }
+
+        let has_failed = |one: &Endpoint| one.has_leader() == Some(false) || one.read.is_some();
         let is_rejected = |one: &Endpoint| one.read.is_some() && one.members.is_err();
         let rejected = responding.iter().find(|(_, one)| is_rejected(one));
         if rejected.is_none() && responding.iter().all(|(_, one)| has_failed(one)) {
@@ -315,8 +322,24 @@ impl<'o> Diagnosis<'o> {
 
     /// Reports a member that cannot serve, although the cluster can.
     fn check_reads(&mut self, id: u64, endpoint: &Endpoint) {
+        // Damage has its own finding, with the advice that helps.
+        if endpoint.is_damaged() {
+            return;
+        }
+
         let name = self.name(id);
-        let advice = "check the network between its peer port and the other members, and its log";
+        let is_left_behind = endpoint.own_metrics().is_some()
+            && !endpoint.is_metastore()
+            && self
+                .endpoints
+                .iter()
+                .any(|one| one.is_metastore() && one.has_confirmed_read());
+        let advice = if is_left_behind {
+            "switch this member to MetaStore, too: its etcd cannot follow the others"
+        } else {
+            "check the network between its peer port and the other members, and its log"
+        };
+
         if endpoint.has_leader() == Some(false) {
             let fact = format!("{name} has no leader, unlike other members");
             self.findings.problem(Kind::Quorum, &fact, advice);
@@ -339,7 +362,7 @@ impl<'o> Diagnosis<'o> {
         let responding = voters.iter().filter(|one| self.endpoint(one.id).is_some());
         let responding = responding.count();
         let majority = voters.len() / 2 + 1;
-        let advice = if responding < majority {
+        let advice = if responding < majority || self.endpoints.iter().any(|one| one.is_damaged()) {
             start
         } else {
             "check that the members reach each other's peer ports, and their names and peer certificates; an election takes a \
@@ -413,6 +436,15 @@ impl<'o> Diagnosis<'o> {
         if !members.is_empty() && !members.iter().any(has_backups) {
             let fact = "the age of backups: no member shows any in its --backup-dir";
             self.findings.unknown(Kind::Backup, fact);
+        }
+        if members
+            .iter()
+            .any(|member| member.is_metastore == Some(false))
+        {
+            self.findings.unknown(
+                Kind::Disk,
+                "the free disk space, which etcd does not report",
+            );
         }
     }
 }

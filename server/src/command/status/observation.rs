@@ -3,6 +3,8 @@
 
 use metastore_proto::etcdserverpb::{Member, StatusResponse};
 
+use crate::command::member_error::MemberError;
+
 pub(super) struct Observation {
     /// The given endpoints in their order, and then those that members advertise.
     pub(super) endpoints: Vec<Endpoint>,
@@ -24,7 +26,8 @@ pub(super) struct Endpoint {
     /// The result of a linearizable read; `None` if the member has no leader or is a learner.
     pub(super) read: Option<Result<(), String>>,
     pub(super) metrics: Result<Metrics, String>,
-    /// The certificate of the client port; `None` without TLS or without a connection.
+    /// The certificate in the chain of the client port that expires first; `None` without TLS or
+    /// without a connection.
     pub(super) certificate: Option<Validity>,
 }
 
@@ -92,6 +95,41 @@ impl Endpoint {
             Ok(status) => Some(status.leader != 0),
             Err(_) => self.own_metrics()?.has_leader,
         }
+    }
+
+    pub(super) fn is_learner(&self) -> bool {
+        self.status.as_ref().is_ok_and(|status| status.is_learner)
+    }
+
+    pub(super) fn is_damaged(&self) -> bool {
+        let errors = self.status.iter().flat_map(|status| &status.errors);
+        let mut errors = errors.map(|text| MemberError::parse(text));
+        errors.any(|error| matches!(error, MemberError::Damage(_)))
+    }
+
+    /// Earlier versions of MetaStore show this only in their metrics.
+    pub(super) fn is_disk_full(&self) -> bool {
+        self.status.as_ref().is_ok_and(|status| status.is_disk_full)
+            || self
+                .own_metrics()
+                .is_some_and(|metrics| metrics.is_disk_full)
+    }
+
+    /// Returns whether the server waits for the switch from etcd. Such a server forwards requests
+    /// to etcd under its own ID, so only its metrics tell it from a voting member.
+    pub(super) fn is_waiting_to_switch(&self) -> bool {
+        let metrics = self.metrics.as_ref();
+        metrics.is_ok_and(|metrics| metrics.is_waiting_to_switch)
+    }
+
+    /// Returns whether the server is known to be MetaStore.
+    pub(super) fn is_metastore(&self) -> bool {
+        self.status
+            .as_ref()
+            .is_ok_and(|status| status.required_memory > 0)
+            || self
+                .own_metrics()
+                .is_some_and(|metrics| metrics.is_metastore)
     }
 
     pub(super) fn has_confirmed_read(&self) -> bool {

@@ -28,7 +28,8 @@ struct Session {
     client: ClusterClient,
     timeout: Duration,
     token: Mutex<Token>,
-    certificate: Mutex<Option<CertificateDer<'static>>>,
+    /// The certificates that the server has presented.
+    chain: Mutex<Vec<CertificateDer<'static>>>,
 }
 
 /// # Errors
@@ -65,8 +66,8 @@ pub(super) async fn observe(access: &ClusterAccess) -> anyhow::Result<Observatio
     .await;
     endpoints.extend(unusable);
 
-    let certificate = |session: &Session| session.certificate.lock().take();
-    let servers = Vec::from_iter(sessions.iter().filter_map(certificate));
+    let chain = |session: &Session| session.chain.lock().clone();
+    let servers = Vec::from_iter(sessions.iter().flat_map(chain));
     Ok(Observation {
         endpoints,
         peer_certificates,
@@ -75,9 +76,21 @@ pub(super) async fn observe(access: &ClusterAccess) -> anyhow::Result<Observatio
     })
 }
 
-/// Returns the URLs of the members that have not responded yet.
+/// A gRPC proxy lists itself and other proxies instead of the members, and gives them no IDs.
+fn is_list_of_proxy(members: &[Member]) -> bool {
+    members.iter().all(|member| member.id == 0)
+}
+
+/// Returns the URLs of the members that have not responded yet. A member that has responded through
+/// a load balancer is asked again, if the metrics there were those of another member.
 fn advertised_urls<'m>(members: &'m [Member], asked: &[Endpoint]) -> Vec<&'m String> {
-    let has_responded = |id| asked.iter().any(|one| one.member_id() == Some(id));
+    let is_direct = |one: &&Endpoint| one.metrics.is_err() || one.own_metrics().is_some();
+    let has_responded = |id| {
+        asked
+            .iter()
+            .filter(is_direct)
+            .any(|one| one.member_id() == Some(id))
+    };
     let missing = members.iter().filter(|member| !has_responded(member.id));
     missing
         .flat_map(|member| &member.client_urls)
@@ -122,7 +135,7 @@ impl Session {
             timeout: access.timeouts.request,
             client: ClusterClient::new(access)?,
             token: Mutex::default(),
-            certificate: Mutex::default(),
+            chain: Mutex::default(),
         })
     }
 
@@ -136,7 +149,13 @@ impl Session {
         }
 
         let ((members, read), metrics) = tokio::join!(self.list_and_read(&status), self.metrics());
-        let certificate = self.certificate.lock();
+        if members.as_deref().is_ok_and(is_list_of_proxy) {
+            let error = format!(
+                "{url} is a gRPC proxy, which hides the members; name a member in --endpoints"
+            );
+            return Endpoint::failed(url, error);
+        }
+
         Endpoint {
             url,
             is_given: false,
@@ -144,7 +163,7 @@ impl Session {
             members,
             read,
             metrics: self.explained(metrics),
-            certificate: certificate.as_ref().and_then(certificates::validity),
+            certificate: certificates::chain_validity(&self.chain.lock()),
         }
     }
 
@@ -188,7 +207,7 @@ impl Session {
 
     async fn metrics(&self) -> anyhow::Result<Metrics> {
         let stream = self.client.connect().await?;
-        *self.certificate.lock() = stream.server_certificate().cloned();
+        *self.chain.lock() = stream.server_chain().to_vec();
         let url = self.client.url();
         let fetched = tokio::time::timeout(self.timeout, metrics::fetch(&url, stream)).await;
         fetched.context("no response in time")?

@@ -9,6 +9,8 @@ use super::connect::{Cause, ConnectError};
 
 /// The response to a client without a user, if authentication is enabled.
 const NO_USER: &str = "etcdserver: user name is empty";
+/// etcd 3.5 sends this text without the code `PermissionDenied` for some of its methods.
+const DENIED_BY_ETCD_3_5: &str = "auth: permission denied";
 
 /// Returns the error with its context, as `{error:#}` does. A failed request is given as its cause and its remedy.
 pub fn explain(error: &anyhow::Error) -> String {
@@ -102,6 +104,9 @@ fn explain_status(status: &Status) -> String {
     }
     // Only an error of the connection has a source.
     if let Some(root) = std::iter::successors(status.source(), |&cause| cause.source()).last() {
+        // rustls appends a link to its own manual, which does not help an administrator.
+        let root = root.to_string();
+        let root = root.split(": https://docs.rs/").next().unwrap_or_default();
         return line(
             &format!("the connection was lost ({root})"),
             "check that the member runs, and try again",
@@ -120,7 +125,9 @@ fn explain_status(status: &Status) -> String {
         _ if message == "etcdserver: no leader" => {
             "start a majority of the members; `metastore status` shows which are missing"
         }
-        Code::PermissionDenied => "use --user or --cert of a user with the role root",
+        code if code == Code::PermissionDenied || message == DENIED_BY_ETCD_3_5 => {
+            "use --user or --cert of a user with the role root"
+        }
         Code::Unauthenticated => "log in with --user, or get a new --auth-jwt-token",
         Code::Unimplemented => "name the client port of a member, usually 2379",
         Code::DataLoss => "`metastore status` says what to do",
@@ -141,6 +148,7 @@ mod tests {
         for (status, remedy) in [
             (Status::invalid_argument(NO_USER), "with --user"),
             (Status::permission_denied("a\nb"), "the role root"),
+            (Status::unknown(DENIED_BY_ETCD_3_5), "the role root"),
             (Status::unavailable("etcdserver: no leader"), "a majority"),
             (Status::cancelled("Timeout expired"), "--command-timeout"),
             (Status::unimplemented(""), "client port"),

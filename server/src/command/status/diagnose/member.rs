@@ -41,6 +41,13 @@ pub(super) fn describe(member: &mut Member, endpoint: &Endpoint, committed: Opti
     if let Ok(status) = &endpoint.status {
         describe_status(member, status, committed);
     }
+    if endpoint.is_metastore() {
+        member.is_metastore = Some(true);
+    }
+    if endpoint.status.is_ok() && (endpoint.is_metastore() || endpoint.is_damaged()) {
+        member.is_damaged = Some(endpoint.is_damaged());
+    }
+
     let version = member.version.as_deref().map(printable_line);
     member.version = version.map(String::from);
 }
@@ -62,15 +69,6 @@ fn describe_status(member: &mut Member, status: &StatusResponse, committed: Opti
     if status.db_size_quota != 0 {
         member.quota = u64::try_from(status.db_size_quota).ok();
     }
-
-    if status.required_memory > 0 {
-        member.is_metastore = Some(true);
-    }
-    let mut errors = status.errors.iter().map(|text| MemberError::parse(text));
-    let is_damaged = errors.any(|error| matches!(error, MemberError::Damage(_)));
-    if is_damaged || member.is_metastore == Some(true) {
-        member.is_damaged = Some(is_damaged);
-    }
 }
 
 pub(super) fn check(member: &Member, endpoint: &Endpoint, findings: &mut Findings) {
@@ -83,7 +81,16 @@ pub(super) fn check(member: &Member, endpoint: &Endpoint, findings: &mut Finding
         }
     }
 
+    if endpoint.is_disk_full() {
+        findings.problem(
+            Kind::Disk,
+            &format!("the disk of {name} is full"),
+            "enlarge the disk, or compact and run `etcdctl defrag`",
+        );
+    }
+
     match (endpoint.own_metrics(), &endpoint.metrics) {
+        _ if endpoint.is_waiting_to_switch() => report_waiting(name, findings),
         (Some(metrics), _) => {
             check_metrics(name, metrics, findings);
             check_backups(name, metrics, findings);
@@ -93,7 +100,9 @@ pub(super) fn check(member: &Member, endpoint: &Endpoint, findings: &mut Finding
                 Ok(_) => "the metrics at its URL are not its own",
                 Err(error) => fact_of(error),
             };
-            let fact = format!("the disk and the backups of {name}, for lack of metrics: {reason}");
+            let fact = format!(
+                "the backups of {name}, and whether its disk hangs, for lack of metrics: {reason}"
+            );
             findings.unknown(Kind::Metrics, &fact);
         }
     }
@@ -118,6 +127,14 @@ pub(super) fn check(member: &Member, endpoint: &Endpoint, findings: &mut Finding
     check_quota(member, findings);
 }
 
+pub(super) fn report_waiting(name: &str, findings: &mut Findings) {
+    findings.problem(
+        Kind::Membership,
+        &format!("{name} waits for the others to switch from etcd, and does not vote"),
+        "switch the next member to MetaStore",
+    );
+}
+
 fn check_errors(name: &str, status: &StatusResponse, findings: &mut Findings) {
     for text in &status.errors {
         match MemberError::parse(text) {
@@ -134,13 +151,6 @@ fn check_errors(name: &str, status: &StatusResponse, findings: &mut Findings) {
 }
 
 fn check_metrics(name: &str, metrics: &Metrics, findings: &mut Findings) {
-    if metrics.is_disk_full {
-        findings.problem(
-            Kind::Disk,
-            &format!("the disk of {name} is full"),
-            "enlarge the disk, or compact and run `etcdctl defrag`",
-        );
-    }
     let sync_seconds = metrics.running_sync_seconds.unwrap_or(0);
     if sync_seconds > MAX_SYNC_SECONDS {
         findings.problem(

@@ -4,6 +4,7 @@ use super::super::observation::Metrics;
 use super::*;
 
 const DAY: i64 = 86_400;
+const DAMAGE: &str = "metastore: data files are damaged: 7.sst; replace it";
 
 fn valid_for(days: i64) -> Validity {
     Validity {
@@ -106,7 +107,6 @@ fn check_findings(level: Level, cases: &[(Fault, &str)]) {
 
 #[test]
 fn each_fault_is_one_problem_with_advice() {
-    const DAMAGE: &str = "metastore: data files are damaged: 7.sst; replace it";
     let cases: &[(Fault, &str)] = &[
         (|o| stop(o, 1), "m2 gives no status"),
         (|o| lose_leader(o, 1), "m2 has no leader"),
@@ -137,6 +137,7 @@ fn each_fault_is_one_problem_with_advice() {
             "CORRUPT is raised for the cluster",
         ),
         (|o| metrics(o, 1).is_disk_full = true, "m2 is full"),
+        (|o| status(o, 1).is_disk_full = true, "m2 is full"),
         (
             |o| metrics(o, 1).running_sync_seconds = Some(9),
             "hung for 9s",
@@ -169,6 +170,27 @@ fn each_fault_is_one_problem_with_advice() {
 }
 
 #[test]
+fn a_cause_is_reported_instead_of_its_symptoms() {
+    let wait: Fault = |observation| {
+        *metrics(observation, 1) = Metrics {
+            is_waiting_to_switch: true,
+            ..Metrics::default()
+        };
+    };
+    let damage: Fault = |observation| {
+        status(observation, 1).errors = vec![DAMAGE.into()];
+        lose_leader(observation, 1);
+    };
+    check_findings(
+        Level::Problem,
+        &[
+            (wait, "m2 waits for the others"),
+            (damage, "m2: data files"),
+        ],
+    );
+}
+
+#[test]
 fn what_needs_no_haste_is_a_warning() {
     let cases: &[(Fault, &str)] = &[
         (|o| status(o, 1).db_size = 800, "m2 uses 80 %"),
@@ -176,7 +198,6 @@ fn what_needs_no_haste_is_a_warning() {
             |o| metrics(o, 1).metastore_version = Some("0.1.0".into()),
             "0.1.0, 0.2.0",
         ),
-        (|o| metrics(o, 1).is_metastore = false, "0.2.0, etcd 3.7.0"),
         (|o| status(o, 1).is_learner = true, "m2 is a learner"),
     ];
     check_findings(Level::Warning, cases);
@@ -225,6 +246,38 @@ fn the_advice_for_a_lost_quorum_depends_on_who_responds() {
     assert!(advice(&report).contains("delete no data directory"));
     assert!(report.findings[0].fact.contains("1 of 3 voters"));
     assert_eq!((report.has_quorum, report.leader), (Some(false), None));
+}
+
+#[test]
+fn a_learner_does_not_hide_a_lost_quorum() {
+    let mut observation = healthy();
+    lose_leader(&mut observation, 0);
+    stop(&mut observation, 1);
+    status(&mut observation, 2).is_learner = true;
+    observation.endpoints[2].read = None;
+    assert_eq!(diagnose(&observation).has_quorum, Some(false));
+
+    stop(&mut observation, 0);
+    let report = diagnose(&observation);
+    assert_eq!(report.has_quorum, None);
+    assert!(report.findings[0].fact.contains("only learners"));
+}
+
+#[test]
+fn an_etcd_among_members_of_metastore_is_told_to_switch() {
+    let mut observation = healthy();
+    metrics(&mut observation, 1).is_metastore = false;
+    let report = diagnose(&observation);
+    let [versions, disk] = &report.findings[..] else {
+        panic!("{:?}", report.findings);
+    };
+    assert!(versions.fact.contains("0.2.0, etcd 3.7.0"));
+    assert_eq!(versions.level, Level::Warning);
+    assert_eq!((disk.kind, disk.level), (Kind::Disk, Level::Unknown));
+
+    lose_leader(&mut observation, 1);
+    let advice = diagnose(&observation).findings[0].advice.clone();
+    assert!(advice.unwrap().starts_with("switch this member"));
 }
 
 #[test]

@@ -246,6 +246,7 @@ async fn one_full_disk_of_three_blocks_only_its_member() -> Result<()> {
         .await
     };
     wait_for_metrics([1.0, 0.0]).await?;
+    ensure!(lazy_clients(&endpoints[2])?.status().await?.is_disk_full);
     wait_for_rejection(&endpoints[2]).await?;
     disk.free_space()?;
     wait_for_metrics([0.0, 1.0]).await?;

@@ -73,6 +73,17 @@ async fn expect_retry_of_lease_requests(member: &Member) -> Result<()> {
     Ok(())
 }
 
+async fn expect_status_to_report_the_wait(url: &str) -> Result<()> {
+    retry("the report of `metastore status`", WAIT, async || {
+        let output = crate::offline::run(&["status", "--endpoints", url])?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        ensure!(output.status.code() == Some(1), "{text}");
+        ensure!(text.contains("waits for the others to switch"), "{text}");
+        Ok(())
+    })
+    .await
+}
+
 /// Lets the member notify the returned socket instead of systemd.
 fn listen_for_notifications(member: &mut Member) -> Result<UnixDatagram> {
     let path = member.data_dir().with_extension("notify");
@@ -108,6 +119,7 @@ async fn it_looks_like_a_healthy_member() -> Result<()> {
     use_gateway(&url).await?;
     expect_no_defragmentation(&url).await?;
     expect_retry_of_lease_requests(member).await?;
+    expect_status_to_report_the_wait(&url).await?;
 
     switch_and_start(cluster.member(1)).await?;
     cluster.member(0).ready().await?;
