@@ -5,6 +5,7 @@
 
 mod connect;
 mod explain;
+mod greeting;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -128,7 +129,7 @@ impl ClusterClient {
     /// # Errors
     /// The member does not respond, or a certificate is rejected.
     pub async fn connect(&self) -> Result<Stream, ConnectError> {
-        self.connectors[self.at].connect().await
+        self.connectors[self.at].connect_without_greeting().await
     }
 
     /// Returns the number of endpoints.

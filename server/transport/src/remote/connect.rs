@@ -1,27 +1,22 @@
 //! Opens the connections to one endpoint, and finds out why that fails.
 //!
-//! HTTP/2 reports a wrong scheme or a rejected certificate as a closed connection, so each connection is preceded by a
-//! probe that sends the preface of HTTP/2 and reads the response.
-//!
-//! Guarantees: a probe carries no request and no password. The scheme of a URL is never changed, and an address that has
-//! used TLS never returns to plain text.
+//! Guarantees: the test for the other scheme carries no request and no password. The scheme of a URL
+//! is never changed, and an address that has used TLS never returns to plain text.
 
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
+use super::greeting::{self, GreetedStream};
 use crate::dial::{Dialer, Timeouts};
 use crate::go_errors::os_error;
 use crate::stream::Stream;
 use crate::tls::{PeerClientTls, TlsOptions};
 use crate::url::Url;
 
-/// The preface of a client, with an empty SETTINGS frame (RFC 9113, section 3.4).
-const CLIENT_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-/// What follows the length in the header of a server's first frame: the type SETTINGS, no flags, and stream 0.
-const SETTINGS_HEADER: [u8; 6] = [4, 0, 0, 0, 0, 0];
+/// The other scheme is tried only after every so many failed greetings. That test takes a connection
+/// of its own, for which a round-robin load balancer could always choose its only working server.
+const SCHEME_TEST_PERIOD: u32 = 8;
 
 /// The start of `handshake_text` for an alert of the server, and for a certificate that the client rejects.
 const REMOTE_ERROR: &str = "remote error: tls: ";
@@ -70,6 +65,8 @@ pub(super) struct Connector {
     endpoint: String,
     /// Whether the address without a scheme has turned out to speak TLS.
     has_detected_tls: AtomicBool,
+    /// The failed greetings that the other scheme has not explained.
+    unexplained_failures: AtomicU32,
     /// An error in the files matters only when TLS is used.
     tls: Result<PeerClientTls, String>,
     has_certificate: bool,
@@ -86,6 +83,7 @@ impl Connector {
         Self {
             endpoint: endpoint.to_owned(),
             has_detected_tls: AtomicBool::new(false),
+            unexplained_failures: AtomicU32::new(0),
             tls,
             has_certificate: options.cert_file.is_some(),
             timeouts,
@@ -103,29 +101,34 @@ impl Connector {
         }
     }
 
-    pub(super) async fn connect(&self) -> Result<Stream, ConnectError> {
-        let mut probed = self.probe().await;
-        if probed == Err(Cause::SpeaksTls) && !has_scheme(&self.endpoint) {
+    /// Opens a connection for gRPC.
+    pub(super) async fn connect(&self) -> Result<GreetedStream, ConnectError> {
+        let mut result = self.connect_to_url().await;
+        if matches!(result, Err(Cause::SpeaksTls)) && !has_scheme(&self.endpoint) {
             self.has_detected_tls.store(true, Ordering::Relaxed);
-            probed = self.probe().await;
+            result = self.connect_to_url().await;
         }
-
-        let url = self.url();
-        let connected = match probed {
-            Ok(()) => self.dial(&url, self.tls.clone().ok()).await,
-            Err(cause) => Err(cause),
-        };
-        connected.map_err(|cause| ConnectError { url, cause })
+        result.map_err(|cause| ConnectError {
+            url: self.url(),
+            cause,
+        })
     }
 
-    async fn probe(&self) -> Result<(), Cause> {
+    /// Opens a connection on which nothing has been sent, with the scheme that is known so far.
+    pub(super) async fn connect_without_greeting(&self) -> Result<Stream, ConnectError> {
+        let url = self.url();
+        let result = self.dial(&url, self.tls.clone().ok()).await;
+        result.map_err(|cause| ConnectError { url, cause })
+    }
+
+    async fn connect_to_url(&self) -> Result<GreetedStream, Cause> {
         let url = Url::parse(&self.url()).map_err(|error| Cause::InvalidUrl(error.to_string()))?;
         if let (true, Err(error)) = (url.is_secure(), &self.tls) {
             return Err(Cause::InvalidFiles(error.clone()));
         }
 
         match self.greet(url.as_str(), self.tls.clone().ok()).await {
-            Err(Cause::OtherProtocol(_)) if self.speaks_other_scheme(&url).await => {
+            Err(Cause::OtherProtocol(_)) if self.has_wrong_scheme(&url).await => {
                 Err(if url.is_secure() {
                     Cause::SpeaksPlainText
                 } else {
@@ -134,6 +137,16 @@ impl Connector {
             }
             result => result,
         }
+    }
+
+    /// Returns whether a failed greeting is known to be due to the scheme.
+    async fn has_wrong_scheme(&self, url: &Url) -> bool {
+        let failures = self.unexplained_failures.load(Ordering::Relaxed);
+        if failures.is_multiple_of(SCHEME_TEST_PERIOD) && self.speaks_other_scheme(url).await {
+            return true;
+        }
+        self.unexplained_failures.fetch_add(1, Ordering::Relaxed);
+        false
     }
 
     async fn speaks_other_scheme(&self, url: &Url) -> bool {
@@ -154,24 +167,11 @@ impl Connector {
         )
     }
 
-    /// Checks that the server responds to the preface of HTTP/2 with its own.
-    async fn greet(&self, url: &str, tls: Option<PeerClientTls>) -> Result<(), Cause> {
-        let mut stream = self.dial(url, tls).await?;
-        let mut header = [0; 9];
-        let exchange = async {
-            // If the server has closed the connection, its alert can still be read, and says why.
-            let _ = stream.write_all(CLIENT_PREFACE).await;
-            let _ = stream.flush().await;
-            stream.read_exact(&mut header).await?;
-            let _ = stream.shutdown().await;
-            io::Result::Ok(())
-        };
-
-        match tokio::time::timeout(self.timeouts.connect, exchange).await {
+    async fn greet(&self, url: &str, tls: Option<PeerClientTls>) -> Result<GreetedStream, Cause> {
+        let stream = self.dial(url, tls).await?;
+        match tokio::time::timeout(self.timeouts.connect, greeting::greet(stream)).await {
             Err(_) => Err(Cause::Timeout(self.timeouts.connect)),
-            Ok(Err(error)) => Err(self.cause_of(&error)),
-            Ok(Ok(())) if header.ends_with(&SETTINGS_HEADER) => Ok(()),
-            Ok(Ok(())) => Err(Cause::OtherProtocol("it does not speak HTTP/2".to_owned())),
+            Ok(result) => result.map_err(|error| self.cause_of(&error)),
         }
     }
 
@@ -226,6 +226,7 @@ pub fn has_scheme(endpoint: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::UnixListener;
 
     use super::*;
@@ -282,5 +283,34 @@ mod tests {
             }
         });
         assert!(matches!(cause(long).await, Cause::OtherProtocol(_)));
+    }
+
+    #[tokio::test]
+    async fn the_only_working_server_behind_a_round_robin_balancer_is_reached() {
+        const SERVERS: usize = 3;
+        const SETTINGS_AND_ACK: [u8; 18] = [0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 4, 1, 0, 0, 0, 0];
+
+        for working in 0..SERVERS {
+            let directory = tempfile::tempdir().unwrap();
+            let path = directory.path().join("socket");
+            let listener = UnixListener::bind(&path).unwrap();
+            tokio::spawn(async move {
+                for turn in 0.. {
+                    let (mut stream, _) = listener.accept().await.unwrap();
+                    if turn % SERVERS == working {
+                        let _ = stream.write_all(&SETTINGS_AND_ACK).await;
+                        let _ = stream.read_to_end(&mut Vec::new()).await;
+                    }
+                }
+            });
+
+            let url = format!("unix://{}", path.display());
+            let connector = connector(&url, Duration::from_secs(60));
+            let mut attempts = 1;
+            while connector.connect().await.is_err() {
+                attempts += 1;
+                assert!(attempts <= SERVERS + 1, "server {working} is not reached");
+            }
+        }
     }
 }
