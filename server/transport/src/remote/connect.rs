@@ -127,26 +127,27 @@ impl Connector {
             return Err(Cause::InvalidFiles(error.clone()));
         }
 
-        match self.greet(url.as_str(), self.tls.clone().ok()).await {
-            Err(Cause::OtherProtocol(_)) if self.has_wrong_scheme(&url).await => {
-                Err(if url.is_secure() {
-                    Cause::SpeaksPlainText
-                } else {
-                    Cause::SpeaksTls
-                })
-            }
-            result => result,
+        let greet = async || self.greet(url.as_str(), self.tls.clone().ok()).await;
+        let result = greet().await;
+        if !matches!(result, Err(Cause::OtherProtocol(_))) {
+            return result;
         }
-    }
+        let earlier_failures = self.unexplained_failures.fetch_add(1, Ordering::Relaxed);
+        if !earlier_failures.is_multiple_of(SCHEME_TEST_PERIOD) {
+            return result;
+        }
 
-    /// Returns whether a failed greeting is known to be due to the scheme.
-    async fn has_wrong_scheme(&self, url: &Url) -> bool {
-        let failures = self.unexplained_failures.load(Ordering::Relaxed);
-        if failures.is_multiple_of(SCHEME_TEST_PERIOD) && self.speaks_other_scheme(url).await {
-            return true;
+        // A load balancer also closes the connection if one of its servers is down.
+        let result = greet().await;
+        if result.is_ok() || !self.speaks_other_scheme(&url).await {
+            return result;
         }
-        self.unexplained_failures.fetch_add(1, Ordering::Relaxed);
-        false
+        self.unexplained_failures.store(0, Ordering::Relaxed);
+        if url.is_secure() {
+            Err(Cause::SpeaksPlainText)
+        } else {
+            Err(Cause::SpeaksTls)
+        }
     }
 
     async fn speaks_other_scheme(&self, url: &Url) -> bool {
