@@ -170,7 +170,7 @@ const FORMER_NAMES: [(&str, &str); 2] = [("follow", "archive-changes"), ("probe"
 /// Runs the binary as `etcdutl` if it was called by this name, for example through a link. `arguments` are those after the
 /// name.
 pub fn run_as_etcdutl(binary: &str, arguments: &[String]) -> Option<ExitCode> {
-    let is_etcdutl = Path::new(binary).file_name()? == etcdutl::NAME;
+    let is_etcdutl = Path::new(binary).file_name()? == print::ETCDUTL_NAME;
     is_etcdutl.then(|| etcdutl::run(arguments))
 }
 

@@ -15,20 +15,19 @@ use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
 use super::print::{
-    EXIT_BAD_ARGS, EXIT_ERROR, Format, GlobalArgs, RequestedFormat, is_wrong_argument_count,
+    ETCDUTL_NAME, EXIT_BAD_ARGS, EXIT_ERROR, Format, GlobalArgs, RequestedFormat,
+    is_wrong_argument_count,
 };
 use super::{completion, defrag, hash_kv, snapshot, write_line};
 use crate::duration::GoDuration;
 use crate::version;
-
-pub(super) const NAME: &str = "etcdutl";
 
 /// The default of `--timeout`.
 const TIMEOUT: GoDuration = GoDuration::from_secs(10);
 
 /// MetaStore's tool for snapshot files and the data directories of stopped members.
 #[derive(Parser)]
-#[command(name = NAME, infer_subcommands = true, args_override_self = true, disable_help_subcommand = true)]
+#[command(name = ETCDUTL_NAME, infer_subcommands = true, args_override_self = true, disable_help_subcommand = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -80,7 +79,7 @@ fn parse(arguments: &[String]) -> Result<Command, clap::Error> {
 }
 
 fn command_line(arguments: &[String]) -> impl Iterator<Item = &str> {
-    iter::once(NAME).chain(arguments.iter().map(String::as_str))
+    iter::once(ETCDUTL_NAME).chain(arguments.iter().map(String::as_str))
 }
 
 /// Returns the definition of the arguments, which accepts and rejects the same as etcdutl.

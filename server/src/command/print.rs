@@ -2,6 +2,7 @@
 //! `pkg/cobrautl/error.go`).
 
 use std::io;
+use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::anyhow;
@@ -36,6 +37,9 @@ pub(super) enum Format {
 
 /// The format for a result; `None` for an unknown one, which `etcdutl` reports only when it prints the result.
 pub(super) type RequestedFormat = Option<Format>;
+
+/// The name under which the binary behaves as etcd's tool.
+pub(super) const ETCDUTL_NAME: &str = "etcdutl";
 
 /// The flags that all of etcdutl's commands have (`etcdutl/ctl.go`).
 #[derive(Args)]
@@ -220,8 +224,24 @@ pub(super) fn exit_code(result: anyhow::Result<()>) -> ExitCode {
 }
 
 pub(super) fn fail(code: u8, error: &anyhow::Error) -> ExitCode {
-    crate::logging::close_with_error(&format!("Error: {}\n", explain(error)));
+    let mut line = explain(error);
+    if lacks_file_permission(&line) && !is_called_as_etcdutl() {
+        line += "; run the command as the owner of the files, or as root";
+    }
+    crate::logging::close_with_error(&format!("Error: {line}\n"));
     ExitCode::from(code)
+}
+
+/// Returns whether an error is about the permissions of a file, and has no remedy yet. RocksDB
+/// reports such an error only as text. An error of the cluster's users has its own remedy.
+fn lacks_file_permission(line: &str) -> bool {
+    line.to_lowercase().contains("permission denied") && !line.contains("; ")
+}
+
+/// Under this name, errors are exactly those of `etcdutl`.
+fn is_called_as_etcdutl() -> bool {
+    let binary = std::env::args_os().next().unwrap_or_default();
+    Path::new(&binary).ends_with(ETCDUTL_NAME)
 }
 
 fn text(format: Format, result: &impl Printable) -> String {
@@ -279,6 +299,15 @@ fn table(rows: &[Vec<(&str, String)>]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_missing_permission_for_a_file_gets_its_remedy() {
+        let denied = anyhow::Error::from(io::Error::from_raw_os_error(13)).context("open a");
+        assert!(lacks_file_permission(&explain(&denied)));
+
+        let rejected = tonic::Status::permission_denied("etcdserver: permission denied");
+        assert!(!lacks_file_permission(&explain(&rejected.into())));
+    }
 
     /// The output of etcdutl 3.7.5 for a file with these numbers.
     #[test]

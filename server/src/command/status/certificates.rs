@@ -6,7 +6,7 @@ use anyhow::Context;
 use metastore_transport::dial::{Dialer, Timeouts};
 use metastore_transport::go_errors::os_error;
 use metastore_transport::remote::ClusterAccess;
-use metastore_transport::tls::{PeerClientTls, TlsOptions};
+use metastore_transport::tls::{PeerClientTls, TlsOptions, pem};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use x509_parser::parse_x509_certificate;
@@ -77,7 +77,8 @@ pub(super) fn of_files(
 /// A file that cannot be read has already failed the connections that need it.
 fn read(file: &Path) -> Vec<CertificateDer<'static>> {
     let bytes = metastore_files::read(file).unwrap_or_default();
-    CertificateDer::pem_slice_iter(&bytes).flatten().collect()
+    let certificates = CertificateDer::pem_slice_iter(&bytes).flatten();
+    certificates.chain(pem::relabelled_cas(&bytes)).collect()
 }
 
 fn has_issued(ca: &CertificateDer<'_>, certificate: &CertificateDer<'_>) -> bool {

@@ -141,7 +141,7 @@ impl<'o> Diagnosis<'o> {
             return self.findings.problem(
                 Kind::Unreachable,
                 &format!("{name} was added, but has never started"),
-                &format!("start it, or run `etcdctl member remove {id}`"),
+                &format!("start it, or wait if --auto-repair is replacing it; otherwise run `etcdctl member remove {id}`"),
             );
         }
 
@@ -322,8 +322,9 @@ impl<'o> Diagnosis<'o> {
 
     /// Reports a member that cannot serve, although the cluster can.
     fn check_reads(&mut self, id: u64, endpoint: &Endpoint) {
-        // Damage has its own finding, with the advice that helps.
-        if endpoint.is_damaged() {
+        // These causes have their own findings, with the advice that helps.
+        let is_hung = endpoint.own_metrics().is_some_and(member::is_disk_hung);
+        if endpoint.is_damaged() || endpoint.is_disk_full() || is_hung {
             return;
         }
 

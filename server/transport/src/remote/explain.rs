@@ -128,6 +128,7 @@ fn explain_status(status: &Status) -> String {
         code if code == Code::PermissionDenied || message == DENIED_BY_ETCD_3_5 => {
             "use --user or --cert of a user with the role root"
         }
+        _ if message.ends_with("not supported for learner") => "name a voting member",
         Code::Unauthenticated => "log in with --user, or get a new --auth-jwt-token",
         Code::Unimplemented => "name the client port of a member, usually 2379",
         Code::DataLoss => "`metastore status` says what to do",

@@ -122,7 +122,7 @@ pub fn describe_error(error: &pem::Error) -> &'static str {
 }
 
 /// Returns the CA certificates that have another label than `CERTIFICATE`.
-pub(super) fn relabelled_cas(bytes: &[u8]) -> Vec<CertificateDer<'static>> {
+pub fn relabelled_cas(bytes: &[u8]) -> Vec<CertificateDer<'static>> {
     let text = String::from_utf8_lossy(bytes);
     let candidates = blocks(&text).filter(|block| block.prefix.is_empty());
     candidates
@@ -136,6 +136,10 @@ fn describe_file(bytes: &[u8], content: Content) -> Option<&'static str> {
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Some("the file is in UTF-16; save it as UTF-8"),
         [0x30, 0x81..=0x83, ..] if content != Content::RevocationLists => {
             Some("the file is in the binary format DER; convert it to PEM with openssl")
+        }
+        // This is "-----BEGIN" in base64.
+        _ if bytes.starts_with(b"LS0tLS1CRUdJT") => {
+            Some("the file is in base64, as in a Secret of Kubernetes; decode it with `base64 -d`")
         }
         _ => None,
     }

@@ -26,7 +26,7 @@ impl Findings {
         let (fact, mut advice) = line.split_once("; ").unwrap_or(fallback);
         // The remedy of other commands for a timeout is this one.
         if advice.contains("`metastore status`") {
-            advice = "if the member is only slow, raise --command-timeout; without a quorum no password works, but --cert does";
+            advice = "check the disk and the network of the member, or raise --command-timeout; without a quorum no password works, but --cert does";
         }
         self.problem(kind, &format!("{subject}{fact}"), advice);
     }

@@ -150,9 +150,13 @@ fn check_errors(name: &str, status: &StatusResponse, findings: &mut Findings) {
     }
 }
 
+pub(super) fn is_disk_hung(metrics: &Metrics) -> bool {
+    metrics.running_sync_seconds.unwrap_or(0) > MAX_SYNC_SECONDS
+}
+
 fn check_metrics(name: &str, metrics: &Metrics, findings: &mut Findings) {
-    let sync_seconds = metrics.running_sync_seconds.unwrap_or(0);
-    if sync_seconds > MAX_SYNC_SECONDS {
+    if is_disk_hung(metrics) {
+        let sync_seconds = metrics.running_sync_seconds.unwrap_or(0);
         findings.problem(
             Kind::Disk,
             &format!("the disk of {name} has hung for {}", duration(sync_seconds)),
