@@ -99,15 +99,13 @@ impl TcpProxy {
 
     /// Selects an endpoint with a random number; none if all are unreachable.
     fn pick(&self, random: u32) -> Option<&Remote> {
-        let active = || {
-            self.remotes
-                .iter()
-                .filter(|remote| remote.active.load(Ordering::Relaxed))
-        };
-        let best = active().map(|remote| remote.endpoint.priority).min()?;
-        let candidates: Vec<_> = active()
-            .filter(|remote| remote.endpoint.priority == best)
-            .collect();
+        // Each flag is read once, because another connection can deactivate an endpoint meanwhile.
+        let is_active = |remote: &&Remote| remote.active.load(Ordering::Relaxed);
+        let mut candidates = Vec::from_iter(self.remotes.iter().filter(is_active));
+        let priorities = candidates.iter().map(|remote| remote.endpoint.priority);
+        let best = priorities.min()?;
+        candidates.retain(|remote| remote.endpoint.priority == best);
+
         let weight = |remote: &&Remote| u32::from(remote.endpoint.weight);
         let total_weight = candidates.iter().map(weight).sum::<u32>();
         if total_weight == 0 {
