@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, ensure};
 use metastore_backup::reject_proxy;
 use metastore_past::is_of_kubernetes;
 use metastore_proto::etcdserverpb::compare::{CompareResult, TargetUnion};
@@ -10,7 +10,9 @@ use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use metastore_proto::mvccpb::KeyValue;
 use metastore_proto::requests::{IntoOp, all, compare, get, put, txn};
-use metastore_transport::remote::{ClusterAccess, ClusterClient, MAX_MESSAGE_BYTES, Token};
+use metastore_transport::remote::{
+    ClusterAccess, ClusterClient, MAX_MESSAGE_BYTES, Token, connect_error,
+};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -40,16 +42,21 @@ impl LiveCluster {
             header: ResponseHeader::default(),
         };
 
-        let mut failure = anyhow!("no endpoint");
+        let mut failures = Vec::new();
         for endpoint in endpoints {
             match cluster.probe().await {
                 Ok(()) => return Ok(cluster),
-                Err(error) => failure = error.context(endpoint),
+                Err(error) => failures.push(error.context(endpoint)),
             }
             cluster.client.use_next_endpoint();
             cluster.authenticated = None;
         }
-        Err(failure)
+
+        // A member that responds says more than a closed port, for example that it has no leader.
+        let failure = failures
+            .into_iter()
+            .min_by_key(|error| connect_error(error).is_some());
+        Err(failure.context("no endpoint")?)
     }
 
     async fn probe(&mut self) -> anyhow::Result<()> {
