@@ -28,6 +28,7 @@ use std::sync::{Arc, OnceLock};
 
 pub use deferred_event::DeferredEvent;
 pub use options::{Error, Format, LogOptions, OutputOption, RotationOptions};
+pub use subscriber::mute_crate;
 
 use buffer::Buffer;
 use line::{EncodedLine, Line};

@@ -86,6 +86,8 @@ async fn keep_backups(
     let metrics_port = arguments.metrics.bind()?;
     let cluster = Cluster::connect(access).await?;
 
+    // The compactions of the copy that --verify restores would look like those of the cluster.
+    logging::mute_crate("metastore_mvcc");
     let engine = if cfg!(feature = "rocksdb") {
         Kind::RocksDb
     } else {

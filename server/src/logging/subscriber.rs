@@ -1,6 +1,7 @@
 //! The `tracing` subscriber, which turns events into lines. Spans are ignored, because no output uses them.
 
 use std::fmt::{self, Debug, Write};
+use std::sync::OnceLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
@@ -29,6 +30,19 @@ impl LogSubscriber {
     }
 }
 
+/// The crate whose lines of the level `info` are dropped.
+static MUTED_CRATE: OnceLock<&str> = OnceLock::new();
+
+/// Drops the routine lines of one crate from now on. Its warnings and errors stay.
+pub fn mute_crate(name: &'static str) {
+    let _ = MUTED_CRATE.set(name);
+}
+
+fn is_muted(metadata: &Metadata<'_>) -> bool {
+    let name = MUTED_CRATE.get();
+    name.is_some_and(|name| metadata.target().starts_with(name))
+}
+
 impl Subscriber for LogSubscriber {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         metadata.is_event() && level_of(metadata).is_some_and(|level| level >= self.level)
@@ -49,6 +63,10 @@ impl Subscriber for LogSubscriber {
         let (Some(level), Some(logger)) = (level_of(metadata), LOGGER.get()) else {
             return;
         };
+        if level == Level::Info && is_muted(metadata) {
+            return;
+        }
+
         let message = message_of(event);
         if !logger.should_log(level, &message) {
             return;
