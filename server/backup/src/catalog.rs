@@ -136,13 +136,7 @@ pub struct Catalog {
 
 impl Catalog {
     pub fn open(directory: &Path) -> anyhow::Result<Self> {
-        let backups = match layout::list(directory) {
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => bail!(
-                "{}: permission denied: run the command as the owner of the backups, or with sudo",
-                directory.display()
-            ),
-            result => result.with_context(|| directory.display().to_string())?,
-        };
+        let backups = layout::list(directory).with_context(|| directory.display().to_string())?;
         ensure!(
             !backups.is_empty(),
             "{} has no complete backup, which is a file <name>.db beside a directory <name>.changes",

@@ -96,7 +96,7 @@ fn backups_that_the_user_may_not_read_are_not_called_missing() -> Result<()> {
 
     let message = String::from_utf8(output?.stderr)?;
     ensure!(
-        message.contains("permission denied: run the command as the owner"),
+        message.contains("denied (os error 13); run the command as the owner"),
         "{message}"
     );
     Ok(())
