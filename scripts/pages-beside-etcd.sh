@@ -35,6 +35,7 @@ last_time() {
 start_etcd node/var/lib/etcd
 call_etcd put color blue
 sed -i -E 's# /var/lib/# node/var/lib/#; s#=/etc/#=node/etc/#; s#--until-time 20m#--until-time $(last_time)#' ../docs/en/etcd-backups.md
+# shellcheck source=/dev/null
 . ../docs/en/etcd-backups.md
 backup=$!
 kill $backup; wait $backup || true
