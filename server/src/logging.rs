@@ -36,6 +36,7 @@ use std::sync::{Arc, OnceLock};
 pub use deferred_event::DeferredEvent;
 pub use level::Level;
 pub use options::{Error, Format, LogOptions, OutputOption, RotationOptions};
+pub use subscriber::mute_crate;
 
 use buffer::Buffer;
 use line::EncodedLine;

@@ -51,7 +51,7 @@ impl Index {
 
     /// Returns whether a new value may be cached. It may not while the eviction lags far behind,
     /// which happens when the clock hand passes leaves that have nothing to evict.
-    pub(super) fn admits_value(&self) -> bool {
+    pub(super) fn can_cache_value(&self) -> bool {
         let budget = self.cache.budget;
         self.is_cache_enabled() && self.cache.bytes <= budget.saturating_add(budget / 8)
     }
@@ -86,7 +86,7 @@ impl Index {
     /// Caches a value from the engine, if it is still the current one and no reader uses its leaf.
     pub(crate) fn cache_value(&mut self, key: &[u8], revision: Revision, kv: Arc<[u8]>) {
         let bytes = kv.len();
-        let is_admitted = self.admits_value();
+        let is_admitted = self.can_cache_value();
         let Some(entry) = self.tree.try_get_mut(key) else {
             return;
         };
