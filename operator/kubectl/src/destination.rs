@@ -32,7 +32,8 @@ pub(crate) fn destination_from_url(url: &str, bucket: &BucketArgs) -> anyhow::Re
     let (scheme, rest) = url.split_once("://").with_context(invalid_url)?;
     let (first, path) = split_path(rest);
     let credentials = || {
-        let (secret, account) = (bucket.secret.clone(), bucket.service_account.clone());
+        let secret = bucket.secret.clone();
+        let account = bucket.service_account.clone();
         ensure!(
             secret.is_some() || account.is_some(),
             "specify the Secret with the bucket's credentials: --secret"

@@ -67,8 +67,10 @@ pub(crate) async fn follow_with<K: TrackedObject>(
     name: &str,
     progress: impl Fn(&K) -> Progress,
 ) -> anyhow::Result<()> {
-    let (objects, started) = (kubernetes.api::<K>(), Instant::now());
-    let (mut printed, mut has_warned) = (Vec::new(), false);
+    let objects = kubernetes.api::<K>();
+    let started = Instant::now();
+    let mut printed = Vec::new();
+    let mut has_warned = false;
     loop {
         let Progress {
             succeeded,

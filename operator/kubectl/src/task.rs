@@ -133,7 +133,8 @@ impl TaskCommand {
 
     /// Returns the spec of the MetaStoreTask; `uid` is the cluster's.
     fn spec(&self, uid: &str) -> anyhow::Result<MetaStoreTaskSpec> {
-        let (cluster, confirm) = (&self.cluster_args().cluster, uid.to_owned());
+        let cluster = &self.cluster_args().cluster;
+        let confirm = uid.to_owned();
         let mut spec = empty_spec(cluster)?;
         match self {
             Self::Defrag { members, .. } => {
@@ -150,7 +151,8 @@ impl TaskCommand {
                 spec.move_leader = Some(MoveLeader { ordinal });
             }
             Self::Replace { member, fenced, .. } => {
-                let (ordinal, fenced) = (ordinal(cluster, member)?, *fenced);
+                let ordinal = ordinal(cluster, member)?;
+                let fenced = *fenced;
                 spec.replace_member = Some(ReplaceMember { ordinal, fenced });
             }
             Self::Recover {
@@ -309,7 +311,8 @@ impl TrackedObject for MetaStoreTask {
 
 /// Returns what the cluster will be recovered from, and what it may lose.
 fn recovery_summary(recovery: &RecoveryStatus) -> Vec<String> {
-    let (survivor, retained) = (&recovery.survivor, recovery.kept_claims.join(", "));
+    let survivor = &recovery.survivor;
+    let retained = recovery.kept_claims.join(", ");
     let revision = recovery
         .revision
         .map(|revision| format!("{survivor} has revision {revision}"));

@@ -95,7 +95,8 @@ async fn responding_members(
 ) -> anyhow::Result<Vec<RunningMember>> {
     let pods = members.iter().map(|member| member.pod.name_any());
     let results = run_probes(pods.map(|pod| probe(kubectl(), pod))).await;
-    let (mut responding, mut failures) = (Vec::new(), Vec::new());
+    let mut responding = Vec::new();
+    let mut failures = Vec::new();
     for (member, result) in members.into_iter().zip(results) {
         let Err(error) = result else {
             responding.push(member);
@@ -120,7 +121,8 @@ async fn running_members(
     kubernetes: &KubeClient,
     endpoints: &str,
 ) -> anyhow::Result<Vec<RunningMember>> {
-    let (pods, mut members) = (kubernetes.api::<Pod>(), Vec::new());
+    let pods = kubernetes.api::<Pod>();
+    let mut members = Vec::new();
     for url in endpoints.split(',') {
         let Some(name) = pod_name(url) else { continue };
         let pod = pods.get_opt(name).await.map_err(api_error_message)?;

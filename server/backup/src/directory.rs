@@ -152,7 +152,8 @@ impl BackupDirectory {
             unix_time,
             log_id,
         };
-        let (backup, mut options) = (self.backup(name), File::options());
+        let backup = self.backup(name);
+        let mut options = File::options();
         options.write(true).create_new(true).mode(0o600);
         let file = options.open(backup.partial_snapshot())?;
         let created = DirBuilder::new()

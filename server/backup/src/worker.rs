@@ -12,7 +12,8 @@ use crate::errors::ErrorLog;
 use crate::writer::{BackupWriter, CHECK_INTERVAL};
 
 pub(crate) fn run(context: &Context) {
-    let (mut errors, mut device) = (ErrorLog::default(), None);
+    let mut errors = ErrorLog::default();
+    let mut device = None;
     loop {
         if let Err(error) = use_directory(context, &mut device, &mut errors) {
             let directory = &context.setup.directory;

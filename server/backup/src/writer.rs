@@ -210,7 +210,8 @@ impl<'c> BackupWriter<'c> {
         let Some(name) = newest.filter(|_| std::mem::take(&mut self.can_resume)) else {
             return Ok(());
         };
-        let (backup, stop) = (self.directory.backup(name), &self.context.stop);
+        let backup = self.directory.backup(name);
+        let stop = &self.context.stop;
         let archiver = Archiver::start(self.context, name, &backup, Start::Resume)?;
         let unless_stopped = |_: &Backup| {
             if stop.is_cancelled() {
@@ -332,7 +333,9 @@ impl<'c> BackupWriter<'c> {
     /// Returns an upper bound of the snapshot's revision, if the source knows one.
     fn write_snapshot(&mut self, mut file: File) -> anyhow::Result<Option<i64>> {
         let mut reader = self.context.source().read_snapshot()?;
-        let (mut revision, mut unsynced, mut last_checked) = (None, 0, Instant::now());
+        let mut revision = None;
+        let mut unsynced = 0;
+        let mut last_checked = Instant::now();
         loop {
             match reader.next()? {
                 Part::Start {

@@ -47,7 +47,8 @@ impl ClientDiscovery<'_> {
         if let (Err(secure), Err(insecure)) = (&secure, &insecure) {
             bail!("dns lookup errors: {secure} and {insecure}");
         }
-        let (secure, insecure) = (endpoints(secure, true), endpoints(insecure, false));
+        let secure = endpoints(secure, true);
+        let insecure = endpoints(insecure, false);
         if self.insecure {
             return Ok(secure.chain(insecure).collect());
         }

@@ -105,7 +105,8 @@ impl Table {
 /// Returns the columns and rows of standard output, if it is a terminal that knows them.
 pub(super) fn terminal_size() -> Option<(usize, usize)> {
     let size = tcgetwinsize(io::stdout()).ok()?;
-    let (columns, rows) = (usize::from(size.ws_col), usize::from(size.ws_row));
+    let columns = usize::from(size.ws_col);
+    let rows = usize::from(size.ws_row);
     (rows > 0 && columns > 0).then_some((columns, rows))
 }
 

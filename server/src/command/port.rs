@@ -80,7 +80,8 @@ impl Port {
         };
         let connections = TaskTracker::new();
         while let Some(connection) = stop.run_until_cancelled(acceptor.accept()).await {
-            let (router, stop) = (self.router.clone(), stop.clone());
+            let router = self.router.clone();
+            let stop = stop.clone();
             let budget = self.budget.connection();
             let serving = serve_connection(connection, router, budget, self.options, stop);
             connections.spawn(serving);

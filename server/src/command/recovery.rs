@@ -104,7 +104,8 @@ impl Recovery {
 fn describe_stage(stage: RestoreStage, bytes: u64) -> String {
     match stage {
         RestoreStage::Importing(imported) => {
-            let (done, total) = (size(imported.bytes), size(bytes));
+            let done = size(imported.bytes);
+            let total = size(bytes);
             format!("restored {} revisions, {done} of {total}", imported.records)
         }
         RestoreStage::Replaying(revision) => format!("restored changes up to {revision}"),

@@ -160,7 +160,8 @@ fn execute(arguments: &Arguments) -> ExitCode {
             format,
             match &options.backup_dir {
                 Some(directory) => {
-                    let (target, bump) = (options.target.target(), options.bump_revision);
+                    let target = options.target.target();
+                    let bump = options.bump_revision;
                     backups::save(directory, target, bump, &options.filename)
                 }
                 None => save(options, &arguments.global),
@@ -193,7 +194,9 @@ impl Restore {
 
     /// Returns the files, for a member of a cluster of this size.
     fn recovery(&self, members: usize, progress: &ProgressPrinter) -> anyhow::Result<Recovery> {
-        let (path, target, seen) = (&self.filename, self.target.target(), self.seen_revision);
+        let path = &self.filename;
+        let target = self.target.target();
+        let seen = self.seen_revision;
         if is_backup_directory(path) {
             anyhow::ensure!(
                 members == 1,

@@ -201,7 +201,8 @@ impl fmt::Display for GoDuration {
 
 /// Formats `value / unit` as a decimal number without trailing zeros.
 fn decimal(value: u64, unit: u64) -> String {
-    let (integer_part, part) = (value / unit, value % unit);
+    let integer_part = value / unit;
+    let part = value % unit;
     if part == 0 {
         return integer_part.to_string();
     }

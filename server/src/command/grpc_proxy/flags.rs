@@ -140,7 +140,8 @@ pub(in crate::command) struct Start {
 impl Start {
     /// Checks the flags as `checkArgs` does.
     pub(super) fn check(&self) -> anyhow::Result<()> {
-        let (prefix, ttl) = (&self.resolver_prefix, self.resolver_ttl);
+        let prefix = &self.resolver_prefix;
+        let ttl = self.resolver_ttl;
         ensure!(prefix.is_empty() || ttl >= 1, "invalid resolver-ttl {ttl}");
         ensure!(
             !prefix.is_empty() || ttl <= 0,
@@ -154,7 +155,8 @@ impl Start {
             !self.auto_tls || self.self_signed_cert_validity > 0,
             "selfSignedCertValidity is invalid,it should be greater than 0"
         );
-        let (min, max) = (&self.tls_min_version, &self.tls_max_version);
+        let min = &self.tls_min_version;
+        let max = &self.tls_max_version;
         for (flag, name) in [("tls-min-version", min), ("tls-max-version", max)] {
             let is_known = name.is_empty() || Version::named(name).is_some();
             ensure!(

@@ -43,7 +43,8 @@ pub(super) async fn observe(access: &ClusterAccess) -> anyhow::Result<Observatio
     }
 
     let members = listed_members(&endpoints).unwrap_or_default();
-    let (mut others, mut unusable) = (Vec::new(), Vec::new());
+    let mut others = Vec::new();
+    let mut unusable = Vec::new();
     for url in advertised_urls(members, &endpoints) {
         match Session::new(&access_to(url, access, &endpoints), url) {
             Ok(session) => others.push(session),

@@ -59,7 +59,8 @@ impl Members {
     pub(super) async fn sample(&mut self) -> anyhow::Result<Report> {
         let ask = |member: &Arc<Member>| tokio::spawn(member.clone().sample(self.request));
         let calls: Vec<_> = self.members.iter().map(ask).collect();
-        let (mut samples, mut failures) = (Vec::new(), Vec::new());
+        let mut samples = Vec::new();
+        let mut failures = Vec::new();
         for call in calls {
             match call.await? {
                 Ok(sample) => samples.push(sample),

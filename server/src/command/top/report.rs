@@ -111,7 +111,8 @@ impl Report {
     pub(super) fn of_members(samples: &[Sample], previous: &[Sample]) -> Option<Self> {
         let first = samples.first()?;
         let mut report = Self::new(first.url.as_bytes(), &first.usage);
-        let (mut members, mut ids) = (Vec::new(), HashSet::new());
+        let mut members = Vec::new();
+        let mut ids = HashSet::new();
         for sample in samples {
             let (cluster, member) = sample.ids();
             if cluster != first.ids().0 {
@@ -337,7 +338,8 @@ impl Client {
 /// Returns the clients of all members, longest time first. Rates are computed for each member, so that one that fails or
 /// returns causes no jump.
 fn sum_clients(members: &[&Sample], previous: &[Sample]) -> Vec<Client> {
-    let (mut sums, new) = (BTreeMap::new(), ClientUsage::default());
+    let mut sums = BTreeMap::new();
+    let new = ClientUsage::default();
     for member in members {
         let earlier = member.since(previous);
         let known = earlier.iter().flat_map(|(usage, _)| &usage.clients);
