@@ -1,5 +1,6 @@
-//! Compares a program's `--help`, and that of its subcommands, with a file in this directory. The tests of each program include this
-//! module. `UPDATE_EXPECT=1` writes the files, but cannot remove a name that `tests/released` lists.
+//! Compares a program's `--help`, and that of its subcommands, with a file in this directory. The
+//! tests of each program include this module. `UPDATE_EXPECT=1` writes the files, but cannot remove
+//! a name that `tests/released` lists.
 
 use std::fs;
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! The subcommands of the binary, besides running a member.
 //!
-//! If the first argument names a subcommand, it runs; otherwise all arguments are a member's. To add one, create a file
-//! in `command/` and add a row to [`COMMANDS`].
+//! If the first argument names a subcommand, it runs; otherwise all arguments are a member's. To
+//! add one, create a file in `command/` and add a row to [`COMMANDS`].
 
 mod archive_changes;
 mod auth_override;
@@ -167,8 +167,8 @@ pub const COMMANDS: &[Command] = &[
 /// Former names of subcommands, which keep working, with the current ones.
 const FORMER_NAMES: [(&str, &str); 2] = [("follow", "archive-changes"), ("probe", "check")];
 
-/// Runs the binary as `etcdutl` if it was called by this name, for example through a link. `arguments` are those after the
-/// name.
+/// Runs the binary as `etcdutl` if it was called by this name, for example through a link.
+/// `arguments` are those after the name.
 pub fn run_as_etcdutl(binary: &str, arguments: &[String]) -> Option<ExitCode> {
     let is_etcdutl = Path::new(binary).file_name()? == print::ETCDUTL_NAME;
     is_etcdutl.then(|| etcdutl::run(arguments))

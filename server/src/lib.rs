@@ -1,5 +1,5 @@
-//! The `metastore` binary: etcd's flags, environment and configuration file, the log, TLS, signals and exit codes, and
-//! the wiring of all other crates.
+//! The `metastore` binary: etcd's flags, environment and configuration file, the log, TLS, signals
+//! and exit codes, and the wiring of all other crates.
 //!
 //! Guarantees that MetaStore can be started, monitored and stopped like etcd.
 

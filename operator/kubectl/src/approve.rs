@@ -73,7 +73,8 @@ fn asks_for_approval(condition: &Condition) -> bool {
     condition.reason == Reason::WaitingForApproval.name()
 }
 
-/// Returns whether all members run the approved template: it is then recorded as the last one that all members ran.
+/// Returns whether all members run the approved template: it is then recorded as the last one that
+/// all members ran.
 fn is_rolled_out(cluster: &MetaStoreCluster) -> bool {
     let rollout = cluster.status.iter().flat_map(|status| &status.rollout);
     let mut last = rollout.flat_map(|rollout| &rollout.template);
@@ -86,7 +87,8 @@ fn is_rolled_out(cluster: &MetaStoreCluster) -> bool {
 /// Progress of an approved rollout.
 impl TrackedObject for MetaStoreCluster {
     fn progress(&self) -> Progress {
-        // Other pending changes, such as a volume that cannot be expanded, do not belong to this rollout.
+        // Other pending changes, such as a volume that cannot be expanded, do not belong to this
+        // rollout.
         if is_rolled_out(self) {
             return Progress {
                 succeeded: Some(true),

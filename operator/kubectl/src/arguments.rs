@@ -27,8 +27,8 @@ Exit codes: 0 on success, 1 on failure, 2 if the command line is invalid.";
 
 /// Common operations on clusters of MetaStore on Kubernetes.
 ///
-/// The operator performs them. This command prints the progress until they are finished. Interrupting it does not stop
-/// the operation.
+/// The operator performs them. This command prints the progress until they are finished.
+/// Interrupting it does not stop the operation.
 #[derive(clap::Parser)]
 #[command(name = "kubectl-metastore", bin_name = "kubectl metastore", version, after_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -44,7 +44,8 @@ pub(crate) enum PluginCommand {
     Status(StatusArgs),
     /// Show which keys and clients fill and load the store.
     ///
-    /// It runs `metastore top` in the pod of a member, so you need the permission for `kubectl exec`.
+    /// It runs `metastore top` in the pod of a member, so you need the permission for
+    /// `kubectl exec`.
     Top(TopArgs),
     /// Create a backup and verify it.
     Backup(BackupArgs),
@@ -57,8 +58,8 @@ pub(crate) enum PluginCommand {
     Task(TaskCommand),
     /// Create the deleted objects of a namespace again. Without --yes, only print the plan.
     ///
-    /// It reads them from a second API server that serves a backup of this Kubernetes, and needs no operator. It never
-    /// deletes or overwrites an object. If it is interrupted, run it again.
+    /// It reads them from a second API server that serves a backup of this Kubernetes, and needs no
+    /// operator. It never deletes or overwrites an object. If it is interrupted, run it again.
     Undelete(UndeleteArgs),
 }
 

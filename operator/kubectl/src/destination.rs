@@ -18,7 +18,8 @@ pub(crate) struct BucketArgs {
     /// URL of the bucket's service, unless it is that of Amazon, Google or the global Azure.
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
-    /// Secret with `ca.crt`: CA certificates that an S3 service needs in addition to the public ones.
+    /// Secret with `ca.crt`: CA certificates that an S3 service needs in addition to the public
+    /// ones.
     #[arg(long, value_name = "NAME")]
     ca_secret: Option<String>,
     /// Address an S3 bucket by its own host name instead of a path.

@@ -1,4 +1,5 @@
-//! Finds the pods in which `kubectl exec` works. The pod of a dead node still seems to run, so only an attempt shows that.
+//! Finds the pods in which `kubectl exec` works. The pod of a dead node still seems to run, so only
+//! an attempt shows that.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -65,7 +66,8 @@ pub(crate) async fn run_probes(
 mod tests {
     use super::*;
 
-    /// Returns the results and the duration of probes that take these seconds. One that takes none fails.
+    /// Returns the results and the duration of probes that take these seconds. One that takes none
+    /// fails.
     async fn run(seconds: [u64; 3]) -> (String, u64) {
         let probe = async |seconds| {
             ensure!(seconds > 0, "refused");

@@ -34,7 +34,8 @@ pub(crate) trait TrackedObject:
     fn progress(&self) -> Progress;
 }
 
-/// Creates an object that requests an operation, and prints its progress unless the user does not want to wait.
+/// Creates an object that requests an operation, and prints its progress unless the user does not
+/// want to wait.
 pub(crate) async fn create_and_follow<K>(
     kubernetes: &KubeClient,
     object: &K,

@@ -1,8 +1,9 @@
 //! `kubectl metastore`: common operations on clusters of MetaStore.
 //!
-//! Every change is an object or annotation for the operator. The plugin writes it and prints the progress. It
-//! therefore has the permissions of its user, and interrupting it does not stop the operation. It does not connect to
-//! members: `top` runs in the pod of one. Only `undelete` works without the operator, on any Kubernetes.
+//! Every change is an object or annotation for the operator. The plugin writes it and prints the
+//! progress. It therefore has the permissions of its user, and interrupting it does not stop the
+//! operation. It does not connect to members: `top` runs in the pod of one. Only `undelete` works
+//! without the operator, on any Kubernetes.
 
 mod approve;
 mod arguments;

@@ -9,8 +9,8 @@ use crate::kubernetes::KubeClient;
 
 const OPERATOR_LABEL: &str = "app.kubernetes.io/name=metastore-operator";
 
-/// Prints a warning if no pod of an operator is running. Most users may not list the pods of all namespaces; for them only
-/// [`warn_if_unobserved`] applies.
+/// Prints a warning if no pod of an operator is running. Most users may not list the pods of all
+/// namespaces; for them only [`warn_if_unobserved`] applies.
 pub(crate) async fn warn_if_not_running(kubernetes: &KubeClient) {
     let parameters = ListParams::default()
         .labels(OPERATOR_LABEL)

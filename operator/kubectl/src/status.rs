@@ -24,7 +24,8 @@ pub(crate) struct StatusArgs {
     /// Show the clusters of all namespaces, one line for each.
     #[arg(short = 'A', long, conflicts_with = "cluster")]
     all_namespaces: bool,
-    /// Output format. JSON has the name, the namespace and the fields of the status; without a name it is an array.
+    /// Output format. JSON has the name, the namespace and the fields of the status; without a name
+    /// it is an array.
     #[arg(short, long, value_name = "FORMAT", value_parser = ["table", "json"], default_value = "table")]
     output: String,
 }

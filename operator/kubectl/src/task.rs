@@ -55,20 +55,23 @@ pub(crate) enum TaskCommand {
         #[arg(long)]
         fenced: bool,
     },
-    /// Recover a cluster from one member after most volumes are lost. Without --yes, only show what would be lost.
+    /// Recover a cluster from one member after most volumes are lost. Without --yes, only show what
+    /// would be lost.
     Recover {
         #[command(flatten)]
         cluster_args: ClusterArgs,
         /// The member to recover from, by name or number.
         survivor: String,
-        /// Number to add to the revision; 0 keeps it. By default only that of a store of Kubernetes is raised.
+        /// Number to add to the revision; 0 keeps it. By default only that of a store of Kubernetes
+        /// is raised.
         #[arg(long, value_name = "NUMBER")]
         revision_bump: Option<i64>,
         /// Recover from this member. Writes that it has not received are lost.
         #[arg(long)]
         yes: bool,
     },
-    /// Make a cluster on copied volumes independent of the original: it gets new IDs and keys, and keeps the copied data.
+    /// Make a cluster on copied volumes independent of the original: it gets new IDs and keys, and
+    /// keeps the copied data.
     DetachCopy {
         #[command(flatten)]
         cluster_args: ClusterArgs,
@@ -81,13 +84,16 @@ pub(crate) enum TaskCommand {
         backup: String,
         #[command(flatten)]
         bucket: BucketArgs,
-        /// Restore the newest backup of the cluster. The URL is that of the directory with its backups.
+        /// Restore the newest backup of the cluster. The URL is that of the directory with its
+        /// backups.
         #[arg(long)]
         newest: bool,
-        /// Like --newest, but ignore backups that were taken after a time such as 09:59, "2026-12-18 09:59" or 2d.
+        /// Like --newest, but ignore backups that were taken after a time such as 09:59,
+        /// "2026-12-18 09:59" or 2d.
         #[arg(long, value_name = "TIME", value_parser = parse_time)]
         before: Option<Time>,
-        /// Also restore changes since the backup: `all`, or up to a revision or to a time such as 09:59, "2026-12-18 09:59" or 20m.
+        /// Also restore changes since the backup: `all`, or up to a revision or to a time such as
+        /// 09:59, "2026-12-18 09:59" or 20m.
         #[arg(long, value_name = "MOMENT", value_parser = parse_recovery_target)]
         until: Option<RecoveryTarget>,
         /// Replace all data. The cluster is unavailable meanwhile.
@@ -199,8 +205,8 @@ impl TaskCommand {
     }
 }
 
-/// Returns a spec without an operation. It names every field, so that the compiler points here when a kind of task is
-/// added.
+/// Returns a spec without an operation. It names every field, so that the compiler points here when
+/// a kind of task is added.
 fn empty_spec(cluster: &str) -> serde_json::Result<MetaStoreTaskSpec> {
     let defaults: MetaStoreTaskSpec = serde_json::from_value(json!({ "clusterName": cluster }))?;
     Ok(MetaStoreTaskSpec {

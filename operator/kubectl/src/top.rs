@@ -1,7 +1,7 @@
 //! Runs `metastore top` in the pod of a member, with `kubectl exec`.
 //!
-//! The command authenticates with the members' own certificate. It gets no password, because the API server writes the arguments
-//! of `exec` to its audit log.
+//! The command authenticates with the members' own certificate. It gets no password, because the
+//! API server writes the arguments of `exec` to its audit log.
 
 use std::io::{self, IsTerminal as _};
 
@@ -88,7 +88,8 @@ pub(crate) async fn run_top(
     bail!(message)
 }
 
-/// Returns the members in whose pods commands can run, and warns of the others. Each of them would delay every update.
+/// Returns the members in whose pods commands can run, and warns of the others. Each of them would
+/// delay every update.
 async fn responding_members(
     members: Vec<RunningMember>,
     kubectl: impl Fn() -> Command,
@@ -149,7 +150,8 @@ fn is_running(pod: &Pod) -> bool {
         && member.is_some_and(|member| member.started == Some(true))
 }
 
-/// Returns the arguments of kubectl. All members are endpoints, because each counts its own clients and watchers.
+/// Returns the arguments of kubectl. All members are endpoints, because each counts its own clients
+/// and watchers.
 fn exec_arguments(
     args: &TopArgs,
     members: &[RunningMember],
@@ -182,7 +184,8 @@ fn exec_arguments(
     Ok(all)
 }
 
-/// Returns the flags for the files that the member uses. They differ while the issuer of the certificates changes.
+/// Returns the flags for the files that the member uses. They differ while the issuer of the
+/// certificates changes.
 fn tls_arguments(pod: &Pod) -> impl Iterator<Item = String> {
     let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
     let member = containers.find(|container| container.name == MEMBER_CONTAINER);

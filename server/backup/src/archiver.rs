@@ -125,7 +125,8 @@ impl Drop for Archiver {
     }
 }
 
-/// Returns a runtime for one thread that may block. The timers of the member's runtime would panic while the process exits.
+/// Returns a runtime for one thread that may block. The timers of the member's runtime would panic
+/// while the process exits.
 pub(crate) fn new_runtime() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_time().build()
 }

@@ -1,4 +1,5 @@
-//! The directory of a member's backups. One process at a time writes to it, and deletes only files that a member has named.
+//! The directory of a member's backups. One process at a time writes to it, and deletes only files
+//! that a member has named.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, TryLockError};
@@ -100,7 +101,8 @@ impl BackupDirectory {
         Ok(self.marker.metadata()?.dev())
     }
 
-    /// Returns an error if the path is not on the `device` any more and has no backups, like a bare mount point.
+    /// Returns an error if the path is not on the `device` any more and has no backups, like a bare
+    /// mount point.
     pub(crate) fn check_mounted(path: &Path, device: u64) -> anyhow::Result<()> {
         let is_elsewhere = path.metadata().is_ok_and(|actual| actual.dev() != device);
         if is_elsewhere && !path.join(BACKUPS_MARKER).exists() {

@@ -50,8 +50,8 @@ impl Backup {
     }
 }
 
-/// Returns the backups in a directory, in the order of their names. One that a member has named is listed even if half of it is
-/// missing, unless the member is creating or deleting it.
+/// Returns the backups in a directory, in the order of their names. One that a member has named is
+/// listed even if half of it is missing, unless the member is creating or deleting it.
 pub(crate) fn list(directory: &Path) -> io::Result<Vec<Backup>> {
     let files = file_names(directory)?;
     let find = |name: &str| {
@@ -83,13 +83,14 @@ pub(crate) fn file_names(directory: &Path) -> io::Result<BTreeSet<String>> {
         .collect()
 }
 
-/// The name of a backup that a member has taken. The number keeps the order if the wall clock goes back.
+/// The name of a backup that a member has taken. The number keeps the order if the wall clock goes
+/// back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Name {
     pub(crate) number: u64,
     pub(crate) unix_time: u64,
-    /// A part of the random id of the member's log, which is new after each restore, import or repair.
-    /// For a cluster that is reached through the network, it is a part of the cluster's id.
+    /// A part of the random id of the member's log, which is new after each restore, import or
+    /// repair. For a cluster that is reached through the network, it is a part of the cluster's id.
     pub(crate) log_id: u32,
 }
 

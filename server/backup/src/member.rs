@@ -88,7 +88,8 @@ impl Source for Member {
         node.damage().is_some() || node.view().has_alarm(AlarmType::Corrupt) || node.is_stopped()
     }
 
-    /// The last change of the backup is not enough to tell, because two histories can have the same.
+    /// The last change of the backup is not enough to tell, because two histories can have the
+    /// same.
     fn can_resume(&self, name: Name) -> bool {
         name.log_id == self.log_id
     }
@@ -193,7 +194,8 @@ impl ChangeSource for MemberChanges {
         Ok(MemberWatch { stream, next_read })
     }
 
-    /// Waits for a quorum instead of failing, because an archiver ends its watch after an error, and so leaves a gap.
+    /// Waits for a quorum instead of failing, because an archiver ends its watch after an error,
+    /// and so leaves a gap.
     async fn revision_range(&self, _: i64) -> anyhow::Result<(i64, i64)> {
         let barrier = async {
             while self.node.read_barrier().await.is_err() {

@@ -1,4 +1,5 @@
-//! The disk space that other commands leave free, so that no member deletes backups because of them.
+//! The disk space that other commands leave free, so that no member deletes backups because of
+//! them.
 
 use std::time::Duration;
 

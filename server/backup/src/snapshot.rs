@@ -1,5 +1,5 @@
-//! Reads a snapshot on a thread of its own. The store retains old data for it, so that thread gives up if the
-//! directory hangs.
+//! Reads a snapshot on a thread of its own. The store retains old data for it, so that thread gives
+//! up if the directory hangs.
 
 use std::io::{self, BufWriter, Write};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};

@@ -10,7 +10,8 @@ use tokio_util::sync::CancellationToken;
 use crate::layout::{Backup, Name};
 use crate::snapshot::SnapshotReader;
 
-/// Maximum time between two files. With the time for a probe and a sync, a crash loses less than twice as much.
+/// Maximum time between two files. With the time for a probe and a sync, a crash loses less than
+/// twice as much.
 pub(crate) const WRITE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long an archiver that stops waits for a quorum.
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,5 +1,5 @@
-//! Starts and stops the backups of a member or a cluster, and reports how far they are behind. A member never
-//! touches their directory here.
+//! Starts and stops the backups of a member or a cluster, and reports how far they are behind. A
+//! member never touches their directory here.
 
 use std::io;
 use std::path::Path;
@@ -57,7 +57,8 @@ impl Backups {
         })
     }
 
-    /// Starts the backups of a cluster, after it has tried the directory. To be called within a runtime.
+    /// Starts the backups of a cluster, after it has tried the directory. To be called within a
+    /// runtime.
     ///
     /// # Errors
     /// The directory is not writable or is in use, or no thread can be started.

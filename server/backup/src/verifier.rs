@@ -56,7 +56,8 @@ impl Verifier {
         Ok(verifier)
     }
 
-    /// Queues a backup to which nothing is added any more. It is not deleted until its turn has ended.
+    /// Queues a backup to which nothing is added any more. It is not deleted until its turn has
+    /// ended.
     pub(crate) fn add(&self, backup: &Backup) {
         let hold = Hold::acquire(&backup.snapshot);
         if self.queue.try_send((backup.clone(), hold)).is_err() {

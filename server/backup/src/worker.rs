@@ -25,7 +25,8 @@ pub(crate) fn run(context: &Context) {
     }
 }
 
-/// Keeps backups until the process stops or the directory vanishes. `device` is where it was last opened.
+/// Keeps backups until the process stops or the directory vanishes. `device` is where it was last
+/// opened.
 fn use_directory(
     context: &Context,
     device: &mut Option<u64>,

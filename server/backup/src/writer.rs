@@ -1,6 +1,7 @@
 //! Continues the newest backup, begins the next one, and lets the `pruner` delete old ones.
 //!
-//! Guarantees that a backup is continued until its successor has a snapshot and all changes up to it.
+//! Guarantees that a backup is continued until its successor has a snapshot and all changes up to
+//! it.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -165,7 +166,8 @@ impl<'c> BackupWriter<'c> {
         self.add_backup()
     }
 
-    /// Keeps the limits, and publishes the progress. Returns why no changes are archived, if space is the reason.
+    /// Keeps the limits, and publishes the progress. Returns why no changes are archived, if space
+    /// is the reason.
     fn maintain(&mut self) -> anyhow::Result<Option<Obstacle>> {
         self.directory.refresh()?;
         if let Some(current) = &self.current {
@@ -292,7 +294,8 @@ impl<'c> BackupWriter<'c> {
         let since = Instant::now();
         loop {
             let has_ended = archiver.has_ended();
-            // An archiver reports the revision after which it begins even before its first file, without which the backup is incomplete.
+            // An archiver reports the revision after which it begins even before its first file,
+            // without which the backup is incomplete.
             if archiver.progress().revision >= revision && archiver.archive.last_revision()? > 0 {
                 break;
             }

@@ -1,8 +1,8 @@
 //! Reads the past of a store from its changes: the [`Versions`] of a key, and the bursts of
 //! [`Deletions`], each with the revision to go back to. Does no I/O.
 //!
-//! Kubernetes begins a deletion by marking the object with a `deletionTimestamp`, so the revision to
-//! go back to is the one before that mark. Only the `metadata` of a value is decoded.
+//! Kubernetes begins a deletion by marking the object with a `deletionTimestamp`, so the revision
+//! to go back to is the one before that mark. Only the `metadata` of a value is decoded.
 //!
 //! Guarantees that a value in an unknown format is reported as such, and that the memory does not
 //! grow with the number of changes.

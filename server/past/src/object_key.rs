@@ -77,7 +77,8 @@ pub(crate) struct ObjectKey<'k> {
 }
 
 impl ObjectKey<'_> {
-    /// Returns the name of the resource for kubectl. That of a custom one is the name of its definition.
+    /// Returns the name of the resource for kubectl. That of a custom one is the name of its
+    /// definition.
     pub(crate) fn resource(&self) -> String {
         match (self.group, self.plural) {
             (Some("services"), "specs") => "services".to_owned(),
@@ -97,7 +98,8 @@ impl ObjectKey<'_> {
         self.group == Some("apiextensions.k8s.io") && self.plural == "customresourcedefinitions"
     }
 
-    /// Returns whether objects of this resource have a lease, so that they are deleted all the time.
+    /// Returns whether objects of this resource have a lease, so that they are deleted all the
+    /// time.
     pub(crate) fn is_expiring(&self) -> bool {
         self.group.is_none()
             && matches!(self.plural, "events" | "masterleases" | "peerserverleases")

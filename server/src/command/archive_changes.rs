@@ -20,12 +20,14 @@ use crate::duration::{self, GoDuration};
 /// Exit code if the archive cannot be continued, so that a new snapshot is needed.
 const EXIT_HISTORY_LOST: u8 = 3;
 
-/// Archive every change of a cluster in files, for a point-in-time recovery together with a snapshot.
+/// Archive every change of a cluster in files, for a point-in-time recovery together with a
+/// snapshot.
 ///
-/// Stops with Ctrl-C (SIGINT) or SIGTERM, and resumes when it is started again with the same directory. Prints the revision up to
-/// which all changes are archived, followed by `behind` while the cluster may have newer ones. The exit code is 3 if the archive cannot
-/// be continued, because the next changes are compacted or the cluster was restored. Then create a new snapshot, and use a new
-/// directory.
+/// Stops with Ctrl-C (SIGINT) or SIGTERM, and resumes when it is started again with the same
+/// directory. Prints the revision up to which all changes are archived, followed by `behind` while
+/// the cluster may have newer ones. The exit code is 3 if the archive cannot be continued, because
+/// the next changes are compacted or the cluster was restored. Then create a new snapshot, and use
+/// a new directory.
 #[derive(Parser)]
 #[command(
     after_help = "Example:\n  metastore archive-changes --from 127.0.0.1:2379 --after 81234 --into changes"

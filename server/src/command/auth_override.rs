@@ -7,7 +7,8 @@ use metastore_state_machine::exported_state::AuthState;
 /// Access to the restored cluster if no user of the snapshot can authenticate.
 #[derive(Args)]
 pub(super) struct AuthOverrideArgs {
-    /// If authentication is enabled: add a user with this name and the role root, which authenticates with a certificate.
+    /// If authentication is enabled: add a user with this name and the role root, which
+    /// authenticates with a certificate.
     #[arg(long, value_name = "USER")]
     root_user: Option<String>,
     /// If authentication is enabled: disable it.
@@ -16,7 +17,8 @@ pub(super) struct AuthOverrideArgs {
 }
 
 impl AuthOverrideArgs {
-    /// Changes `users`, which are already in the engine, according to the flags. Without flags nothing is written.
+    /// Changes `users`, which are already in the engine, according to the flags. Without flags
+    /// nothing is written.
     pub(super) fn apply(&self, mut users: AuthState, engine: &dyn Engine) -> anyhow::Result<()> {
         let is_requested = self.disable_auth || self.root_user.is_some();
         if !is_requested || !users.enabled {

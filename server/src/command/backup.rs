@@ -26,8 +26,9 @@ const EXAMPLE: &str = "Example:
 
 /// Keep snapshots and all changes of a running etcd 3.5 to 3.7 or MetaStore in a directory.
 ///
-/// Runs until Ctrl-C (SIGINT) or SIGTERM, and changes nothing in the cluster. The files are those of a member's
-/// --backup-dir: `metastore snapshot status DIRECTORY` prints the times that can be restored.
+/// Runs until Ctrl-C (SIGINT) or SIGTERM, and changes nothing in the cluster. The files are those
+/// of a member's --backup-dir: `metastore snapshot status DIRECTORY` prints the times that can be
+/// restored.
 #[derive(Parser)]
 #[command(after_help = EXAMPLE)]
 pub(super) struct Arguments {
@@ -36,7 +37,8 @@ pub(super) struct Arguments {
     /// Directory for the backups.
     #[arg(long, value_name = "DIRECTORY", value_parser = directory)]
     into: PathBuf,
-    /// Restore each finished backup, compare the result with the hash of the cluster, and log one line.
+    /// Restore each finished backup, compare the result with the hash of the cluster, and log one
+    /// line.
     #[arg(long)]
     verify: bool,
     /// How far back the backups reach, such as 7d; 0 means as far as their size allows.

@@ -82,7 +82,8 @@ pub(super) fn status(directory: &Path, format: Format) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Selects the files for a target. Unless `bump` is 0, the revision is raised above all that the backups have, and above `seen`.
+/// Selects the files for a target. Unless `bump` is 0, the revision is raised above all that the
+/// backups have, and above `seen`.
 pub(super) fn select(
     directory: &Path,
     target: Target,

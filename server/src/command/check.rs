@@ -1,5 +1,5 @@
-//! `metastore check`: checks whether a cluster serves requests, or whether a member of etcd can switch. The members' image
-//! contains no other client.
+//! `metastore check`: checks whether a cluster serves requests, or whether a member of etcd can
+//! switch. The members' image contains no other client.
 
 mod outcome;
 mod switch;
@@ -28,8 +28,9 @@ const KEY_TTL_SECONDS: i64 = 60;
 
 /// Check that a cluster serves requests, or that a member of etcd can switch to MetaStore.
 ///
-/// With --endpoints, put a key, read it and delete it. Each URL must respond. The key has the prefix `metastore-probe/`. If authentication is enabled, --user can be any user with
-/// permission to read and write such keys.
+/// With --endpoints, put a key, read it and delete it. Each URL must respond. The key has the
+/// prefix `metastore-probe/`. If authentication is enabled, --user can be any user with permission
+/// to read and write such keys.
 #[derive(Parser)]
 #[command(
     after_help = "Example:\n  metastore check --endpoints 127.0.0.1:2379\n  metastore check --data-dir /var/lib/etcd"
@@ -37,8 +38,8 @@ const KEY_TTL_SECONDS: i64 = 60;
 pub(super) struct Arguments {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// The data directory of an etcd, which may be running. Checks its version, its flags and the disk space, tries to
-    /// reach the other members as the switched one will, and changes nothing.
+    /// The data directory of an etcd, which may be running. Checks its version, its flags and the
+    /// disk space, tries to reach the other members as the switched one will, and changes nothing.
     #[arg(long, conflicts_with = "from")]
     data_dir: Option<PathBuf>,
     /// The flags of that etcd. By default, those of the process that runs on the directory.

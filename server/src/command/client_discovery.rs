@@ -6,8 +6,8 @@ use metastore_transport::tls::{PeerClientTls, TlsOptions};
 
 use crate::tcp_proxy::{self, Endpoint};
 
-/// Which records are used; follows `GetClient` in `client/pkg/srv/srv.go` and `discoverEndpoints` in
-/// `server/etcdmain/util.go`.
+/// Which records are used; follows `GetClient` in `client/pkg/srv/srv.go` and `discoverEndpoints`
+/// in `server/etcdmain/util.go`.
 pub(super) struct ClientDiscovery<'a> {
     /// The domain; empty if discovery is not requested.
     pub(super) domain: &'a str,

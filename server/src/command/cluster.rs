@@ -1,4 +1,5 @@
-//! The flags with which all client commands connect to a cluster, and etcdctl's variables for those that are absent.
+//! The flags with which all client commands connect to a cluster, and etcdctl's variables for those
+//! that are absent.
 
 mod password;
 
@@ -26,8 +27,8 @@ const HEADING: &str =
 /// A running cluster of etcd or MetaStore.
 #[derive(Args)]
 pub(super) struct ClusterArgs {
-    /// Client URLs of the members, separated by commas. With a certificate flag, host:port uses TLS if the member
-    /// does not speak plain text.
+    /// Client URLs of the members, separated by commas. With a certificate flag, host:port uses TLS
+    /// if the member does not speak plain text.
     #[arg(long = "endpoints", visible_alias = "from", value_name = "URLS", value_delimiter = ',', help_heading = HEADING)]
     from: Vec<String>,
     /// File with the trusted CA certificates.
@@ -39,11 +40,12 @@ pub(super) struct ClusterArgs {
     /// File with the key of this certificate.
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     key: Option<PathBuf>,
-    /// `name` or `name:password` of a user with the role root, if authentication is enabled. A terminal is asked for a
-    /// missing password.
+    /// `name` or `name:password` of a user with the role root, if authentication is enabled. A
+    /// terminal is asked for a missing password.
     #[arg(long, env = "METASTORE_SOURCE_USER", hide_env_values = true, help_heading = HEADING)]
     user: Option<String>,
-    /// The password of this user. Prefer ETCDCTL_PASSWORD, because other users can see the command line.
+    /// The password of this user. Prefer ETCDCTL_PASSWORD, because other users can see the command
+    /// line.
     #[arg(long, allow_hyphen_values = true, help_heading = HEADING)]
     password: Option<String>,
     /// A token to use instead of a user and a password.
@@ -264,7 +266,8 @@ impl ClusterArgs {
     }
 }
 
-/// Returns the endpoints of a list. One invalid endpoint among others counts as an unreachable member.
+/// Returns the endpoints of a list. One invalid endpoint among others counts as an unreachable
+/// member.
 fn urls(list: &str, scheme: DefaultScheme) -> anyhow::Result<Vec<String>> {
     reject_passwords(list).map_err(|error| anyhow!("{error}; use --user or ETCDCTL_USER"))?;
     let with_scheme = |url: &str, scheme| match scheme {

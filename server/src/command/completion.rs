@@ -15,8 +15,8 @@ use crate::flag::{Effect, Flag, Section};
 
 /// Print the script with which a shell completes flags and commands.
 ///
-/// For example, run `source <(metastore completion bash)` in a shell, or write the output to a file in
-/// /etc/bash_completion.d.
+/// For example, run `source <(metastore completion bash)` in a shell, or write the output to a file
+/// in /etc/bash_completion.d.
 #[derive(Parser)]
 #[command(after_help = "Example:\n  metastore completion bash > /etc/bash_completion.d/metastore")]
 pub(super) struct Arguments {
@@ -42,7 +42,8 @@ fn script(shell: Shell, mut command: clap::Command) -> String {
     clap_complete::generate(shell, &mut command, name, &mut script);
     let script = String::from_utf8_lossy(&script);
     match shell {
-        // While a flag lacks its value, fish cannot parse the command line. clap then offers nothing, and fish offers files.
+        // While a flag lacks its value, fish cannot parse the command line. clap then offers
+        // nothing, and fish offers files.
         Shell::Fish => script.replace("\n    or return\n", "\n    or return 0\n"),
         _ => script.into_owned(),
     }

@@ -1,4 +1,5 @@
-//! The binary under the name `etcdutl`: the commands, flags, output and exit codes of etcd's tool (`etcdutl/ctl.go`).
+//! The binary under the name `etcdutl`: the commands, flags, output and exit codes of etcd's tool
+//! (`etcdutl/ctl.go`).
 //!
 //! It does not change data of etcd.
 

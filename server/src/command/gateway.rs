@@ -1,4 +1,5 @@
-//! `metastore gateway start`: forwards TCP connections to a reachable member (`server/etcdmain/gateway.go`).
+//! `metastore gateway start`: forwards TCP connections to a reachable member
+//! (`server/etcdmain/gateway.go`).
 
 use std::collections::HashSet;
 use std::io;
@@ -40,7 +41,8 @@ pub(super) struct Start {
     /// Client endpoints of the members, separated by commas.
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:2379")]
     endpoints: Vec<String>,
-    /// DNS domain whose SRV records name the members; `--endpoints` is used if none of them is usable.
+    /// DNS domain whose SRV records name the members; `--endpoints` is used if none of them is
+    /// usable.
     #[arg(long, default_value = "")]
     discovery_srv: String,
     /// Suffix of the services in those records.
@@ -49,7 +51,8 @@ pub(super) struct Start {
     /// Also use the records of members without TLS, and of members that are unreachable at startup.
     #[arg(long, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false")]
     insecure_discovery: bool,
-    /// CA certificates of the discovered members. As in etcd, the file is only read: the clients verify the members.
+    /// CA certificates of the discovered members. As in etcd, the file is only read: the clients
+    /// verify the members.
     #[arg(long, default_value = "")]
     trusted_ca_file: String,
     /// Time after which an unreachable member is tried again.

@@ -1,4 +1,5 @@
-//! `metastore grpc-proxy start`: serves clients in front of the members; follows `server/etcdmain/grpc_proxy.go`.
+//! `metastore grpc-proxy start`: serves clients in front of the members; follows
+//! `server/etcdmain/grpc_proxy.go`.
 
 mod flags;
 mod profile_pages;

@@ -1,4 +1,5 @@
-//! `metastore hashkv`: etcd's hash of the keys in a snapshot file (`etcdutl/etcdutl/hashkv_command.go`).
+//! `metastore hashkv`: etcd's hash of the keys in a snapshot file
+//! (`etcdutl/etcdutl/hashkv_command.go`).
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -20,7 +20,9 @@ use report::{BurstRow, Report, Row, VersionRow};
 
 /// List the versions of a key, or the bursts of deletions, with the revisions to go back to.
 ///
-/// The command verifies and restores the backups in a private temporary copy, and prints nothing from damaged ones. It ends with the span that it has searched, and does not connect to the cluster.
+/// The command verifies and restores the backups in a private temporary copy, and prints nothing
+/// from damaged ones. It ends with the span that it has searched, and does not connect to the
+/// cluster.
 #[derive(Parser)]
 #[command(group = ArgGroup::new("question").required(true), after_help = "Example:
   metastore history /var/lib/metastore/backups --deleted --since 2d
@@ -41,7 +43,8 @@ pub(super) struct Arguments {
     /// Count only the deletions in this namespace of Kubernetes.
     #[arg(short, long, conflicts_with = "key")]
     namespace: Option<String>,
-    /// Search from this time, such as 13:45, or 2d for two days ago. By default the newest backup is searched, and during its first hour also the one before it.
+    /// Search from this time, such as 13:45, or 2d for two days ago. By default the newest backup
+    /// is searched, and during its first hour also the one before it.
     #[arg(long, value_name = "TIME", value_parser = values::time)]
     since: Option<i64>,
     /// List only this many of the newest versions or bursts.

@@ -23,10 +23,12 @@ pub(super) struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Delete the outdated files of etcd. The member may be running. Afterwards only a snapshot leads back to etcd.
+    /// Delete the outdated files of etcd. The member may be running. Afterwards only a snapshot
+    /// leads back to etcd.
     #[command(after_help = "Example:\n  metastore import finish --data-dir /var/lib/etcd")]
     Finish(Directories),
-    /// Set the data of MetaStore aside, so that etcd can continue without the writes since the import.
+    /// Set the data of MetaStore aside, so that etcd can continue without the writes since the
+    /// import.
     ///
     /// Stop all members, and run this on all of them before you start etcd.
     #[command(after_help = "Example:\n  metastore import revert --data-dir /var/lib/etcd")]

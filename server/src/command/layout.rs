@@ -32,7 +32,8 @@ pub(super) struct Line {
     pub(super) text: String,
 }
 
-/// A table whose first columns have names, which are aligned left and can be shortened. The others have figures.
+/// A table whose first columns have names, which are aligned left and can be shortened. The others
+/// have figures.
 pub(super) struct Table {
     name_count: usize,
     /// The first row has the headings.
@@ -131,7 +132,8 @@ pub(super) fn arrange(mut tables: Vec<Table>, columns: usize, rows: usize) -> Ve
     lines
 }
 
-/// Returns how many rows each table gets. The tables take turns, and the first one has two turns in each round.
+/// Returns how many rows each table gets. The tables take turns, and the first one has two turns in
+/// each round.
 fn share_rows(tables: &[Table], mut remaining: usize) -> Vec<usize> {
     let mut counts = vec![0; tables.len()];
     let rounds = tables.iter().map(Table::row_count).max().unwrap_or(0);
@@ -149,7 +151,8 @@ fn line_width(widths: &[usize]) -> usize {
     widths.iter().sum::<usize>() + GAP * (widths.len() - 1)
 }
 
-/// Replaces the middle of a text that is too wide, because both the resource and the name of a key matter.
+/// Replaces the middle of a text that is too wide, because both the resource and the name of a key
+/// matter.
 pub(super) fn shorten(text: &str, columns: usize) -> String {
     if width(text) <= columns {
         return text.to_owned();

@@ -1,4 +1,5 @@
-//! The flags that describe the member of a new data directory. They are those of etcdutl, which a member has, too.
+//! The flags that describe the member of a new data directory. They are those of etcdutl, which a
+//! member has, too.
 
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};

@@ -1,4 +1,5 @@
-//! `metastore migrate`: copies the data of a running etcd and follows its changes until the clients are switched over.
+//! `metastore migrate`: copies the data of a running etcd and follows its changes until the clients
+//! are switched over.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,9 +19,10 @@ use super::progress::ProgressPrinter;
 
 /// Copy the data of a running cluster of etcd or MetaStore, which remains in use.
 ///
-/// Downloads a snapshot, and then replicates every change. After the clients of the source are stopped, send Ctrl-C (SIGINT) or
-/// SIGTERM: the command downloads the remaining changes, compares the hashes of both and creates the data directory. A second
-/// signal cancels the migration. Instead of sending a signal, a program can write to the file of --until.
+/// Downloads a snapshot, and then replicates every change. After the clients of the source are
+/// stopped, send Ctrl-C (SIGINT) or SIGTERM: the command downloads the remaining changes, compares
+/// the hashes of both and creates the data directory. A second signal cancels the migration.
+/// Instead of sending a signal, a program can write to the file of --until.
 #[derive(Parser)]
 #[command(
     after_help = "Example:\n  metastore migrate --from https://10.0.0.1:2379 --cacert ca.crt --data-dir new.etcd"
@@ -28,7 +30,8 @@ use super::progress::ProgressPrinter;
 pub(super) struct Arguments {
     #[command(flatten)]
     source: ClusterArgs,
-    /// Copy only the current data, and do not wait for changes. For a source whose clients are already stopped.
+    /// Copy only the current data, and do not wait for changes. For a source whose clients are
+    /// already stopped.
     #[arg(long)]
     once: bool,
     /// Finish as with Ctrl-C as soon as this file is not empty. It does not have to exist before.
@@ -37,7 +40,8 @@ pub(super) struct Arguments {
     /// Print the progress as JSON, one object per line.
     #[arg(long)]
     json: bool,
-    /// Also write the data to a snapshot file, for the other members of the new cluster or for etcd.
+    /// Also write the data to a snapshot file, for the other members of the new cluster or for
+    /// etcd.
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
     #[command(flatten)]

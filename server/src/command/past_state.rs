@@ -32,7 +32,8 @@ pub(super) struct PastArgs {
     /// A directory of backups, or a snapshot file, which has all revisions since its compaction.
     #[arg(value_name = "BACKUPS")]
     pub(super) path: PathBuf,
-    /// The changes after a snapshot file: the directory of `metastore archive-changes`, or its files concatenated in the order of their names.
+    /// The changes after a snapshot file: the directory of `metastore archive-changes`, or its
+    /// files concatenated in the order of their names.
     #[arg(long, value_name = "PATH")]
     pub(super) changes: Option<PathBuf>,
     #[command(flatten)]

@@ -1,6 +1,7 @@
 //! A port of the gRPC proxy, or the metrics port of `backup`: gRPC and HTTP, with or without TLS.
 //!
-//! Guarantees: when the process stops, the port is closed at once, and requests in progress have a limited time to finish.
+//! Guarantees: when the process stops, the port is closed at once, and requests in progress have a
+//! limited time to finish.
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The output of the subcommands, in etcdutl's formats and with its exit codes (`etcdutl/etcdutl/printer.go`,
-//! `pkg/cobrautl/error.go`).
+//! The output of the subcommands, in etcdutl's formats and with its exit codes
+//! (`etcdutl/etcdutl/printer.go`, `pkg/cobrautl/error.go`).
 
 use std::io;
 use std::path::Path;
@@ -35,7 +35,8 @@ pub(super) enum Format {
     Table,
 }
 
-/// The format for a result; `None` for an unknown one, which `etcdutl` reports only when it prints the result.
+/// The format for a result; `None` for an unknown one, which `etcdutl` reports only when it prints
+/// the result.
 pub(super) type RequestedFormat = Option<Format>;
 
 /// The name under which the binary behaves as etcd's tool.
@@ -47,8 +48,8 @@ pub(super) struct GlobalArgs {
     /// The output's format.
     #[arg(short, long, value_parser = EnumValueParser::<Format>::new().map(Some), default_value = "simple", global = true)]
     pub(super) write_out: RequestedFormat,
-    /// How long to wait for a process that uses the data directory, such as 10s; 0 sets no limit. Without this flag,
-    /// `etcdutl` waits for 10s and `metastore` not at all.
+    /// How long to wait for a process that uses the data directory, such as 10s; 0 sets no limit.
+    /// Without this flag, `etcdutl` waits for 10s and `metastore` not at all.
     #[arg(long, value_name = "DURATION", global = true, value_parser = GoDuration::parse)]
     pub(super) timeout: Option<GoDuration>,
 }
@@ -120,8 +121,9 @@ impl Printable for HashKv {
     }
 }
 
-/// Parses a subcommand's arguments. Prints errors and `--help`. With a wrong number of file names, the exit code is
-/// `count_error_code`. As with Go's pflag, the last value of a repeated flag counts, and a list gets all of them.
+/// Parses a subcommand's arguments. Prints errors and `--help`. With a wrong number of file names,
+/// the exit code is `count_error_code`. As with Go's pflag, the last value of a repeated flag
+/// counts, and a list gets all of them.
 pub(super) fn parse<T: Parser>(
     name: &str,
     arguments: &[String],

@@ -35,7 +35,8 @@ pub(super) struct CopyArgs {
     /// Directory for the private temporary copy of the data. By default $TMPDIR, or /var/tmp.
     #[arg(long, value_name = "DIRECTORY")]
     temp_dir: Option<PathBuf>,
-    /// Space that the copy leaves free for a member on the same disk, such as 1Gi. By default 16 % of the disk, and at least 512Mi.
+    /// Space that the copy leaves free for a member on the same disk, such as 1Gi. By default 16 %
+    /// of the disk, and at least 512Mi.
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
     reserve_bytes: Option<u64>,
 }

@@ -24,7 +24,8 @@ pub(super) struct ProgressPrinter {
 }
 
 impl ProgressPrinter {
-    /// From now on SIGINT and SIGTERM are only counted, so that the command can clean up before it exits.
+    /// From now on SIGINT and SIGTERM are only counted, so that the command can clean up before it
+    /// exits.
     pub(super) fn install() -> io::Result<Self> {
         let signal_count = Arc::new(AtomicUsize::new(0));
         let mut signals = Signals::new([SIGINT, SIGTERM])?;

@@ -1,4 +1,5 @@
-//! A restore of a snapshot and the changes after it: the flags of its target, and the report of what it has reached.
+//! A restore of a snapshot and the changes after it: the flags of its target, and the report of
+//! what it has reached.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,10 +23,12 @@ pub(super) struct TargetArgs {
     /// Restore the changes up to this revision.
     #[arg(long, value_name = "REVISION", conflicts_with = "until_time")]
     until_revision: Option<i64>,
-    /// Restore the state at this time, such as 13:45, "2027-01-04 13:45" or 2027-01-04T12:45:06Z, or this long ago, such as 20m or 2d. A time without a zone is local.
+    /// Restore the state at this time, such as 13:45, "2027-01-04 13:45" or 2027-01-04T12:45:06Z,
+    /// or this long ago, such as 20m or 2d. A time without a zone is local.
     #[arg(long, value_name = "TIME", value_parser = values::time)]
     until_time: Option<i64>,
-    /// The history to restore if the files have several, such as from before and after a machine returned from an image. `snapshot status` and the error of a restore print their numbers.
+    /// The history to restore if the files have several, such as from before and after a machine
+    /// returned from an image. `snapshot status` and the error of a restore print their numbers.
     #[arg(long, value_name = "NUMBER")]
     history: Option<usize>,
 }

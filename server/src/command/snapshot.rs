@@ -1,5 +1,5 @@
-//! `metastore snapshot`: prints the status of a snapshot file, creates a data directory from one, or one from a data directory
-//! (`etcdutl/etcdutl/snapshot_command.go`).
+//! `metastore snapshot`: prints the status of a snapshot file, creates a data directory from one,
+//! or one from a data directory (`etcdutl/etcdutl/snapshot_command.go`).
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -43,7 +43,8 @@ pub(super) enum OwnCommand {
 
 #[derive(Subcommand)]
 pub(super) enum SnapshotCommand {
-    /// Print hash, revision, keys and size of a snapshot file, or verify backups and print the times that can be restored.
+    /// Print hash, revision, keys and size of a snapshot file, or verify backups and print the
+    /// times that can be restored.
     #[command(
         after_help = "Example:\n  metastore snapshot status backup.db -w table\n  metastore snapshot status /var/lib/etcd/backups"
     )]
@@ -51,12 +52,14 @@ pub(super) enum SnapshotCommand {
         /// The file, or the --backup-dir of a member.
         filename: PathBuf,
     },
-    /// Create a data directory from a snapshot file of MetaStore or of etcd 3.5 to 3.7, or from the backups of a member.
+    /// Create a data directory from a snapshot file of MetaStore or of etcd 3.5 to 3.7, or from the
+    /// backups of a member.
     #[command(
         after_help = "Example:\n  metastore snapshot restore backup.db --data-dir new.etcd\n  metastore snapshot restore /var/lib/etcd/backups --until-time 13:45 --data-dir new.etcd"
     )]
     Restore(Box<Restore>),
-    /// Write the data of a stopped member to a snapshot file, including the writes that are only in its log, or a state from its backups.
+    /// Write the data of a stopped member to a snapshot file, including the writes that are only in
+    /// its log, or a state from its backups.
     ///
     /// The member's files are not changed. For a running member, use `etcdctl snapshot save`.
     #[command(
@@ -72,21 +75,25 @@ pub(super) struct Save {
     /// The data directory.
     #[arg(long, required_unless_present = "backup_dir", conflicts_with_all = ["until_time", "until_revision", "history", "bump_revision"])]
     data_dir: Option<PathBuf>,
-    /// The --wal-dir of the member. By default, the one that it has last used, unless the data directory is a copy.
+    /// The --wal-dir of the member. By default, the one that it has last used, unless the data
+    /// directory is a copy.
     #[arg(long)]
     wal_dir: Option<PathBuf>,
     /// If files are corrupt, save all that can be read, and print what is lost.
     #[arg(long)]
     salvage: bool,
-    /// Apply no log entry after a lost one. This saves less, but gives the state at one point in time if only the log is corrupt.
+    /// Apply no log entry after a lost one. This saves less, but gives the state at one point in
+    /// time if only the log is corrupt.
     #[arg(long, requires = "salvage")]
     stop_at_gap: bool,
-    /// Save a state from these backups of a member instead, by default the newest. All members of a cluster then restore the file.
+    /// Save a state from these backups of a member instead, by default the newest. All members of a
+    /// cluster then restore the file.
     #[arg(long, conflicts_with_all = ["data_dir", "wal_dir", "salvage"])]
     backup_dir: Option<PathBuf>,
     #[command(flatten)]
     target: TargetArgs,
-    /// Number by which the revision of the backups is raised and compacted, so that watches restart: by default 1000000000.
+    /// Number by which the revision of the backups is raised and compacted, so that watches
+    /// restart: by default 1000000000.
     #[arg(long, value_parser = values::unsigned)]
     bump_revision: Option<u64>,
 }
@@ -97,13 +104,16 @@ pub(super) struct Restore {
     filename: PathBuf,
     #[command(flatten)]
     membership: MemberArgs,
-    /// Accept a file without a checksum or with a wrong one. A file that was copied from a data directory has none.
+    /// Accept a file without a checksum or with a wrong one. A file that was copied from a data
+    /// directory has none.
     #[arg(long, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     skip_hash_check: bool,
-    /// Number by which the newest revision is raised, so that no client sees a revision twice with different content: by default 0 for a file, and 1000000000 for a directory of backups.
+    /// Number by which the newest revision is raised, so that no client sees a revision twice with
+    /// different content: by default 0 for a file, and 1000000000 for a directory of backups.
     #[arg(long, value_parser = values::unsigned)]
     bump_revision: Option<u64>,
-    /// The newest revision that clients have seen, if it can be newer than that of the snapshot: --bump-revision then starts from it.
+    /// The newest revision that clients have seen, if it can be newer than that of the snapshot:
+    /// --bump-revision then starts from it.
     #[arg(
         long,
         value_name = "REVISION",
@@ -111,12 +121,14 @@ pub(super) struct Restore {
         requires = "bump_revision"
     )]
     seen_revision: i64,
-    /// Changes after the snapshot: the directory of `metastore archive-changes`, or its files concatenated in the order of their names. Files may be compressed with gzip.
+    /// Changes after the snapshot: the directory of `metastore archive-changes`, or its files
+    /// concatenated in the order of their names. Files may be compressed with gzip.
     #[arg(long, value_name = "PATH")]
     changes: Option<PathBuf>,
     #[command(flatten)]
     target: TargetArgs,
-    /// Mark all revisions up to the raised one as compacted, so that watches restart. Required with --bump-revision for a file.
+    /// Mark all revisions up to the raised one as compacted, so that watches restart. Required with
+    /// --bump-revision for a file.
     #[arg(long, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     mark_compacted: bool,
     #[command(flatten)]

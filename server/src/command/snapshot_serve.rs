@@ -33,7 +33,8 @@ const PEER_URL: &str = "unix://none:0";
 
 /// Serve a state of the past from backups or a snapshot file, read-only and on a Unix socket.
 ///
-/// The command prints the endpoint when it is ready, and serves until it is interrupted. Then it removes its private copy of the data. Only your user can connect, and needs no password.
+/// The command prints the endpoint when it is ready, and serves until it is interrupted. Then it
+/// removes its private copy of the data. Only your user can connect, and needs no password.
 #[derive(Args)]
 #[command(after_help = "Example:
   metastore snapshot serve /var/lib/metastore/backups --until-time 20m --socket /run/past.sock &

@@ -1,8 +1,9 @@
-//! `metastore status`: says whether a cluster of MetaStore or etcd is all right, and what to do if it is not.
+//! `metastore status`: says whether a cluster of MetaStore or etcd is all right, and what to do if
+//! it is not.
 //!
-//! `observe` asks the members, `diagnose` turns its observation into a report without any I/O, and `text` formats that.
-//! Guarantees: nothing is written to the cluster, and the exit code is 0 only if a quorum has confirmed a read and every
-//! member has responded.
+//! `observe` asks the members, `diagnose` turns its observation into a report without any I/O, and
+//! `text` formats that. Guarantees: nothing is written to the cluster, and the exit code is 0 only
+//! if a quorum has confirmed a read and every member has responded.
 
 mod certificates;
 mod diagnose;
@@ -23,9 +24,10 @@ use report::Report;
 
 /// Show whether a cluster is all right, and what to do if it is not.
 ///
-/// Shows members, leader, lag, versions, size, alarms, damage, backups and certificates of MetaStore or etcd, also without a
-/// quorum. One endpoint is enough, by default 127.0.0.1:2379: the other members are asked at the URLs that they advertise. The
-/// exit code is 1 if there is a problem.
+/// Shows members, leader, lag, versions, size, alarms, damage, backups and certificates of
+/// MetaStore or etcd, also without a quorum. One endpoint is enough, by default 127.0.0.1:2379: the
+/// other members are asked at the URLs that they advertise. The exit code is 1 if there is a
+/// problem.
 #[derive(Parser)]
 #[command(
     after_help = "Example:\n  metastore status --endpoints https://10.0.0.1:2379 --cacert ca.crt --cert root.crt --key root.key"

@@ -12,8 +12,8 @@ use crate::duration::GoDuration;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Opens and locks the directory. While another process uses it, retries until the `timeout`: 0 means no limit, and
-/// `None` a single attempt. Does not change a data directory of etcd.
+/// Opens and locks the directory. While another process uses it, retries until the `timeout`: 0
+/// means no limit, and `None` a single attempt. Does not change a data directory of etcd.
 pub(super) fn open(
     directory: &Path,
     timeout: Option<GoDuration>,

@@ -1,4 +1,5 @@
-//! `metastore top`: shows what fills the store and which clients load it, from running members or from a snapshot file.
+//! `metastore top`: shows what fills the store and which clients load it, from running members or
+//! from a snapshot file.
 
 mod keyboard;
 mod live;
@@ -31,10 +32,12 @@ const ONCE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Show what fills the store, and which clients load it.
 ///
-/// In a terminal the view is updated until q or Ctrl-C. Sizes and keys are those of the first endpoint that responds. Watchers and
-/// clients are summed over all endpoints, so name every member; the default is 127.0.0.1:2379. Only root can see them.
+/// In a terminal the view is updated until q or Ctrl-C. Sizes and keys are those of the first
+/// endpoint that responds. Watchers and clients are summed over all endpoints, so name every
+/// member; the default is 127.0.0.1:2379. Only root can see them.
 ///
-/// Tables shorten long keys; JSON has complete keys and exact numbers. Both escape backslashes and what is not printable.
+/// Tables shorten long keys; JSON has complete keys and exact numbers. Both escape backslashes and
+/// what is not printable.
 #[derive(Parser)]
 #[command(
     after_help = "Example:\n  metastore top --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379"
@@ -42,11 +45,12 @@ const ONCE_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Arguments {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Read a snapshot file of etcd or MetaStore, or a copy of etcd's member/snap/db, instead of asking members.
+    /// Read a snapshot file of etcd or MetaStore, or a copy of etcd's member/snap/db, instead of
+    /// asking members.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["from", "interval"])]
     snapshot: Option<PathBuf>,
-    /// Group the keys by this number of path segments, instead of by Kubernetes resource or the member's --group-depth. For
-    /// each update a member then reads its whole index.
+    /// Group the keys by this number of path segments, instead of by Kubernetes resource or the
+    /// member's --group-depth. For each update a member then reads its whole index.
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     depth: Option<u32>,
     /// Number of largest keys, and of most rewritten keys; at most 100.

@@ -1,6 +1,7 @@
 //! `metastore undelete`: puts the missing keys of a past state into the live cluster.
 //!
-//! Guarantees that no existing key is changed, and that nothing is written to a store of Kubernetes.
+//! Guarantees that no existing key is changed, and that nothing is written to a store of
+//! Kubernetes.
 
 mod live;
 
@@ -34,7 +35,9 @@ const MAX_CONCURRENT_REQUESTS: usize = 16;
 
 /// Put the keys of a past state that are missing now into the live cluster.
 ///
-/// Without --yes the command only prints its plan. It changes no key that exists, skips keys that had a lease, and refuses a store of Kubernetes. If it is interrupted, run it again. With -w json it prints one line for each key.
+/// Without --yes the command only prints its plan. It changes no key that exists, skips keys that
+/// had a lease, and refuses a store of Kubernetes. If it is interrupted, run it again. With -w json
+/// it prints one line for each key.
 #[derive(Parser)]
 #[command(after_help = "Example:
   metastore undelete /var/lib/metastore/backups --until-revision 81233 --prefix /app/ --endpoints 127.0.0.1:2379 --yes")]
@@ -69,7 +72,8 @@ enum Outcome {
 }
 
 impl Outcome {
-    /// `created_now` is the revision that has created the key in the live cluster, if it has the key.
+    /// `created_now` is the revision that has created the key in the live cluster, if it has the
+    /// key.
     fn of(past: &KeyValue, created_now: Option<i64>) -> Self {
         match created_now {
             Some(revision) if revision == past.create_revision => Self::Exists,

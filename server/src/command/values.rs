@@ -1,5 +1,5 @@
-//! Parses the values of flags: numbers in Go's notation, as etcdutl does, and times and durations as
-//! people type them.
+//! Parses the values of flags: numbers in Go's notation, as etcdutl does, and times and durations
+//! as people type them.
 
 use std::io;
 
@@ -23,8 +23,8 @@ pub(super) fn timeout(text: &str) -> Result<GoDuration, duration::Error> {
     }
 }
 
-/// Parses a time, or a duration before now, and returns Unix time in milliseconds. Prints how it has
-/// understood the text, unless that is a complete time of RFC 3339.
+/// Parses a time, or a duration before now, and returns Unix time in milliseconds. Prints how it
+/// has understood the text, unless that is a complete time of RFC 3339.
 pub(super) fn time(text: &str) -> Result<i64, moment::Error> {
     let text = text.trim();
     if let Some(milliseconds) = parse_time(text) {

@@ -1,7 +1,7 @@
 //! Durations in Go's notation: `1h0m0s`, `100ms`, `1us`, `-1.5h`.
 //!
-//! Parses what Go's `time.ParseDuration` parses and formats as `Duration.String`, with the same error messages.
-//! MetaStore's own flags also accept days, weeks and words: `7d`, `2 hours`.
+//! Parses what Go's `time.ParseDuration` parses and formats as `Duration.String`, with the same
+//! error messages. MetaStore's own flags also accept days, weeks and words: `7d`, `2 hours`.
 
 use std::fmt;
 use std::time::Duration;
@@ -114,7 +114,8 @@ impl GoDuration {
             .map_err(|_| Error::Typed)
     }
 
-    /// Parses one number with its unit at the start of `rest`. Returns its nanoseconds and the remaining string.
+    /// Parses one number with its unit at the start of `rest`. Returns its nanoseconds and the
+    /// remaining string.
     fn parse_term<'a>(text: &str, rest: &'a str) -> Result<(u64, &'a str), Error> {
         let invalid = || Error::Invalid(text.to_owned());
         let digits = |s: &str| s.bytes().take_while(u8::is_ascii_digit).count();
@@ -158,7 +159,8 @@ impl GoDuration {
     }
 }
 
-/// Returns the nanoseconds of the digits after the decimal point, rounded as in Go: digits that do not fit are dropped.
+/// Returns the nanoseconds of the digits after the decimal point, rounded as in Go: digits that do
+/// not fit are dropped.
 fn fraction_of(digits: &str, unit: u64) -> u64 {
     let mut value: u64 = 0;
     let mut scale = 1.0;

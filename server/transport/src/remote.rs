@@ -1,5 +1,5 @@
-//! A client of another etcd or MetaStore cluster. It uses one member after another, with TLS if the URL requires it,
-//! and authenticates as a user.
+//! A client of another etcd or MetaStore cluster. It uses one member after another, with TLS if the
+//! URL requires it, and authenticates as a user.
 //!
 //! Guarantees that an unreachable member is detected.
 
@@ -39,8 +39,8 @@ const AUTH_NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClusterAccess {
-    /// Client URLs of its members. An address without a scheme uses plain text if the member speaks it, and
-    /// otherwise TLS.
+    /// Client URLs of its members. An address without a scheme uses plain text if the member speaks
+    /// it, and otherwise TLS.
     pub endpoints: Vec<String>,
     pub tls: TlsOptions,
     /// Name and password, if authentication is enabled.
@@ -119,7 +119,8 @@ impl ClusterClient {
         })
     }
 
-    /// Returns the URL of the current endpoint, with `https` once an address has turned out to speak TLS.
+    /// Returns the URL of the current endpoint, with `https` once an address has turned out to
+    /// speak TLS.
     pub fn url(&self) -> String {
         self.connectors[self.at].url()
     }
@@ -147,8 +148,8 @@ impl ClusterClient {
         self.channel.clone()
     }
 
-    /// Logs in and returns a token; none if authentication is disabled. Tokens expire after some minutes, so each call
-    /// needs its own.
+    /// Logs in and returns a token; none if authentication is disabled. Tokens expire after some
+    /// minutes, so each call needs its own.
     ///
     /// # Errors
     /// The member does not respond, or rejects the credentials.

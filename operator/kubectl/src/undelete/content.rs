@@ -1,8 +1,8 @@
 //! The content of an object: what its copy has, and how two objects differ.
 //!
 //! A copy is created without owners, because the garbage collector deletes an object whose owner
-//! has another UID. Until it has them again, an annotation marks it as an unfinished copy. No object
-//! without this mark is ever patched.
+//! has another UID. Until it has them again, an annotation marks it as an unfinished copy. No
+//! object without this mark is ever patched.
 
 use std::collections::BTreeSet;
 
@@ -15,8 +15,8 @@ use super::kind::{ObjectId, Origin};
 use super::state::{Live, PastObject, is_being_deleted};
 
 pub(super) const FIELD_MANAGER: &str = "kubectl-metastore-undelete";
-/// The past UID follows in the name of the annotation. As its value it would be overwritten, because
-/// a Deployment copies its annotations to its ReplicaSet.
+/// The past UID follows in the name of the annotation. As its value it would be overwritten,
+/// because a Deployment copies its annotations to its ReplicaSet.
 const MARK_PREFIX: &str = "undelete.metastore.io/";
 /// Annotations that describe the old object. With the first two, a new claim would count as lost.
 const OUTDATED_ANNOTATIONS: [&str; 3] = [
@@ -40,8 +40,8 @@ pub(super) fn marked_copy(past: &PastObject) -> DynamicObject {
     copy.annotations_mut()
         .insert(mark(&past.object), "unfinished".to_owned());
 
-    // Kubernetes computes the status of its own kinds. With its old one, a CronJob would catch up on
-    // a schedule that may have run between the past and the deletion.
+    // Kubernetes computes the status of its own kinds. With its old one, a CronJob would catch up
+    // on a schedule that may have run between the past and the deletion.
     if past.kind.origin != Origin::BuiltIn
         && let Some(status) = past.object.data.get("status")
     {

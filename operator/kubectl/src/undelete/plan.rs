@@ -44,7 +44,8 @@ impl Options {
         only.any(|selector| selector.name.is_some() && selector.matches(kind, name))
     }
 
-    /// Returns the names that `--only` has for a kind, unless it has none or selects the whole kind.
+    /// Returns the names that `--only` has for a kind, unless it has none or selects the whole
+    /// kind.
     pub(super) fn selected_names(&self, kind: &Kind) -> Option<Vec<&str>> {
         let only = self.only.iter();
         let only = only.filter(|selector| selector.matches_kind(kind));

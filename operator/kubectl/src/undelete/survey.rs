@@ -74,7 +74,8 @@ impl<'a> Survey<'a> {
         let aggregated = server.list(&services, aggregated_group).await?;
         let aggregated = BTreeSet::from_iter(server.require(aggregated)?);
 
-        // Discovery can lack custom resources just after a start, so they come from their definitions.
+        // Discovery can lack custom resources just after a start, so they come from their
+        // definitions.
         let definitions = cluster_kind(
             "apiextensions.k8s.io/v1",
             "CustomResourceDefinition",

@@ -118,7 +118,8 @@ impl ClusterChanges<'_> {
     }
 
     /// Returns what it means that the member's hash cannot be compared with that of the backup. A
-    /// cluster with another id may never have had its data, unless a restore has raised the revision.
+    /// cluster with another id may never have had its data, unless a restore has raised the
+    /// revision.
     async fn judge_unverifiable(
         &self,
         archived: i64,

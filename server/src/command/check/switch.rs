@@ -1,4 +1,5 @@
-//! `metastore check --data-dir`: says whether a member of etcd can switch to MetaStore. Changes nothing.
+//! `metastore check --data-dir`: says whether a member of etcd can switch to MetaStore. Changes
+//! nothing.
 
 use std::path::Path;
 use std::{env, fs, io};
@@ -69,7 +70,8 @@ fn print_line(outcome: &Outcome) {
     write_line(io::stdout(), &format!("{name}: {verdict}: {message}\n"));
 }
 
-/// Returns the given flags with this environment, or else those of the running etcd, whose working directory is then used.
+/// Returns the given flags with this environment, or else those of the running etcd, whose working
+/// directory is then used.
 fn find_invocation(data_dir: &Path, flags: &[String]) -> anyhow::Result<Invocation> {
     let process = EtcdInspection::find_process(data_dir).filter(|_| flags.is_empty());
     let Some(process) = process else {

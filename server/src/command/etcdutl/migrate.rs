@@ -1,8 +1,9 @@
 //! `etcdutl migrate`: checks that a data directory has the storage version of an etcd release
 //! (`etcdutl/etcdutl/migrate_command.go`).
 //!
-//! Before a change of the version, scripts call it with the release that they are about to start. MetaStore has a single
-//! storage version, so the command succeeds for this one and changes nothing.
+//! Before a change of the version, scripts call it with the release that they are about to start.
+//! MetaStore has a single storage version, so the command succeeds for this one and changes
+//! nothing.
 
 use std::io;
 use std::path::PathBuf;
@@ -20,7 +21,8 @@ use crate::flag::number::parse_bool;
 /// The oldest release that etcdutl accepts.
 const OLDEST: (u32, u32) = (3, 5);
 
-/// Check that a data directory has the storage version of an etcd release. MetaStore has only one, so nothing is changed.
+/// Check that a data directory has the storage version of an etcd release. MetaStore has only one,
+/// so nothing is changed.
 #[derive(Args)]
 pub(super) struct Arguments {
     /// The data directory.

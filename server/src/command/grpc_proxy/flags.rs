@@ -18,7 +18,8 @@ pub(in crate::command) struct Start {
     /// Address to listen on.
     #[arg(long, default_value = "127.0.0.1:23790")]
     pub(super) listen_addr: String,
-    /// DNS domain whose SRV records name the members; `--endpoints` is used if none of them is usable.
+    /// DNS domain whose SRV records name the members; `--endpoints` is used if none of them is
+    /// usable.
     #[arg(long, default_value = "")]
     pub(super) discovery_srv: String,
     /// Suffix of the services in those records.
@@ -57,7 +58,8 @@ pub(in crate::command) struct Start {
     /// Prefix that is added to all keys.
     #[arg(long, default_value = "")]
     pub(super) namespace: String,
-    /// Refuse clients while authentication is disabled. Only for the operator's password port, whose member has the same version.
+    /// Refuse clients while authentication is disabled. Only for the operator's password port,
+    /// whose member has the same version.
     #[arg(long, env = "METASTORE_PROXY_REQUIRE_AUTH", hide = true)]
     pub(super) require_auth: bool,
     /// Serve profiles of the process under /debug/pprof/.
@@ -120,7 +122,8 @@ pub(in crate::command) struct Start {
     /// Highest TLS version for clients: TLS1.2 or TLS1.3.
     #[arg(long, default_value = "")]
     pub(super) tls_max_version: String,
-    /// Repeat a serializable read at the leader if its revision is lower than that of an earlier read.
+    /// Repeat a serializable read at the leader if its revision is lower than that of an earlier
+    /// read.
     #[arg(long, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false")]
     pub(super) experimental_serializable_ordering: bool,
     /// Not supported: the proxy does not start with it.

@@ -27,8 +27,8 @@ fn validity(certificate: &CertificateDer<'_>) -> Option<Validity> {
     })
 }
 
-/// Returns the period of the certificate of a peer port. The certificate is not verified, because peers usually have a CA
-/// of their own, and nothing is sent after the handshake.
+/// Returns the period of the certificate of a peer port. The certificate is not verified, because
+/// peers usually have a CA of their own, and nothing is sent after the handshake.
 pub(super) async fn of_peer(url: &str, access: &ClusterAccess) -> anyhow::Result<Validity> {
     let tls = PeerClientTls::open(&TlsOptions {
         insecure_skip_verify: true,
@@ -44,8 +44,8 @@ pub(super) async fn of_peer(url: &str, access: &ClusterAccess) -> anyhow::Result
     certificate.with_context(|| format!("{url}: the certificate is unreadable"))
 }
 
-/// Returns the client certificate, and the CAs in `--cacert` that have issued one in the chains of the servers. Other CAs of that file
-/// may expire without harm.
+/// Returns the client certificate, and the CAs in `--cacert` that have issued one in the chains of
+/// the servers. Other CAs of that file may expire without harm.
 pub(super) fn of_files(
     tls: &TlsOptions,
     servers: &[CertificateDer<'_>],

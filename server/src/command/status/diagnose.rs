@@ -1,7 +1,7 @@
 //! Turns an observation into a report with findings and advice, without any I/O.
 //!
-//! Guarantees: a response counts for the member whose ID it has, whatever its URL. There is a problem unless a quorum has
-//! confirmed a read and every listed member has given its status.
+//! Guarantees: a response counts for the member whose ID it has, whatever its URL. There is a
+//! problem unless a quorum has confirmed a read and every listed member has given its status.
 
 mod findings;
 mod member;
@@ -18,7 +18,8 @@ use super::report::{Certificate, Kind, Level, Member, Report, Role, duration};
 use crate::command::member_error::MemberError;
 use findings::{Findings, fact_of};
 
-/// A certificate is a problem this long before it expires, or for the last sixth of a shorter life, as in the operator.
+/// A certificate is a problem this long before it expires, or for the last sixth of a shorter life,
+/// as in the operator.
 const CERTIFICATE_MARGIN_SECONDS: i64 = 14 * 86_400;
 
 struct Diagnosis<'o> {
@@ -107,7 +108,8 @@ impl<'o> Diagnosis<'o> {
         endpoints.filter_map(|endpoint| endpoint.status.as_ref().ok())
     }
 
-    /// Returns the name of the leader of the newest term. A member may name a leader that has just lost its quorum.
+    /// Returns the name of the leader of the newest term. A member may name a leader that has just
+    /// lost its quorum.
     fn leader(&self, has_quorum: Option<bool>) -> Option<String> {
         let led = self.statuses().filter(|status| status.leader != 0);
         let newest = led.max_by_key(|status| status.raft_term)?;
@@ -256,7 +258,8 @@ impl<'o> Diagnosis<'o> {
         }
     }
 
-    /// Returns whether a quorum has confirmed a read, or `None` if no member could be asked for one.
+    /// Returns whether a quorum has confirmed a read, or `None` if no member could be asked for
+    /// one.
     fn check_quorum(&mut self) -> Option<bool> {
         let ids = self.member_ids();
         let responding =

@@ -1,5 +1,5 @@
-//! What `status` has seen. An error is the line that explains why something was not seen: a fact, and after a semicolon
-//! its remedy.
+//! What `status` has seen. An error is the line that explains why something was not seen: a fact,
+//! and after a semicolon its remedy.
 
 use metastore_proto::etcdserverpb::{Member, StatusResponse};
 
@@ -10,7 +10,8 @@ pub(super) struct Observation {
     pub(super) endpoints: Vec<Endpoint>,
     /// The certificates of the members' peer ports with TLS, by the ID of the member.
     pub(super) peer_certificates: Vec<(u64, Result<Validity, String>)>,
-    /// The certificates in the files of the command that its connections depend on, with their descriptions.
+    /// The certificates in the files of the command that its connections depend on, with their
+    /// descriptions.
     pub(super) own_certificates: Vec<(String, Validity)>,
     /// Unix time.
     pub(super) now: i64,
@@ -38,7 +39,8 @@ pub(super) struct Validity {
     pub(super) not_after: i64,
 }
 
-/// The figures of `/metrics`, which needs neither a user nor a quorum. One that is absent is `None`.
+/// The figures of `/metrics`, which needs neither a user nor a quorum. One that is absent is
+/// `None`.
 #[derive(Clone, Default, Debug, PartialEq)]
 pub(super) struct Metrics {
     pub(super) member: Option<u64>,

@@ -1,7 +1,8 @@
 //! Asks the given endpoints, and then the members that those list.
 //!
-//! Guarantees: every request has a timeout. A member gets the password only if it asks for a user, and never in plain
-//! text at a URL that the user has not named, unless an endpoint of the user is in plain text, too.
+//! Guarantees: every request has a timeout. A member gets the password only if it asks for a user,
+//! and never in plain text at a URL that the user has not named, unless an endpoint of the user is
+//! in plain text, too.
 
 use std::time::{Duration, SystemTime};
 
@@ -101,7 +102,8 @@ fn advertised_urls<'m>(members: &'m [Member], asked: &[Endpoint]) -> Vec<&'m Str
         .collect()
 }
 
-/// Returns the access to an advertised URL, without credentials if they would lose their encryption.
+/// Returns the access to an advertised URL, without credentials if they would lose their
+/// encryption.
 fn access_to(url: &str, access: &ClusterAccess, given: &[Endpoint]) -> ClusterAccess {
     let is_exposed = |url: &str| url.starts_with("http:");
     let mut responding = given.iter().filter(|endpoint| endpoint.status.is_ok());
@@ -168,7 +170,8 @@ impl Session {
         }
     }
 
-    /// A linearizable list of the members is a read that needs a quorum, but no permission for any key.
+    /// A linearizable list of the members is a read that needs a quorum, but no permission for any
+    /// key.
     async fn list_and_read(
         &self,
         status: &Result<StatusResponse, String>,

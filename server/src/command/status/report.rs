@@ -1,7 +1,7 @@
 //! What `status` shows.
 //!
-//! Guarantees: the names of the fields and of the kinds are those of the JSON output, and must not change. What was not
-//! observed is `None`. IDs are hexadecimal, as in etcdctl.
+//! Guarantees: the names of the fields and of the kinds are those of the JSON output, and must not
+//! change. What was not observed is `None`. IDs are hexadecimal, as in etcdctl.
 
 use serde::Serialize;
 
@@ -103,7 +103,8 @@ pub(super) enum Kind {
 }
 
 impl Member {
-    /// Returns the version of the member's binary, which is not the version of the API in MetaStore.
+    /// Returns the version of the member's binary, which is not the version of the API in
+    /// MetaStore.
     pub(super) fn binary_version(&self) -> Option<String> {
         if self.is_metastore? {
             return self.metastore_version.clone();

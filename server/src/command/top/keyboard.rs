@@ -17,7 +17,8 @@ pub(super) struct Keyboard {
 }
 
 impl Keyboard {
-    /// Returns `None` without a terminal, and in the background, where the kernel would stop the process for using it.
+    /// Returns `None` without a terminal, and in the background, where the kernel would stop the
+    /// process for using it.
     pub(super) fn open() -> Option<Self> {
         if is_in_background() {
             return None;
@@ -47,7 +48,8 @@ impl Keyboard {
         }
     }
 
-    /// Does not block, and needs no `O_NONBLOCK`, which would also apply to the output and to the shell.
+    /// Does not block, and needs no `O_NONBLOCK`, which would also apply to the output and to the
+    /// shell.
     fn read_key(&self) -> io::Result<u8> {
         if rustix::io::ioctl_fionread(&self.input)? == 0 {
             return Err(io::ErrorKind::WouldBlock.into());

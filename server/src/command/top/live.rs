@@ -1,6 +1,7 @@
 //! The live view, which is redrawn in place on the terminal's alternate screen.
 //!
-//! Guarantees: the terminal's content and modes are restored when the view ends, and while Ctrl-Z suspends it.
+//! Guarantees: the terminal's content and modes are restored when the view ends, and while Ctrl-Z
+//! suspends it.
 
 use std::io;
 use std::pin::pin;
@@ -85,7 +86,8 @@ impl Drop for Screen {
     }
 }
 
-/// Shows the report and updates it until `q` or a signal ends the command. While no member responds, the last figures stay.
+/// Shows the report and updates it until `q` or a signal ends the command. While no member
+/// responds, the last figures stay.
 pub(super) async fn show(
     mut members: Members,
     mut report: Report,

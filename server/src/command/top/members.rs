@@ -31,7 +31,8 @@ struct Member {
 }
 
 impl Members {
-    /// Creates the clients, which connect on first use and again after a failure. To be called within a runtime.
+    /// Creates the clients, which connect on first use and again after a failure. To be called
+    /// within a runtime.
     pub(super) fn new(access: &ClusterAccess, request: UsageRequest) -> anyhow::Result<Self> {
         let member = |url: &String| {
             let mut access = access.clone();

@@ -1,7 +1,7 @@
 //! What `top` shows, combined from the responses of members or taken from a file.
 //!
-//! Guarantees: every text is printable. The names of the fields are those of the JSON output, and must not change. A figure
-//! that the source does not have is `None`.
+//! Guarantees: every text is printable. The names of the fields are those of the JSON output, and
+//! must not change. A figure that the source does not have is `None`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -107,7 +107,8 @@ impl Report {
         report
     }
 
-    /// Returns the store of the first sample, with the watchers and clients of all members; `None` without a sample.
+    /// Returns the store of the first sample, with the watchers and clients of all members; `None`
+    /// without a sample.
     pub(super) fn of_members(samples: &[Sample], previous: &[Sample]) -> Option<Self> {
         let first = samples.first()?;
         let mut report = Self::new(first.url.as_bytes(), &first.usage);
@@ -250,7 +251,8 @@ fn group_id(group: &GroupUsage) -> GroupId<'_> {
 /// The sum of the groups that a member does not list.
 const OTHER: GroupId<'static> = (true, &[]);
 
-/// Returns the watchers of all members. Those of a group that `shown` has summed up with others are counted there, too.
+/// Returns the watchers of all members. Those of a group that `shown` has summed up with others are
+/// counted there, too.
 fn sum_watchers<'u>(members: &[&'u Sample], shown: &UsageResponse) -> BTreeMap<GroupId<'u>, u64> {
     let listed: HashSet<_> = shown.groups.iter().map(group_id).collect();
     let mut sums = BTreeMap::new();
@@ -335,8 +337,8 @@ impl Client {
     }
 }
 
-/// Returns the clients of all members, longest time first. Rates are computed for each member, so that one that fails or
-/// returns causes no jump.
+/// Returns the clients of all members, longest time first. Rates are computed for each member, so
+/// that one that fails or returns causes no jump.
 fn sum_clients(members: &[&Sample], previous: &[Sample]) -> Vec<Client> {
     let mut sums = BTreeMap::new();
     let new = ClientUsage::default();
@@ -365,7 +367,8 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// Returns the response of a member with one group, prefix quota, key and client, which all have this name.
+    /// Returns the response of a member with one group, prefix quota, key and client, which all
+    /// have this name.
     pub(in super::super) fn sample(member_id: u64, name: &'static str) -> Sample {
         let key = KeyUsage {
             key: name.into(),

@@ -11,7 +11,8 @@ const NONE: &str = "-";
 /// Width from which all totals of clients fit beside their rates.
 const MIN_WIDE_COLUMNS: usize = 110;
 
-/// Returns at most `rows` lines, whose tables have at most `columns`. Rows at the end of tables are left out to fit.
+/// Returns at most `rows` lines, whose tables have at most `columns`. Rows at the end of tables are
+/// left out to fit.
 pub(super) fn lines(report: &Report, columns: usize, rows: usize) -> Vec<Line> {
     let mut lines = summary(report);
     let tables = [

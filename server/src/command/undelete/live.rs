@@ -18,7 +18,8 @@ use tonic::{Code, Status};
 
 use crate::command::progress::ProgressPrinter;
 
-/// A token expires after five minutes by default, and a login costs a member the hash of a password.
+/// A token expires after five minutes by default, and a login costs a member the hash of a
+/// password.
 const MAX_TOKEN_AGE: Duration = Duration::from_secs(20);
 /// etcd counts all later keys for each page, so small pages are expensive.
 const KEYS_PER_PAGE: i64 = 10_000;
@@ -147,7 +148,8 @@ impl LiveCluster {
     }
 }
 
-/// Returns whether the cluster has rejected a request for its key or its size, and may accept others.
+/// Returns whether the cluster has rejected a request for its key or its size, and may accept
+/// others.
 pub(super) fn is_about_key(error: &anyhow::Error) -> bool {
     error
         .downcast_ref()

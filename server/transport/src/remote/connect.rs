@@ -1,7 +1,7 @@
 //! Opens the connections to one endpoint, and finds out why that fails.
 //!
-//! Guarantees: the test for the other scheme carries no request and no password. The scheme of a URL
-//! is never changed, and an address that has used TLS never returns to plain text.
+//! Guarantees: the test for the other scheme carries no request and no password. The scheme of a
+//! URL is never changed, and an address that has used TLS never returns to plain text.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -14,11 +14,13 @@ use crate::stream::Stream;
 use crate::tls::{PeerClientTls, TlsOptions};
 use crate::url::Url;
 
-/// The other scheme is tried only after every so many failed greetings. That test takes a connection
-/// of its own, for which a round-robin load balancer could always choose its only working server.
+/// The other scheme is tried only after every so many failed greetings. That test takes a
+/// connection of its own, for which a round-robin load balancer could always choose its only
+/// working server.
 const SCHEME_TEST_PERIOD: u32 = 8;
 
-/// The start of `handshake_text` for an alert of the server, and for a certificate that the client rejects.
+/// The start of `handshake_text` for an alert of the server, and for a certificate that the client
+/// rejects.
 const REMOTE_ERROR: &str = "remote error: tls: ";
 const VERIFICATION_ERROR: &str = "tls: failed to verify certificate: ";
 /// The start of the standard library's error for a name that does not resolve.

@@ -12,7 +12,8 @@ const NO_USER: &str = "etcdserver: user name is empty";
 /// etcd 3.5 sends this text without the code `PermissionDenied` for some of its methods.
 const DENIED_BY_ETCD_3_5: &str = "auth: permission denied";
 
-/// Returns the error with its context, as `{error:#}` does. A failed request is given as its cause and its remedy.
+/// Returns the error with its context, as `{error:#}` does. A failed request is given as its cause
+/// and its remedy.
 pub fn explain(error: &anyhow::Error) -> String {
     let connect_error = connect_error(error);
     let mut parts = Vec::new();

@@ -17,7 +17,8 @@ const QUOTA_PROBLEM_PERCENT: u64 = 95;
 const MAX_BACKUP_LAG_SECONDS: u64 = 60;
 const MAX_SYNC_SECONDS: u64 = 5;
 
-/// Fills in what the endpoint of a member has shown. `committed` is the position in the log of the cluster.
+/// Fills in what the endpoint of a member has shown. `committed` is the position in the log of the
+/// cluster.
 pub(super) fn describe(member: &mut Member, endpoint: &Endpoint, committed: Option<u64>) {
     member.endpoint = Some(printable_line(&endpoint.url).into_owned());
     if let Some(metrics) = endpoint.own_metrics() {
