@@ -1,7 +1,8 @@
-//! The subcommands of the binary, besides running a member.
+//! The subcommands of the binary, which is everything that it does besides running a member.
 //!
-//! If the first argument names a subcommand, it runs; otherwise all arguments are a member's. To
-//! add one, create a file in `command/` and add a row to [`COMMANDS`].
+//! `main` looks up its first argument here. If that argument names a subcommand, the subcommand
+//! runs; otherwise all arguments are the flags of a member. To add a subcommand, create a file in
+//! `command/` and add a row to [`COMMANDS`].
 
 mod archive_changes;
 mod auth_override;
@@ -47,14 +48,16 @@ use clap::CommandFactory;
 
 pub use help::suggest;
 
+/// A subcommand of `metastore`.
 pub struct Command {
-    /// The first argument.
+    /// The first argument of the binary, which selects this subcommand.
     pub name: &'static str,
-    /// Its purpose in one line, for `--help`.
+    /// The purpose of the subcommand in one line, for `--help`.
     pub about: &'static str,
-    /// Runs it with the arguments after its name.
+    /// Runs the subcommand with the arguments after its name.
     pub run: fn(&[String]) -> ExitCode,
-    /// Returns the definition of its arguments, for shell completion.
+    /// Returns the definition of the subcommand's arguments, for shell completion, `metastore help`
+    /// and the man pages.
     pub definition: fn() -> clap::Command,
 }
 
@@ -164,11 +167,11 @@ pub const COMMANDS: &[Command] = &[
     },
 ];
 
-/// Former names of subcommands, which keep working, with the current ones.
+/// Pairs of a former name of a subcommand, which keeps working, and its current name.
 const FORMER_NAMES: [(&str, &str); 2] = [("follow", "archive-changes"), ("probe", "check")];
 
-/// Runs the binary as `etcdutl` if it was called by this name, for example through a link.
-/// `arguments` are those after the name.
+/// Runs the binary as `etcdutl` if it was called by this name, for example through a link. Returns
+/// `None` if it was called by another name. `arguments` are the arguments after the binary's name.
 pub fn run_as_etcdutl(binary: &str, arguments: &[String]) -> Option<ExitCode> {
     let is_etcdutl = Path::new(binary).file_name()? == print::ETCDUTL_NAME;
     is_etcdutl.then(|| etcdutl::run(arguments))

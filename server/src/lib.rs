@@ -1,5 +1,7 @@
-//! The `metastore` binary: etcd's flags, environment and configuration file, the log, TLS, signals
-//! and exit codes, and the wiring of all other crates.
+//! The library behind the `metastore` binary. It reads etcd's flags, variables and configuration
+//! file, sets up the log, TLS and signals, chooses the exit codes, and connects all other crates.
+//!
+//! `serve` runs a member, and `command` has the subcommands, such as `snapshot` and `status`.
 //!
 //! Guarantees that MetaStore can be started, monitored and stopped like etcd.
 

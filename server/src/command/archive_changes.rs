@@ -1,4 +1,7 @@
-//! `metastore archive-changes`: archives every change of a cluster after a snapshot.
+//! `metastore archive-changes` archives every change of a cluster after a snapshot.
+//!
+//! This file has the flags and the output of the command. The archiver itself is in the crate
+//! `change_archive`.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -17,7 +20,7 @@ use super::progress::ProgressPrinter;
 use super::write_line;
 use crate::duration::{self, GoDuration};
 
-/// Exit code if the archive cannot be continued, so that a new snapshot is needed.
+/// The exit code if the archive cannot be continued, so that a new snapshot is needed.
 const EXIT_HISTORY_LOST: u8 = 3;
 
 /// Archive every change of a cluster in files, for a point-in-time recovery together with a
@@ -48,6 +51,7 @@ pub(super) struct Arguments {
     output: OutputArgs,
 }
 
+/// Parses `--every`. A number without a unit means seconds.
 fn interval(text: &str) -> Result<Duration, duration::Error> {
     match text.parse() {
         Ok(seconds) => Ok(Duration::from_secs(seconds)),
@@ -71,40 +75,41 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
 fn archive_changes(arguments: &Arguments) -> anyhow::Result<()> {
     let access = arguments.cluster.access()?;
     let archive = ArchiveDirectory::create(&arguments.into)?;
+
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()?;
     let _runtime_context = runtime.enter();
     let mut source = SourceCluster::new(access)?;
+
     let progress = ProgressPrinter::install()?;
     let mut observe = |update| {
         match update {
             ArchiveProgress::UpToDate(revision) => {
                 let report = json!({ "revision": revision, "behind": false });
-                write_line(
-                    io::stdout(),
-                    &arguments.output.select(format!("{revision}\n"), &report),
-                );
+                let line = arguments.output.select(format!("{revision}\n"), &report);
+                write_line(io::stdout(), &line);
             }
             ArchiveProgress::CatchingUp(revision) => {
                 let report = json!({ "revision": revision, "behind": true });
-                write_line(
-                    io::stdout(),
-                    &arguments
-                        .output
-                        .select(format!("{revision} behind\n"), &report),
-                );
+                let line = arguments
+                    .output
+                    .select(format!("{revision} behind\n"), &report);
+                write_line(io::stdout(), &line);
             }
             ArchiveProgress::Retrying(error) => progress.print(&format!("retrying: {error}")),
             ArchiveProgress::Idle => {}
         }
+
+        // The first SIGINT or SIGTERM stops the archiver.
         if progress.signal_count() == 0 {
             ControlFlow::Continue(())
         } else {
             ControlFlow::Break(())
         }
     };
+
     runtime.block_on(metastore_change_archive::archive_changes(
         &mut source,
         &archive,

@@ -1,4 +1,7 @@
-//! The flags that change the authentication of a cluster that starts with an existing state.
+//! The flags `--root-user` and `--disable-auth` of `snapshot restore` and `migrate`.
+//!
+//! These commands copy the users of another cluster into a new data directory. The flags give an
+//! administrator access to the new cluster even if none of those users can authenticate.
 
 use clap::{ArgAction, Args};
 use metastore_engine::{Batch, Engine};
@@ -17,17 +20,19 @@ pub(super) struct AuthOverrideArgs {
 }
 
 impl AuthOverrideArgs {
-    /// Changes `users`, which are already in the engine, according to the flags. Without flags
-    /// nothing is written.
+    /// Changes `users` according to the flags, and writes them to the engine, which already has the
+    /// unchanged ones. Writes nothing if no flag is set, or if authentication is disabled.
     pub(super) fn apply(&self, mut users: AuthState, engine: &dyn Engine) -> anyhow::Result<()> {
         let is_requested = self.disable_auth || self.root_user.is_some();
         if !is_requested || !users.enabled {
             return Ok(());
         }
+
         users.enabled = !self.disable_auth;
         if let Some(name) = &self.root_user {
             users.add_root(name);
         }
+
         let mut batch = Batch::new();
         users.put_into(&mut batch);
         Ok(engine.write(&batch)?)

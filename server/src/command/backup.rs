@@ -1,4 +1,7 @@
-//! `metastore backup`: keeps the backups of `--backup-dir` for a cluster that runs elsewhere.
+//! `metastore backup` keeps backups of a cluster that runs in other processes. They are the same
+//! files as a member writes with `--backup-dir`.
+//!
+//! This file has the flags, and starts and stops the process. The crate `backup` does the work.
 
 mod metrics_port;
 
@@ -66,7 +69,8 @@ fn back_up(arguments: &Arguments) -> anyhow::Result<()> {
         max_bytes: arguments.backup_max_bytes,
         reserve_bytes: arguments.backup_reserve_bytes,
     };
-    // An invalid flag is reported before any connection, although the quota is not known yet.
+    // This call only reports an invalid flag before any connection is made. The real limits need
+    // the quota of the cluster, which is not known yet.
     limit_flags.limits(0)?;
     let access = arguments.cluster.access()?;
 
@@ -79,6 +83,7 @@ fn back_up(arguments: &Arguments) -> anyhow::Result<()> {
     exit_by_signal(signal)
 }
 
+/// Connects to the cluster, and writes backups until a signal arrives. Returns that signal.
 async fn keep_backups(
     arguments: &Arguments,
     limit_flags: &LimitFlags,
@@ -88,7 +93,8 @@ async fn keep_backups(
     let metrics_port = arguments.metrics.bind()?;
     let cluster = Cluster::connect(access).await?;
 
-    // The compactions of the copy that --verify restores would look like those of the cluster.
+    // `--verify` restores a copy, whose compactions would look like those of the cluster in the
+    // log.
     logging::mute_crate("metastore_mvcc");
     let engine = if cfg!(feature = "rocksdb") {
         Kind::RocksDb
@@ -100,6 +106,7 @@ async fn keep_backups(
         limits: limit_flags.limits(cluster.quota_bytes())?,
         verification_engine: arguments.verify.then_some(engine),
     };
+
     let signals = Signals::catch()?;
     let metrics = cluster.metrics();
     let backups = Backups::start_for_cluster(cluster, options)?;
@@ -112,6 +119,7 @@ async fn keep_backups(
     Ok(signal)
 }
 
+/// Parses `--into`.
 fn directory(text: &str) -> Result<PathBuf, &'static str> {
     if text.is_empty() {
         return Err("name a directory");
@@ -120,6 +128,7 @@ fn directory(text: &str) -> Result<PathBuf, &'static str> {
     Ok(text.into())
 }
 
+/// Parses a number of bytes, or a size with a unit.
 fn size(text: &str) -> Result<u64, &'static str> {
     let bytes = text.parse().ok().or_else(|| parse_size(text));
     bytes.ok_or("expected a size such as 500Mi or 20Gi")

@@ -1,4 +1,6 @@
-//! What `metastore snapshot` does with the directory of a member's `--backup-dir`.
+//! The parts of `metastore snapshot status`, `restore` and `save` that read a directory of backups
+//! instead of a single snapshot file. Such a directory is written by `--backup-dir` or by
+//! `metastore backup`.
 
 use std::path::Path;
 
@@ -15,10 +17,11 @@ use super::print::{self, Format, Printable};
 use super::progress::ProgressPrinter;
 use super::recovery::{Recovery, describe_reached, report_reached};
 
-/// More revisions than clients can have seen after the last backup.
+/// The default of `--bump-revision` for backups. It is more than the number of revisions that
+/// clients can have seen after the last backup.
 const DEFAULT_REVISION_BUMP: u64 = 1_000_000_000;
 
-/// Times that one backup can restore.
+/// A row of `snapshot status`: a range of times without a gap that one backup can restore.
 #[derive(Serialize)]
 struct WindowRow {
     backup: String,
@@ -26,7 +29,8 @@ struct WindowRow {
     until: String,
     revision: i64,
     history: usize,
-    /// Scripts read the revision as the last column, so a single history has none.
+    /// Whether the row shows its history. Scripts read the revision as the last column, so that
+    /// column is added only if the backups have several histories.
     #[serde(skip)]
     has_history_column: bool,
 }
@@ -68,6 +72,7 @@ pub(super) fn status(directory: &Path, format: Format) -> anyhow::Result<()> {
             has_history_column: histories.len() > 1,
         }));
     }
+
     print::print_list(format, &rows);
     if histories.len() > 1 {
         progress.print(&format!(
@@ -82,8 +87,10 @@ pub(super) fn status(directory: &Path, format: Format) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Selects the files for a target. Unless `bump` is 0, the revision is raised above all that the
-/// backups have, and above `seen`.
+/// Selects the backup that can restore a target.
+///
+/// `bump` and `seen` are the values of `--bump-revision` and `--seen-revision`. Unless `bump` is 0,
+/// the restore will raise the revision above `seen` and above all revisions in the backups.
 pub(super) fn select(
     directory: &Path,
     target: Target,
@@ -94,6 +101,7 @@ pub(super) fn select(
     let catalog = Catalog::open(directory)?;
     let report = |backup: &Backup| progress.report(|| format!("verifying {}", backup.name));
     let selected = catalog.select(target, &report)?;
+
     let backup = selected.backup;
     progress.print(&format!("restoring the backup {}", backup.name));
     if selected.histories > 1 {
@@ -108,7 +116,7 @@ pub(super) fn select(
     let seen = seen.max(catalog.highest_revision());
     Ok(Recovery {
         snapshot: backup.snapshot,
-        // The selection has compared the checksum.
+        // The selection has already verified the checksum of the snapshot.
         integrity: Integrity::Ignored,
         changes: Some(backup.changes),
         target: selected.target,
@@ -118,6 +126,7 @@ pub(super) fn select(
 }
 
 /// Writes the state at a target to a snapshot file, which all members of a cluster can restore.
+/// Returns the report for `--write-out json`.
 pub(super) fn save(
     directory: &Path,
     target: Target,
@@ -127,6 +136,7 @@ pub(super) fn save(
     let progress = ProgressPrinter::install()?;
     let recovery = select(directory, target, bump, 0, &progress)?;
     let (snapshot, archive) = recovery.open(&progress)?;
+
     let kind = if cfg!(feature = "rocksdb") {
         Kind::RocksDb
     } else {
@@ -135,6 +145,7 @@ pub(super) fn save(
     let restored = save_built(kind, file, snapshot.storage_version(), |engine| {
         recovery.restore(engine, &snapshot, archive, &progress)
     })?;
+
     let revision = restored.revision;
     progress.print(&describe_reached(restored.replayed, revision, file));
     progress.print(&format!("saved revision {revision} to {}", file.display()));

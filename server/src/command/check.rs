@@ -1,5 +1,8 @@
-//! `metastore check`: checks whether a cluster serves requests, or whether a member of etcd can
-//! switch. The members' image contains no other client.
+//! `metastore check` checks whether a cluster serves requests. The command exists because the
+//! container image of the members contains no other client.
+//!
+//! With `--data-dir`, it checks instead whether a member of etcd can switch to MetaStore. That
+//! check is in `check/switch.rs`.
 
 mod outcome;
 mod switch;
@@ -21,9 +24,10 @@ use super::print::{self, OutputArgs, exit_code};
 use super::write_line;
 use outcome::Outcome;
 
-/// Prefix of the key. The lease id follows, so that several checks can run at the same time.
+/// The prefix of the key that the check writes. The lease ID follows it, so that several checks can
+/// run at the same time.
 const PREFIX: &str = "metastore-probe/";
-/// Seconds after which the key expires if the check was interrupted.
+/// The time after which the key expires if the check was interrupted.
 const KEY_TTL_SECONDS: i64 = 60;
 
 /// Check that a cluster serves requests, or that a member of etcd can switch to MetaStore.
@@ -57,12 +61,15 @@ fn check(arguments: &Arguments) -> anyhow::Result<()> {
     if let Some(data_dir) = &arguments.data_dir {
         return switch::check(data_dir, &arguments.flags, &arguments.output);
     }
+
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let _runtime_context = runtime.enter();
     let mut remote = ClusterClient::new(arguments.cluster.access()?)?;
 
+    // As text, each result is printed at once, and the first failure ends the check. As JSON, the
+    // results of all endpoints are printed together.
     let mut outcomes = Vec::new();
     let mut first_error = None;
     for _ in 0..remote.members() {
@@ -96,7 +103,8 @@ fn check(arguments: &Arguments) -> anyhow::Result<()> {
     first_error.map_or(Ok(()), Err)
 }
 
-/// Returns the revision at which the key was read.
+/// Puts a key at the current endpoint, reads it and deletes it. Returns the revision at which the
+/// key was read.
 async fn put_and_get(remote: &ClusterClient) -> anyhow::Result<i64> {
     let token = remote.authenticate().await?;
     let mut leases = LeaseClient::new(remote.channel());
@@ -110,20 +118,24 @@ async fn put_and_get(remote: &ClusterClient) -> anyhow::Result<i64> {
         .lease_grant(remote.unary_request(&token, grant))
         .await?;
     let lease = granted.into_inner().id;
+
     let key = format!("{PREFIX}{lease:x}");
     let put = PutRequest {
         lease,
         ..put(key.clone(), "1")
     };
     keys.put(remote.unary_request(&token, put)).await?;
+
     let read = keys.range(remote.unary_request(&token, get(key))).await?;
     let read = read.into_inner();
     ensure!(read.count == 1, "the key that was just written is missing");
+
     // The key is deleted with its lease.
     let revoke = LeaseRevokeRequest { id: lease };
     leases
         .lease_revoke(remote.unary_request(&token, revoke))
         .await?;
+
     let header = read.header.context("a response without a header")?;
     Ok(header.revision)
 }

@@ -1,4 +1,5 @@
-//! Finds the client endpoints of a cluster by the SRV records of a domain, for the proxies.
+//! Finds the client endpoints of a cluster in the SRV records of a domain. The gateway, the gRPC
+//! proxy and the client commands use it for `--discovery-srv`.
 
 use anyhow::bail;
 use metastore_transport::dns::{self, Resolver, Srv};
@@ -6,16 +7,17 @@ use metastore_transport::tls::{PeerClientTls, TlsOptions};
 
 use crate::tcp_proxy::{self, Endpoint};
 
-/// Which records are used; follows `GetClient` in `client/pkg/srv/srv.go` and `discoverEndpoints`
-/// in `server/etcdmain/util.go`.
+/// Says which records are used. The lookup follows `GetClient` in etcd's `client/pkg/srv/srv.go`,
+/// and `discoverEndpoints` in `server/etcdmain/util.go`.
 pub(super) struct ClientDiscovery<'a> {
-    /// The domain; empty if discovery is not requested.
+    /// The domain. It is empty if discovery is not requested.
     pub(super) domain: &'a str,
-    /// Suffix of the services in the records.
+    /// The suffix of the service names in the records, from `--discovery-srv-name`.
     pub(super) service: &'a str,
     /// Whether members without TLS, and unreachable ones, are used too.
     pub(super) insecure: bool,
-    /// CA certificates of the members. As in etcd, the file is only read.
+    /// The file with the CA certificates of the members. As in etcd, it must be readable, but no
+    /// member is verified with it.
     pub(super) trusted_ca_file: &'a str,
 }
 
@@ -26,7 +28,7 @@ pub(super) struct DiscoveredEndpoint {
 }
 
 impl ClientDiscovery<'_> {
-    /// Returns the members that the records name, if discovery is requested.
+    /// Returns the members that the records name. The list is empty if discovery is not requested.
     ///
     /// # Errors
     /// The domain has no records.
@@ -35,6 +37,7 @@ impl ClientDiscovery<'_> {
         if domain.is_empty() {
             return Ok(Vec::new());
         }
+
         let resolver = Resolver::from_system_config();
         let suffix = match self.service {
             "" => String::new(),
@@ -47,11 +50,14 @@ impl ClientDiscovery<'_> {
         if let (Err(secure), Err(insecure)) = (&secure, &insecure) {
             bail!("dns lookup errors: {secure} and {insecure}");
         }
+
         let secure = endpoints(secure, true);
         let insecure = endpoints(insecure, false);
         if self.insecure {
             return Ok(secure.chain(insecure).collect());
         }
+
+        // Only members with TLS that accept a connection now are used.
         let ca_file = Some(self.trusted_ca_file).filter(|file| !file.is_empty());
         let tls = TlsOptions {
             trusted_ca_file: ca_file.map(Into::into),
@@ -61,6 +67,7 @@ impl ClientDiscovery<'_> {
             tracing::warn!(%error, "failed to validate discovered endpoints");
             return Ok(Vec::new());
         }
+
         let mut reachable = Vec::new();
         for discovered in secure {
             let address = discovered.endpoint.address();
@@ -71,6 +78,7 @@ impl ClientDiscovery<'_> {
                 }
             }
         }
+
         for discovered in insecure {
             let address = discovered.endpoint.address();
             tracing::warn!(address, "a discovered endpoint is insecure and left out");

@@ -1,5 +1,5 @@
-//! The flags with which all client commands connect to a cluster, and etcdctl's variables for those
-//! that are absent.
+//! The flags with which all client commands, such as `status` and `top`, connect to a cluster. If a
+//! flag is absent, the corresponding variable of etcdctl is used.
 
 mod password;
 
@@ -17,9 +17,11 @@ use super::values;
 use crate::duration::GoDuration;
 use crate::flag::number::parse_bool;
 
-/// The endpoint of the commands that only look, if none is given.
+/// The endpoint that `status` and `top` use if none is given. Commands that write or copy data have
+/// no default.
 pub(super) const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
-/// gRPC for Go never sends pings more often, and an etcd server closes connections that do.
+/// The client of gRPC for Go never sends pings more often than this, and an etcd server closes
+/// connections that do.
 const MIN_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const HEADING: &str =
     "Connection (as in etcdctl, ETCDCTL_DIAL_TIMEOUT stands for --dial-timeout, and so on)";
@@ -80,12 +82,12 @@ pub(super) struct ClusterArgs {
     insecure_discovery: Option<bool>,
 }
 
-/// What an address without a scheme uses.
+/// The scheme that is used for an address without one.
 #[derive(Clone, Copy)]
 enum DefaultScheme {
     Http,
     Https,
-    /// Plain text if the member speaks it, and otherwise TLS.
+    /// The client uses plain text if the member speaks it, and otherwise TLS.
     Detected,
 }
 
@@ -93,16 +95,19 @@ enum DefaultScheme {
 type PasswordPrompt = fn() -> anyhow::Result<Option<String>>;
 
 impl ClusterArgs {
-    /// Returns how to connect. May ask for a password, so a command calls it once.
+    /// Returns the endpoints, certificates, credentials and timeouts. This may ask the user for a
+    /// password, so a command calls it only once.
     pub(super) fn access(&self) -> anyhow::Result<ClusterAccess> {
         self.access_or("")
     }
 
+    /// Does the same as [`Self::access`], with an endpoint for the case that the user names none.
     pub(super) fn access_or(&self, default_endpoint: &str) -> anyhow::Result<ClusterAccess> {
         let variables = Variables(&|name| std::env::var(name).ok());
         self.resolve(default_endpoint, &variables, password::ask)
     }
 
+    /// Combines the flags with the variables. Tests pass their own variables and prompt.
     fn resolve(
         &self,
         default_endpoint: &str,
@@ -113,6 +118,8 @@ impl ClusterArgs {
         let endpoints = self.endpoints(default_endpoint, &tls, variables)?;
         let timeouts = self.timeouts(variables)?;
 
+        // The token of the flag takes precedence over a user, and a user over the token of the
+        // variable.
         let mut token = self.auth_jwt_token.clone();
         let mut user = None;
         if token.is_none() {
@@ -121,6 +128,7 @@ impl ClusterArgs {
         if token.is_none() && user.is_none() {
             token = variables.text("ETCDCTL_AUTH_JWT_TOKEN");
         }
+
         Ok(ClusterAccess {
             endpoints,
             tls,
@@ -132,6 +140,7 @@ impl ClusterArgs {
 
     fn tls(&self, variables: &Variables<'_>) -> anyhow::Result<TlsOptions> {
         let inherited = variables.tls()?;
+        // An explicit `--cacert` asks for verification, whatever the variable says.
         let inherits_skip = inherited.insecure_skip_verify && self.cacert.is_none();
         let tls = TlsOptions {
             cert_file: self.cert.clone().or(inherited.cert_file),
@@ -140,6 +149,7 @@ impl ClusterArgs {
             insecure_skip_verify: self.insecure_skip_tls_verify.unwrap_or(inherits_skip),
             ..TlsOptions::default()
         };
+
         ensure!(
             tls.cert_file.is_some() == tls.key_file.is_some(),
             "a client certificate needs both --cert and --key, or ETCDCTL_CERT and ETCDCTL_KEY"
@@ -161,7 +171,8 @@ impl ClusterArgs {
         } else if self.from.is_empty() || self.insecure_transport == Some(false) {
             DefaultScheme::Https
         } else {
-            // Scripts rely on plain text for `--from`, whatever they have set for etcdctl.
+            // Scripts pass host:port to `--endpoints` or `--from` and rely on plain text, even if
+            // they have set TLS variables for etcdctl.
             DefaultScheme::Detected
         };
 
@@ -179,7 +190,7 @@ impl ClusterArgs {
         urls(&list, scheme)
     }
 
-    /// Returns the URLs that the SRV records of a domain name, separated by commas.
+    /// Returns the URLs in the SRV records of a domain, separated by commas.
     fn discover(&self, domain: &str, variables: &Variables<'_>) -> anyhow::Result<String> {
         let service = self.discovery_srv_name.clone();
         let service = service.or_else(|| variables.text("ETCDCTL_DISCOVERY_SRV_NAME"));
@@ -192,7 +203,8 @@ impl ClusterArgs {
             trusted_ca_file: "",
         };
 
-        // The caller may be within a runtime, whose thread cannot run another.
+        // The lookup gets a thread of its own, because the caller may be within a runtime, whose
+        // thread cannot run a second one.
         let find = || {
             let mut builder = tokio::runtime::Builder::new_current_thread();
             builder.enable_all().build()?.block_on(discovery.find())
@@ -234,6 +246,7 @@ impl ClusterArgs {
         })
     }
 
+    /// Returns the name and the password, or `None` if neither a flag nor a variable names a user.
     fn credentials(
         &self,
         variables: &Variables<'_>,
@@ -250,6 +263,7 @@ impl ClusterArgs {
             return Ok(None);
         };
 
+        // `ETCDCTL_PASSWORD` does not apply if `--user` has the form `name:password`.
         if password.is_none() && !is_complete {
             password = variables.text("ETCDCTL_PASSWORD");
         }
@@ -266,10 +280,12 @@ impl ClusterArgs {
     }
 }
 
-/// Returns the endpoints of a list. One invalid endpoint among others counts as an unreachable
-/// member.
+/// Splits a list of endpoints, and adds the scheme to those that have none. Fails only if the list
+/// is empty, contains a password, or has no valid endpoint. An invalid endpoint among valid ones
+/// later counts as an unreachable member.
 fn urls(list: &str, scheme: DefaultScheme) -> anyhow::Result<Vec<String>> {
     reject_passwords(list).map_err(|error| anyhow!("{error}; use --user or ETCDCTL_USER"))?;
+
     let with_scheme = |url: &str, scheme| match scheme {
         _ if has_scheme(url) => url.to_owned(),
         DefaultScheme::Http => format!("http://{url}"),
@@ -290,7 +306,7 @@ fn urls(list: &str, scheme: DefaultScheme) -> anyhow::Result<Vec<String>> {
     Ok(urls)
 }
 
-/// The environment. As in etcdctl, an empty variable counts as unset.
+/// Reads variables of the environment. As in etcdctl, an empty variable counts as unset.
 struct Variables<'e>(&'e dyn Fn(&str) -> Option<String>);
 
 impl Variables<'_> {

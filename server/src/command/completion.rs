@@ -1,4 +1,7 @@
-//! `metastore completion`: prints the script with which a shell completes flags and commands.
+//! `metastore completion` prints the script with which a shell completes flags and commands.
+//!
+//! The script is generated from one definition of the whole binary, which `metastore help` and the
+//! man pages use too.
 
 use std::io;
 use std::process::ExitCode;
@@ -30,7 +33,8 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
     })
 }
 
-/// Prints the script for a command.
+/// Prints the completion script for `command`, which is the definition of `metastore` or of
+/// `etcdutl`.
 pub(super) fn print_script(shell: Shell, command: clap::Command) -> ExitCode {
     write_line(io::stdout(), &script(shell, command));
     ExitCode::SUCCESS
@@ -41,9 +45,10 @@ fn script(shell: Shell, mut command: clap::Command) -> String {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, name, &mut script);
     let script = String::from_utf8_lossy(&script);
+
     match shell {
-        // While a flag lacks its value, fish cannot parse the command line. clap then offers
-        // nothing, and fish offers files.
+        // While a flag lacks its value, fish cannot parse the command line. The generated script
+        // then offers nothing, so fish offers files. With `return 0`, its check succeeds.
         Shell::Fish => script.replace("\n    or return\n", "\n    or return 0\n"),
         _ => script.into_owned(),
     }

@@ -1,5 +1,5 @@
-//! `metastore defrag`: reclaims the disk space of deleted data while no member runs
-//! (`etcdutl/etcdutl/defrag_command.go`).
+//! `metastore defrag` reclaims the disk space of deleted data in the data directory of a stopped
+//! member. It follows etcd's `etcdutl/etcdutl/defrag_command.go`.
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -31,7 +31,7 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
     })
 }
 
-/// Runs the command without output, as etcdutl does. `timeout` replaces a missing `--timeout`.
+/// Runs the command without output, as etcdutl does. `timeout` is used if `--timeout` is absent.
 pub(super) fn execute_as_etcdutl(arguments: &Arguments, timeout: GoDuration) -> ExitCode {
     let timeout = arguments.global.timeout.or(Some(timeout));
     print::exit_code(defragment(&arguments.data_dir, timeout).map(drop))
@@ -42,6 +42,7 @@ fn defragment(data_dir: &Path, timeout: Option<GoDuration>) -> anyhow::Result<Va
         .with_context(|| format!("failed to defragment {}", data_dir.display()))
 }
 
+/// Returns the report for `--write-out json`.
 fn reclaim_space(data_dir: &Path, timeout: Option<GoDuration>) -> anyhow::Result<Value> {
     let (directory, engine) = stopped_member::open(data_dir, timeout)?;
     let (_state, engine) = StateDirectory::open(

@@ -1,7 +1,8 @@
-//! The binary under the name `etcdutl`: the commands, flags, output and exit codes of etcd's tool
-//! (`etcdutl/ctl.go`).
+//! The behaviour of the binary when it is called as `etcdutl`, for example through a link. It then
+//! has the commands, flags, output and exit codes of etcd's tool (`etcdutl/ctl.go`), so that
+//! existing scripts keep working. Most commands share their code with those of `metastore`.
 //!
-//! It does not change data of etcd.
+//! No command changes data of etcd.
 
 mod migrate;
 
@@ -89,6 +90,7 @@ fn definition() -> clap::Command {
     accept_any_format(Arguments::command()).mut_subcommands(|command| {
         let command = remove_examples(accept_any_format(command));
         match command.get_name() {
+            // In etcdutl, these commands ignore additional arguments.
             "defrag" | "migrate" | "version" => {
                 command.arg(Arg::new("ignored").num_args(1..).hide(true))
             }
@@ -101,11 +103,12 @@ fn definition() -> clap::Command {
     })
 }
 
-/// The examples call the binary by another name.
+/// Removes the examples from the help, because they call the binary `metastore`.
 fn remove_examples(command: clap::Command) -> clap::Command {
     command.after_help(None).mut_subcommands(remove_examples)
 }
 
+/// Lets `--write-out` accept an unknown format, if the command has that flag.
 fn accept_any_format(command: clap::Command) -> clap::Command {
     let has_format = command
         .get_arguments()
@@ -117,7 +120,8 @@ fn accept_any_format(command: clap::Command) -> clap::Command {
     }
 }
 
-/// Parses `--write-out`, whose value matters only to commands that print a result.
+/// Parses `--write-out` without rejecting an unknown value. In etcdutl, the value matters only to
+/// commands that print a result.
 #[derive(Clone)]
 struct AnyFormat;
 
@@ -139,7 +143,7 @@ impl TypedValueParser for AnyFormat {
     }
 }
 
-/// Prints the help of a command. As in etcdutl, it is not an error if there is none.
+/// Prints the help of a command. As in etcdutl, an unknown command is not an error.
 fn print_help(command: &[String]) -> ExitCode {
     let arguments = [command, &["--help".to_owned()]].concat();
     match parse(&arguments) {
@@ -161,6 +165,7 @@ fn print_help(command: &[String]) -> ExitCode {
 fn print_parse_error(arguments: &[String], error: &clap::Error) -> ExitCode {
     let text = error.render().to_string();
     let is_snapshot = is_snapshot_command(arguments);
+
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             write_line(io::stdout(), &text);
@@ -172,11 +177,12 @@ fn print_parse_error(arguments: &[String], error: &clap::Error) -> ExitCode {
         ErrorKind::MissingSubcommand => print_help(&[]),
         _ => {
             write_line(io::stderr(), &text);
-            ExitCode::from(if is_snapshot && is_wrong_argument_count(error) {
+            let code = if is_snapshot && is_wrong_argument_count(error) {
                 EXIT_BAD_ARGS
             } else {
                 EXIT_ERROR
-            })
+            };
+            ExitCode::from(code)
         }
     }
 }

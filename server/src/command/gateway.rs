@@ -1,5 +1,7 @@
-//! `metastore gateway start`: forwards TCP connections to a reachable member
-//! (`server/etcdmain/gateway.go`).
+//! `metastore gateway start` forwards TCP connections to a reachable member. It follows etcd's
+//! `server/etcdmain/gateway.go`.
+//!
+//! This file has the flags and the startup. The forwarding is in `tcp_proxy`.
 
 use std::collections::HashSet;
 use std::io;
@@ -66,7 +68,8 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
     })
 }
 
-/// Parses Go's notation; zero means etcd's default interval.
+/// Parses `--retry-delay` in Go's notation. A value that is not positive means five minutes, which
+/// is the default interval of etcd's proxy.
 fn duration(text: &str) -> Result<Duration, crate::duration::Error> {
     let duration = GoDuration::parse(text)?;
     Ok(duration.positive().unwrap_or(Duration::from_secs(300)))
@@ -78,6 +81,7 @@ fn serve(start: &Start) -> anyhow::Result<()> {
     let limit = process::raise_file_limit()?;
     let configured = start.endpoints.iter().map(|text| endpoint(text));
     let runtime = metastore_machine::runtime_builder(crate::process::MAX_WORKERS)?.build()?;
+
     runtime.block_on(async {
         let discovery = ClientDiscovery {
             domain: &start.discovery_srv,
@@ -90,9 +94,11 @@ fn serve(start: &Start) -> anyhow::Result<()> {
         if endpoints.is_empty() {
             endpoints = configured.collect::<Result<_, _>>()?;
         }
+
         reject_own_address(&start.listen_addr, &endpoints).await?;
         let listener = TcpListener::bind(&start.listen_addr).await;
         let listener = listener.with_context(|| format!("listen tcp {}", start.listen_addr))?;
+
         init_daemon::notify_ready();
         TcpProxy::new(endpoints, start.retry_delay)
             .run(listener, proxy_clients(limit))
@@ -101,7 +107,7 @@ fn serve(start: &Start) -> anyhow::Result<()> {
     })
 }
 
-/// Parses `host:port`, or a URL of which only that is used.
+/// Parses `host:port`, or a URL of which only the host and the port are used.
 pub(super) fn endpoint(text: &str) -> anyhow::Result<Endpoint> {
     let address = match text.split_once("://") {
         Some((_, rest)) => rest.split('/').next().unwrap_or(rest),
@@ -117,6 +123,7 @@ pub(super) fn endpoint(text: &str) -> anyhow::Result<Endpoint> {
     })
 }
 
+/// Splits `host:port` or `[IPv6 address]:port` into the host and the port.
 fn split(address: &str) -> Option<(String, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     let ipv6 = host
@@ -132,9 +139,11 @@ pub(super) async fn reject_own_address(listen: &str, endpoints: &[Endpoint]) -> 
     let Some((host, port)) = split(listen) else {
         bail!("failed to validate listen address: {listen}");
     };
+
     let listen_addresses = addresses(&host).await;
     let listen_addresses =
         listen_addresses.with_context(|| format!("failed to resolve listen host: {host}"))?;
+
     for endpoint in endpoints {
         let host = &endpoint.host;
         let endpoint_addresses = addresses(host).await;

@@ -1,5 +1,8 @@
-//! `metastore grpc-proxy start`: serves clients in front of the members; follows
+//! `metastore grpc-proxy start` serves clients in front of the members. It follows etcd's
 //! `server/etcdmain/grpc_proxy.go`.
+//!
+//! This file turns the flags into options, opens the ports, and stops on a signal. The crate
+//! `proxy` handles the requests.
 
 mod flags;
 mod profile_pages;
@@ -22,7 +25,7 @@ use super::port::{self, Port};
 use super::print;
 use crate::file_budget::proxy_clients;
 use crate::logging::{self, Level, LogOptions};
-use crate::signal::{Signals, exit_by_signal};
+use crate::signal::{Signal, Signals, exit_by_signal};
 use crate::{init_daemon, process, profiles};
 use flags::{DEFAULT_PING_TIMEOUT, Start};
 
@@ -60,69 +63,86 @@ fn serve(start: &Start) -> anyhow::Result<()> {
     {
         tracing::warn!(%error, "failed to sample allocations");
     }
+
     let limit = process::raise_file_limit()?;
     let signals = Signals::catch()?;
     let runtime = metastore_machine::runtime_builder(crate::process::MAX_WORKERS)?.build()?;
-    let signal = runtime.block_on(async {
-        let scheme = if start.has_listener_tls() {
-            "https"
-        } else {
-            "http"
-        };
-        let url = Url::parse(&format!("{scheme}://{}", start.listen_addr))?;
-        let tls = listener_tls(start, &url)?.map(Arc::new);
-        let listeners = listen::bind_all(&[url], false)?;
-        let page_listeners = match start.metrics_addr.as_str() {
-            "" => Vec::new(),
-            address => listen::bind_all(&[Url::parse(address)?], false)?,
-        };
-        let proxy = Proxy::start(options(start).await?)?;
-        let stop = CancellationToken::new();
-        let limit = proxy_clients(limit);
-        let budget = port::start_budget();
-        let port = |listener: BoundListener, router| Port {
-            tls: tls.clone(),
-            listener,
-            router,
-            limit: limit.clone(),
-            budget: budget.clone(),
-            options: start.connection_options(),
-        };
-        let mut ports = tokio::task::JoinSet::new();
-        let router = if start.enable_pprof {
-            proxy.router().merge(profile_pages::router())
-        } else {
-            proxy.router()
-        };
-        for listener in listeners {
-            ports.spawn(port(listener, router.clone()).serve(stop.clone()));
-        }
-        for listener in page_listeners {
-            ports.spawn(port(listener, proxy.pages()).serve(stop.clone()));
-        }
-        tracing::info!(address = start.listen_addr, "started gRPC proxy");
-        init_daemon::notify_ready();
-        let signal = signals.received().await;
-        stop.cancel();
-        proxy.stop().await;
-        ports.join_all().await;
-        tracing::info!(address = start.listen_addr, "stopped gRPC proxy");
-        anyhow::Ok(signal)
-    })?;
+    let signal = runtime.block_on(serve_until_signal(start, limit, &signals))?;
     exit_by_signal(signal)
 }
 
-/// Opens the certificates of the port, or generates them in the data directory.
+/// Runs the proxy until a signal arrives, and returns that signal. `file_limit` is the process's
+/// limit of open files.
+async fn serve_until_signal(
+    start: &Start,
+    file_limit: Option<u64>,
+    signals: &Signals,
+) -> anyhow::Result<Signal> {
+    let scheme = if start.has_listener_tls() {
+        "https"
+    } else {
+        "http"
+    };
+    let url = Url::parse(&format!("{scheme}://{}", start.listen_addr))?;
+    let tls = listener_tls(start, &url)?.map(Arc::new);
+    let listeners = listen::bind_all(&[url], false)?;
+    // The port of `--metrics-addr` serves only the metrics and health endpoints.
+    let page_listeners = match start.metrics_addr.as_str() {
+        "" => Vec::new(),
+        address => listen::bind_all(&[Url::parse(address)?], false)?,
+    };
+
+    let proxy = Proxy::start(options(start).await?)?;
+    let stop = CancellationToken::new();
+    let limit = proxy_clients(file_limit);
+    let budget = port::start_budget();
+    let port = |listener: BoundListener, router| Port {
+        tls: tls.clone(),
+        listener,
+        router,
+        limit: limit.clone(),
+        budget: budget.clone(),
+        options: start.connection_options(),
+    };
+
+    let mut ports = tokio::task::JoinSet::new();
+    let router = if start.enable_pprof {
+        proxy.router().merge(profile_pages::router())
+    } else {
+        proxy.router()
+    };
+    for listener in listeners {
+        ports.spawn(port(listener, router.clone()).serve(stop.clone()));
+    }
+    for listener in page_listeners {
+        ports.spawn(port(listener, proxy.pages()).serve(stop.clone()));
+    }
+
+    tracing::info!(address = start.listen_addr, "started gRPC proxy");
+    init_daemon::notify_ready();
+
+    let signal = signals.received().await;
+    stop.cancel();
+    proxy.stop().await;
+    ports.join_all().await;
+    tracing::info!(address = start.listen_addr, "stopped gRPC proxy");
+    Ok(signal)
+}
+
+/// Opens the certificates of the port, or generates them in the data directory. Returns `None` if
+/// the port has no TLS.
 fn listener_tls(start: &Start, url: &Url) -> anyhow::Result<Option<ServerTls>> {
     if !start.has_listener_tls() {
         return Ok(None);
     }
+
     let fixtures = start.data_dir.join("fixtures").join("proxy");
     let urls = std::slice::from_ref(url);
     let tls = ServerTls::open("gRPC proxy TLS", &start.listener_tls(), urls, &fixtures);
     Ok(Some(tls.context("failed to create TLS listener")?))
 }
 
+/// Finds the endpoints of the members, and returns the options of the proxy.
 async fn options(start: &Start) -> anyhow::Result<Options> {
     reject_passwords(&start.endpoints.join(","))?;
     let discovery = ClientDiscovery {
@@ -143,20 +163,23 @@ async fn options(start: &Start) -> anyhow::Result<Options> {
     if endpoints.is_empty() {
         endpoints.clone_from(&start.endpoints);
     }
+
     for endpoint in endpoints.iter().filter_map(|text| endpoint(text).ok()) {
         let checked = reject_own_address(&start.listen_addr, &[endpoint]).await;
-        // The name of a member need not exist yet.
+        // A failed lookup is no reason to stop, because the name of a member need not exist yet.
         if let Err(error) = checked
             && !error.is::<io::Error>()
         {
             return Err(error.context("the proxy would connect to itself"));
         }
     }
+
     if start.insecure_skip_tls_verify {
         tracing::warn!(
             "--insecure-skip-tls-verify was given, this grpc proxy process skips authentication of etcd server TLS certificates. This option should be enabled only for testing purposes."
         );
     }
+
     let is_secure =
         |endpoint: &String| endpoint.starts_with("https:") || endpoint.starts_with("unixs:");
     let needs_tls = start.has_member_tls() || endpoints.iter().any(is_secure);
@@ -165,6 +188,7 @@ async fn options(start: &Start) -> anyhow::Result<Options> {
     } else {
         None
     };
+
     let registration = (!start.resolver_prefix.is_empty()).then(|| Registration {
         prefix: start.resolver_prefix.clone(),
         ttl: start.resolver_ttl,

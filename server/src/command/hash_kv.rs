@@ -1,5 +1,5 @@
-//! `metastore hashkv`: etcd's hash of the keys in a snapshot file
-//! (`etcdutl/etcdutl/hashkv_command.go`).
+//! `metastore hashkv` prints etcd's hash of the keys in a snapshot file. It follows etcd's
+//! `etcdutl/etcdutl/hashkv_command.go`.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -29,6 +29,7 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
     print::run("hashkv", arguments, execute)
 }
 
+/// Runs the command with parsed arguments. `etcdutl hashkv` calls this too.
 pub(super) fn execute(arguments: &Arguments) -> ExitCode {
     print::print_result(arguments.global.write_out, || {
         hash(&arguments.filename, arguments.rev)

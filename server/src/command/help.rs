@@ -1,4 +1,5 @@
-//! `metastore help`: prints the commands or the help of one, and writes the man pages.
+//! `metastore help` prints the list of commands or the help of one command, and writes the man
+//! pages. This file also suggests a command for a mistyped word.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -39,6 +40,7 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
     })
 }
 
+/// Returns the definition of the whole binary, with the texts that only help and man pages need.
 fn built_definition() -> clap::Command {
     let definition = completion::definition().about(ABOUT);
     let mut definition = definition
@@ -49,11 +51,13 @@ fn built_definition() -> clap::Command {
     definition
 }
 
+/// Returns the help of the command that the words name, or the overview if there are no words.
 fn help_text(words: &[String]) -> anyhow::Result<String> {
     let Some((first, rest)) = words.split_first() else {
         return Ok(format!("{USAGE}\n{}\n{EXAMPLE}\n", list()));
     };
 
+    // The lookup replaces a former name of a command with its current one.
     let first = find(words).map_or(first.as_str(), |command| command.name);
     let mut command = &built_definition();
     for word in std::iter::once(first).chain(rest.iter().map(String::as_str)) {
@@ -92,7 +96,7 @@ fn write_man_pages(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns a command and all that are below it.
+/// Returns a command and its subcommands at all levels.
 fn with_subcommands(command: &clap::Command) -> Vec<&clap::Command> {
     let below = command.get_subcommands().flat_map(with_subcommands);
     std::iter::once(command).chain(below).collect()
@@ -104,7 +108,8 @@ fn man_page(command: &clap::Command) -> io::Result<Vec<u8>> {
         .source(format!("MetaStore {}", version::METASTORE))
         .render(&mut page)?;
 
-    // The library would join the lines of the examples into one paragraph.
+    // The examples are written separately, because `clap_mangen` would join their lines into one
+    // paragraph.
     if let Some(examples) = command.get_after_help() {
         let mut section = Roff::new();
         section.control("SH", ["EXAMPLES"]).control("nf", []);

@@ -1,4 +1,9 @@
-//! `metastore history`: lists the versions of a key, or the bursts of deletions, from backups.
+//! `metastore history` lists the versions of a key, or the bursts of deletions, from backups. A
+//! burst is a series of related deletions without a long pause. For each line, the command prints
+//! the revision to which a user can go back to undo it.
+//!
+//! `changes` reads the changes from the backups, the crate `past` collects the versions or bursts
+//! from them, and `report` formats the result.
 
 mod changes;
 mod report;
@@ -56,12 +61,14 @@ pub(super) struct Arguments {
     output: OutputArgs,
 }
 
+/// The bytes of `--key` or `--prefix`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Key(Vec<u8>);
 
 impl Key {
+    /// Parses a text in which `\xff` stands for a byte.
     fn parse(text: &str) -> Result<Self, &'static str> {
-        // The arguments have this character in place of each byte that is not UTF-8.
+        // `main` has replaced each byte of the arguments that is not UTF-8 with this character.
         if text.contains(char::REPLACEMENT_CHARACTER) {
             return Err("write each byte that is not UTF-8 like \\xff");
         }
@@ -123,16 +130,16 @@ fn list_deletions(arguments: &Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Prints the list on standard output, and the notes about it on standard error.
 fn print_report<R: Row>(
     report: &Report<R>,
     range: &Range,
     arguments: &Arguments,
     progress: &ProgressPrinter,
 ) {
-    write_line(
-        io::stdout(),
-        &arguments.output.select(report.text(), report),
-    );
+    let list = arguments.output.select(report.text(), report);
+    write_line(io::stdout(), &list);
+
     if report.items.is_empty() {
         progress.print(R::NOTHING_FOUND);
     }
@@ -140,6 +147,7 @@ fn print_report<R: Row>(
         progress.print(&note);
     }
 
+    // The suggested command must name the same files and the same history as this one.
     let mut source = shell_word(&arguments.past.path);
     if let Some(changes) = &arguments.past.changes {
         source += &format!(" --changes {}", shell_word(changes));
@@ -152,5 +160,6 @@ fn print_report<R: Row>(
             "to see a state: metastore snapshot serve {source} --until-revision REVISION"
         ));
     }
+
     progress.print(&report.searched.text);
 }

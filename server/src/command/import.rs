@@ -1,4 +1,7 @@
-//! `metastore import`: deletes the files of etcd after their import, or returns to them.
+//! `metastore import` concludes a member's import of etcd's data. `finish` deletes the files of
+//! etcd, and `revert` gives up the import so that etcd can start on them again.
+//!
+//! This file has the flags and the output. The crate `data_dir` changes the files.
 
 use std::io;
 use std::path::PathBuf;
@@ -79,10 +82,8 @@ fn import(arguments: &Arguments) -> anyhow::Result<()> {
     if lines.is_empty() {
         lines.push("nothing was left to do\n".to_owned());
     }
-    write_line(
-        io::stdout(),
-        &arguments.output.select(lines.concat(), &report),
-    );
+    let text = arguments.output.select(lines.concat(), &report);
+    write_line(io::stdout(), &text);
     Ok(())
 }
 

@@ -1,18 +1,20 @@
-//! Fits tables into a number of columns and rows.
+//! Fits the tables of `metastore top` and `metastore status` into the width and height of a
+//! terminal. It shortens names that are too wide, and leaves out rows at the end of a table.
 
 use std::io;
 
 use rustix::termios::tcgetwinsize;
 
-/// Width of the tables in a file or a pipe.
+/// The width of the tables if the output is a file or a pipe.
 const PIPE_COLUMNS: usize = 160;
-/// Number of spaces between two cells.
+/// The number of spaces between two cells.
 const GAP: usize = 2;
-/// Width below which names are not shortened.
+/// Names are not shortened below this width.
 const MIN_NAME_WIDTH: usize = 8;
-/// The empty line and the headings above a table.
+/// The number of lines above the rows of a table: an empty line and the headings.
 const HEAD_ROWS: usize = 2;
 
+/// How the live view of `top` highlights a line.
 #[derive(Clone, Copy)]
 pub(super) enum Style {
     Plain,
@@ -32,9 +34,10 @@ pub(super) struct Line {
     pub(super) text: String,
 }
 
-/// A table whose first columns have names, which are aligned left and can be shortened. The others
-/// have figures.
+/// A table whose first columns contain names, which are aligned left and can be shortened. The
+/// other columns contain figures, which are aligned right.
 pub(super) struct Table {
+    /// The number of columns that contain names.
     name_count: usize,
     /// The first row has the headings.
     rows: Vec<(Style, Vec<String>)>,
@@ -66,6 +69,7 @@ impl Table {
         }
     }
 
+    /// Returns the width of the widest cell in each column.
     fn widths(&self) -> Vec<usize> {
         let mut widths = vec![0; self.rows[0].1.len()];
         for (_, cells) in &self.rows {
@@ -76,8 +80,11 @@ impl Table {
         widths
     }
 
-    /// Returns lines with this width. They are wider if names would become too short.
+    /// Returns the rows as lines that are `columns` characters wide. The lines are wider if the
+    /// names would otherwise become too short.
     fn lines(&self, columns: usize) -> Vec<Line> {
+        // The last column of names gets any spare width. If the table is too wide, the widest
+        // column of names loses one character at a time.
         let mut widths = self.widths();
         widths[self.name_count - 1] += columns.saturating_sub(line_width(&widths));
         for _ in columns..line_width(&widths) {
@@ -86,6 +93,7 @@ impl Table {
                 _ => break,
             }
         }
+
         let cell = |(at, text): (usize, &String)| {
             let text = shorten(text, widths[at]);
             let padding = " ".repeat(widths[at] - width(&text));
@@ -116,13 +124,15 @@ pub(super) fn output_columns() -> usize {
     terminal_size().map_or(PIPE_COLUMNS, |(columns, _)| columns)
 }
 
-/// Returns the tables that have rows, all with the same width, and each after an empty line.
+/// Returns the lines of all tables that have rows, within `columns` and `rows`. All tables get the
+/// same width, and an empty line precedes each.
 pub(super) fn arrange(mut tables: Vec<Table>, columns: usize, rows: usize) -> Vec<Line> {
     let counts = share_rows(&tables, rows);
     for (table, count) in tables.iter_mut().zip(counts) {
         table.truncate(count);
     }
     tables.retain(|table| table.row_count() > 0);
+
     let widest = tables.iter().map(|table| line_width(&table.widths())).max();
     let mut lines = Vec::new();
     for table in &tables {
@@ -132,8 +142,8 @@ pub(super) fn arrange(mut tables: Vec<Table>, columns: usize, rows: usize) -> Ve
     lines
 }
 
-/// Returns how many rows each table gets. The tables take turns, and the first one has two turns in
-/// each round.
+/// Divides the `remaining` lines, and returns how many rows each table gets. The tables take turns,
+/// and the first table has two turns in each round.
 fn share_rows(tables: &[Table], mut remaining: usize) -> Vec<usize> {
     let mut counts = vec![0; tables.len()];
     let rounds = tables.iter().map(Table::row_count).max().unwrap_or(0);
@@ -151,12 +161,13 @@ fn line_width(widths: &[usize]) -> usize {
     widths.iter().sum::<usize>() + GAP * (widths.len() - 1)
 }
 
-/// Replaces the middle of a text that is too wide, because both the resource and the name of a key
-/// matter.
+/// Replaces the middle of a text that is too wide with an ellipsis. Both ends stay, because a key
+/// of Kubernetes begins with its resource and ends with its name.
 pub(super) fn shorten(text: &str, columns: usize) -> String {
     if width(text) <= columns {
         return text.to_owned();
     }
+
     let available = columns.saturating_sub(1);
     let start = &text[..fitting_len(text.chars(), available.div_ceil(2))];
     let end_len = fitting_len(text.chars().rev(), available - width(start));
@@ -177,7 +188,8 @@ fn width(text: &str) -> usize {
     text.chars().map(character_width).sum()
 }
 
-/// Terminals give two columns to East Asian characters and emoji. These are their main ranges.
+/// Returns the columns that a character takes. Terminals give two columns to East Asian characters
+/// and emoji, whose main ranges are listed here.
 fn character_width(character: char) -> usize {
     match u32::from(character) {
         0x1100..=0x115f | 0x2e80..=0xa4cf | 0xac00..=0xd7a3 | 0xf900..=0xfaff => 2,

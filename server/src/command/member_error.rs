@@ -1,4 +1,6 @@
-//! Reads the `errors` of a `Status` response. Unlike the list of alarms, they need no quorum.
+//! Parses the texts in the field `errors` of a member's `Status` response, for `metastore status`
+//! and `metastore top`. These commands learn the alarms in this way, because a `Status` request
+//! needs no quorum, unlike a request for the list of alarms.
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum MemberError<'t> {
@@ -8,7 +10,7 @@ pub(super) enum MemberError<'t> {
         name: &'t str,
         member: u64,
     },
-    /// MetaStore's report of damaged files, which ends with its advice.
+    /// MetaStore's report of damaged files. The text ends with advice for the administrator.
     Damage(&'t str),
     Other(&'t str),
 }
@@ -22,7 +24,8 @@ impl<'t> MemberError<'t> {
             return Self::Damage(damage);
         }
 
-        // An alarm is in the text format of protobuf, whose spaces vary and which omits an ID of 0.
+        // An alarm is in the text format of protobuf. That format varies its spaces, and omits an
+        // ID of 0.
         let field = |name| {
             let mut words = text.split_whitespace();
             words.find_map(|word| word.strip_prefix(name))

@@ -1,5 +1,5 @@
-//! The flags that describe the member of a new data directory. They are those of etcdutl, which a
-//! member has, too.
+//! The flags with which `snapshot restore` and `migrate` describe the member whose data directory
+//! they create. The names are those of etcdutl, and a member has flags with the same names.
 
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
@@ -34,7 +34,8 @@ pub(super) struct MemberArgs {
     storage_engine: String,
 }
 
-/// An empty value means the default.
+/// Returns the parser of `--storage-engine`. It also accepts an empty value, which means the
+/// default.
 fn engines() -> PossibleValuesParser {
     let engines = [Kind::RocksDb.name(), Kind::Memory.name()].map(PossibleValue::new);
     let empty = PossibleValue::new("").hide(true);
@@ -42,23 +43,26 @@ fn engines() -> PossibleValuesParser {
 }
 
 impl MemberArgs {
-    /// Returns the configuration of such a member, with the checks of a member's start.
+    /// Returns the configuration of the described member. The flags are loaded as a member loads
+    /// them, so they pass the same checks as at its start.
     pub(super) fn config(&self) -> anyhow::Result<Config> {
-        // For a member, an empty value means the default.
+        // This needs a check of its own, because a member takes an empty value for the default.
         anyhow::ensure!(
             !self.initial_advertise_peer_urls.is_empty(),
             "--initial-advertise-peer-urls is empty: set the URLs under which other members reach this one"
         );
+
         // A member accepts the default cluster regardless of its name, but etcdutl does not.
-        let mut members = self.initial_cluster.split(',');
+        let has_own_name = |entry: &str| {
+            let name = entry.split('=').next();
+            name.is_some_and(|name| name.trim() == self.name)
+        };
         anyhow::ensure!(
-            members.any(|one| one
-                .split('=')
-                .next()
-                .is_some_and(|name| name.trim() == self.name)),
+            self.initial_cluster.split(',').any(has_own_name),
             "couldn't find local name {:?} in the initial cluster configuration",
             self.name
         );
+
         let flags = [
             ("data-dir", &self.data_dir),
             ("wal-dir", &self.wal_dir),
@@ -77,6 +81,7 @@ impl MemberArgs {
             .chain(engine)
             .map(|(name, value)| format!("--{name}={value}"))
             .collect();
+
         let line = command_line::parse(&arguments)?;
         let (config, _) =
             config::load(line, &[], &mut Vec::new()).map_err(|error| error.invalid)?;

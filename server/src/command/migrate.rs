@@ -1,5 +1,8 @@
-//! `metastore migrate`: copies the data of a running etcd and follows its changes until the clients
-//! are switched over.
+//! `metastore migrate` copies the data of a running etcd into a new data directory, and follows its
+//! changes until the clients are switched over.
+//!
+//! This file has the flags, the output and the handling of signals. The crate `migration` copies
+//! the data.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -61,12 +64,14 @@ fn migrate(arguments: &Arguments) -> anyhow::Result<()> {
     if let Some(path) = &arguments.save {
         snapshot::check_writable(path).with_context(|| format!("save {}", path.display()))?;
     }
+
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()?;
     let _runtime_context = runtime.enter();
     let mut source = SourceCluster::new(arguments.source.access()?)?;
+
     let progress = ProgressPrinter::install()?;
     let mut observe = |stage| {
         let _ = progress.report(|| {
@@ -76,6 +81,7 @@ fn migrate(arguments: &Arguments) -> anyhow::Result<()> {
                 describe(stage)
             }
         });
+        // The first signal finishes the migration, and the second one cancels it.
         match progress.signal_count() {
             0 if arguments.once || is_written(arguments.until.as_deref()) => {
                 MigrationControl::Finish
@@ -85,6 +91,7 @@ fn migrate(arguments: &Arguments) -> anyhow::Result<()> {
             _ => MigrationControl::Abort,
         }
     };
+
     let identity = config.identity_in_new_cluster()?;
     let (revision, hash) =
         build_data_dir(&config.data.location, &identity, 0, |engine, scratch| {
@@ -96,6 +103,7 @@ fn migrate(arguments: &Arguments) -> anyhow::Result<()> {
             }
             Ok((migrated.revision, migrated.hash))
         })?;
+
     progress.print(&format!(
         "{} has everything up to revision {revision}, with the hash {hash} of the source: start the member and switch the clients over",
         config.data.location.directory.display()
@@ -109,7 +117,7 @@ fn is_written(file: Option<&Path>) -> bool {
     metadata.is_some_and(|metadata| metadata.len() > 0)
 }
 
-/// As [`describe`], in JSON.
+/// Returns the progress as a line of JSON, for `--json`.
 fn as_json(stage: Stage) -> String {
     let report = match stage {
         Stage::Downloading(bytes) => json!({ "stage": "Fetching", "bytes": bytes }),
@@ -123,6 +131,7 @@ fn as_json(stage: Stage) -> String {
     report.to_string()
 }
 
+/// Returns the progress as a line for the user.
 fn describe(stage: Stage) -> String {
     match stage {
         Stage::Downloading(bytes) => format!("fetched {} of the source's snapshot", size(bytes)),

@@ -1,4 +1,6 @@
-//! The arguments that name a state of the past, for the commands that only read it.
+//! The arguments that name a past state of a cluster, and the steps that restore it into a private
+//! copy. `history`, `undelete` and `snapshot serve` share them. These commands only read the past
+//! state, and create no data directory for a cluster.
 
 mod rewind;
 
@@ -20,7 +22,8 @@ use super::progress::ProgressPrinter;
 use super::recovery::{Recovery, TargetArgs, describe_reached};
 pub(super) use rewind::{FIRST_REVISION, oldest_revision};
 
-/// The engine of a copy. Its memory must not grow with the data.
+/// The engine of a private copy. It is RocksDB if the binary has it, because the memory of the
+/// command must not grow with the data.
 pub(super) const ENGINE: Kind = if cfg!(feature = "rocksdb") {
     Kind::RocksDb
 } else {
@@ -43,7 +46,8 @@ pub(super) struct PastArgs {
 }
 
 impl PastArgs {
-    /// Returns whether the arguments name a directory of backups, and fails if they do not fit it.
+    /// Returns whether the path is a directory of backups rather than a snapshot file. Fails for
+    /// any other directory, and if `--changes` is given with a directory.
     pub(super) fn is_directory(&self) -> anyhow::Result<bool> {
         let is_directory = is_backup_directory(&self.path);
         ensure!(
@@ -58,7 +62,7 @@ impl PastArgs {
         Ok(is_directory)
     }
 
-    /// Selects the files. The state keeps its revisions.
+    /// Selects the files that restore the target. Their restore does not raise the revision.
     pub(super) fn select(&self, progress: &ProgressPrinter) -> anyhow::Result<Recovery> {
         let target = self.target.target();
         if self.is_directory()? {
@@ -73,6 +77,7 @@ impl PastArgs {
              snapshot alone has no times, and takes --until-revision",
             self.path.display()
         );
+
         let archive = self.path.with_extension("changes");
         if self.changes.is_none() && archive.is_dir() {
             progress.print(&format!(
@@ -80,6 +85,7 @@ impl PastArgs {
                 shell_word(&archive)
             ));
         }
+
         Ok(Recovery {
             snapshot: self.path.clone(),
             integrity: Integrity::Required,
@@ -91,7 +97,7 @@ impl PastArgs {
     }
 }
 
-/// Opens the files, and fails unless there is space for their copy.
+/// Opens the snapshot and the change archive, and fails unless the disk has space for their copy.
 pub(super) fn open_files(
     recovery: &Recovery,
     copy: &PrivateCopy,
@@ -103,8 +109,9 @@ pub(super) fn open_files(
     Ok((snapshot, archive))
 }
 
-/// Takes a restored snapshot without changes back to its target. Prints the state that the engine
-/// has then, and returns its revision.
+/// Completes a restore. If only a snapshot was restored and the target is another revision, this
+/// takes the engine back to that revision. Then it prints which state the engine has, and returns
+/// the revision of that state.
 pub(super) fn reach_target(
     recovery: &Recovery,
     engine: &Arc<dyn Engine>,

@@ -1,7 +1,8 @@
-//! A port of the gRPC proxy, or the metrics port of `backup`: gRPC and HTTP, with or without TLS.
+//! Serves a port of a process that is not a member: a port of the gRPC proxy, or the metrics port
+//! of `metastore backup`. A port serves gRPC and HTTP, with or without TLS.
 //!
-//! Guarantees: when the process stops, the port is closed at once, and requests in progress have a
-//! limited time to finish.
+//! Guarantees that the port is closed at once when the process stops, and that requests in progress
+//! have a limited time to finish.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -28,14 +29,14 @@ use tokio_util::task::TaskTracker;
 use crate::freed_memory::Purger;
 use crate::memory_limit::MemoryLimit;
 
-/// Time for finishing requests when the process stops.
+/// The time that requests in progress have to finish when the process stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Options of the connections of clients.
+/// The options for the connections that a port accepts.
 #[derive(Clone, Copy)]
 pub(super) struct ConnectionOptions {
     pub(super) max_concurrent_streams: u32,
-    /// Idle time after which a client is pinged; `None` for never.
+    /// The idle time after which a client is pinged, or `None` for never.
     pub(super) keepalive_interval: Option<Duration>,
     pub(super) keepalive_timeout: Duration,
     pub(super) logs_requests: bool,
@@ -45,12 +46,15 @@ pub(super) struct Port {
     pub(super) listener: BoundListener,
     pub(super) tls: Option<Arc<ServerTls>>,
     pub(super) router: Router,
+    /// Limits the number of connections. All ports of the process share it.
     pub(super) limit: Arc<ConnectionLimit>,
+    /// Limits the memory of requests. All ports of the process share it.
     pub(super) budget: Arc<RequestBudget>,
     pub(super) options: ConnectionOptions,
 }
 
-/// Returns the budget for the requests of all ports, which follows the memory limit from now on.
+/// Returns the budget for the requests of all ports. Also starts a task that adjusts the budget,
+/// and the purging of freed memory, whenever the memory limit of the process changes.
 pub(super) fn start_budget() -> Arc<RequestBudget> {
     let mut limit = MemoryLimit::detect().unwrap_or_default();
     let windows = Windows {
@@ -72,13 +76,14 @@ pub(super) fn start_budget() -> Arc<RequestBudget> {
 }
 
 impl Port {
-    /// Serves clients until `stop`, and returns when all connections are closed.
+    /// Serves clients until `stop` is cancelled, and returns when all connections are closed.
     pub(super) async fn serve(self, stop: CancellationToken) {
         let acceptor = Acceptor {
             listener: &self.listener,
             tls: self.tls,
             limit: self.limit,
         };
+
         let connections = TaskTracker::new();
         while let Some(connection) = stop.run_until_cancelled(acceptor.accept()).await {
             let router = self.router.clone();
@@ -87,12 +92,16 @@ impl Port {
             let serving = serve_connection(connection, router, budget, self.options, stop);
             connections.spawn(serving);
         }
+
+        // The listener is closed first, so that new clients are refused while the others finish.
         drop(self.listener);
         connections.close();
         connections.wait().await;
     }
 }
 
+/// Serves one connection until it ends, until the budget needs its memory, or until `stop` is
+/// cancelled.
 async fn serve_connection(
     connection: Connection,
     router: Router,
@@ -105,6 +114,8 @@ async fn serve_connection(
     let Some(Ok(stream)) = stop.run_until_cancelled(handshake).await else {
         return;
     };
+
+    // Each request counts towards the budget, which can refuse it.
     let routes = TowerToHyperService::new(router);
     let request_budget = budget.clone();
     let service = service_fn(move |request: Request<Incoming>| {
@@ -122,6 +133,7 @@ async fn serve_connection(
             }
         }
     });
+
     let settings = ListenerSettings {
         flow_control: FlowControl::CLIENT_REQUESTS,
         max_concurrent_streams: options.max_concurrent_streams,
@@ -134,6 +146,7 @@ async fn serve_connection(
         budget.clone(),
     ));
     let mut connection = pin!(builder.serve_connection(stream, service));
+
     let served = tokio::select! {
         served = connection.as_mut() => served,
         () = budget.wait_evicted(Some(remote)) => return,

@@ -1,5 +1,6 @@
-//! The output of the subcommands, in etcdutl's formats and with its exit codes
-//! (`etcdutl/etcdutl/printer.go`, `pkg/cobrautl/error.go`).
+//! The code that all subcommands share to parse their arguments, print results and errors, and
+//! choose their exit codes. The formats and the codes are those of etcdutl
+//! (`etcdutl/etcdutl/printer.go` and `pkg/cobrautl/error.go` in etcd).
 
 use std::io;
 use std::path::Path;
@@ -17,11 +18,11 @@ use serde::Serialize;
 use super::{values, write_line};
 use crate::duration::GoDuration;
 
-/// `ExitError`.
+/// The exit code of a command that has failed. etcd calls it `ExitError`.
 pub(super) const EXIT_ERROR: u8 = 1;
-/// `ExitBadFeature`.
+/// The exit code for an unknown output format. etcd calls it `ExitBadFeature`.
 const EXIT_BAD_FEATURE: u8 = 4;
-/// `ExitBadArgs`.
+/// The exit code for invalid arguments. etcd calls it `ExitBadArgs`.
 pub(super) const EXIT_BAD_ARGS: u8 = 128;
 
 /// `--write-out`.
@@ -35,8 +36,8 @@ pub(super) enum Format {
     Table,
 }
 
-/// The format for a result; `None` for an unknown one, which `etcdutl` reports only when it prints
-/// the result.
+/// The format that the user has requested. `None` stands for an unknown format, which `etcdutl`
+/// reports only if the command prints a result.
 pub(super) type RequestedFormat = Option<Format>;
 
 /// The name under which the binary behaves as etcd's tool.
@@ -67,7 +68,7 @@ impl OutputArgs {
         self.write_out == "json"
     }
 
-    /// Returns the output in the requested format.
+    /// Returns `report` as JSON if the user has requested that, and otherwise `text`.
     pub(super) fn select(&self, text: String, report: &impl Serialize) -> String {
         if self.is_json() { json(report) } else { text }
     }
@@ -121,9 +122,11 @@ impl Printable for HashKv {
     }
 }
 
-/// Parses a subcommand's arguments. Prints errors and `--help`. With a wrong number of file names,
-/// the exit code is `count_error_code`. As with Go's pflag, the last value of a repeated flag
-/// counts, and a list gets all of them.
+/// Parses the arguments of a subcommand. As with Go's pflag, the last value of a repeated flag
+/// counts, and a list gets all values.
+///
+/// If the arguments are invalid or ask for `--help`, this prints the error or the help, and returns
+/// the exit code as its error. That code is `count_error_code` if the number of arguments is wrong.
 pub(super) fn parse<T: Parser>(
     name: &str,
     arguments: &[String],
@@ -132,24 +135,28 @@ pub(super) fn parse<T: Parser>(
     let full_name = format!("metastore {name}");
     let arguments = std::iter::once(&full_name).chain(arguments);
     let mut command = T::command().args_override_self(true);
+    // Under the name `metastore`, `--timeout` accepts more than Go's notation, such as `7d`.
     if command.get_arguments().any(|arg| arg.get_id() == "timeout") {
         command = command.mut_arg("timeout", |arg| arg.value_parser(values::timeout));
     }
+
     let parsed = command
         .try_get_matches_from(arguments)
         .and_then(|matches| T::from_arg_matches(&matches));
+
     parsed.map_err(|error| {
         let text = error.render().to_string();
-        if error.use_stderr() {
-            write_line(io::stderr(), &text);
-            ExitCode::from(if is_wrong_argument_count(&error) {
-                count_error_code
-            } else {
-                EXIT_ERROR
-            })
-        } else {
+        if !error.use_stderr() {
+            // clap returns the text of `--help` as an error.
             write_line(io::stdout(), &text);
-            ExitCode::SUCCESS
+            return ExitCode::SUCCESS;
+        }
+
+        write_line(io::stderr(), &text);
+        if is_wrong_argument_count(&error) {
+            ExitCode::from(count_error_code)
+        } else {
+            ExitCode::from(EXIT_ERROR)
         }
     })
 }
@@ -187,7 +194,8 @@ pub(super) fn print_result<P: Printable>(
     })
 }
 
-/// Executes a command that prints in a format, unless that is unknown.
+/// Executes a command with the requested format. If that format is unknown, this reports an error
+/// instead.
 pub(super) fn with_format(
     format: RequestedFormat,
     execute: impl FnOnce(Format) -> anyhow::Result<()>,
@@ -199,7 +207,8 @@ pub(super) fn with_format(
     exit_code(execute(format))
 }
 
-/// Returns the exit code of a command that has a result only in JSON, and prints that on request.
+/// Returns the exit code of a command whose result is printed only as JSON. Prints the result if
+/// the user has requested JSON, or the error if the command has failed.
 pub(super) fn report(format: RequestedFormat, result: anyhow::Result<impl Serialize>) -> ExitCode {
     exit_code(result.map(|report| {
         if format == Some(Format::Json) {
@@ -225,6 +234,7 @@ pub(super) fn exit_code(result: anyhow::Result<()>) -> ExitCode {
     }
 }
 
+/// Closes the log, prints the error with a remedy if one is known, and returns `code`.
 pub(super) fn fail(code: u8, error: &anyhow::Error) -> ExitCode {
     let mut line = explain(error);
     if lacks_file_permission(&line) && !is_called_as_etcdutl() {
@@ -234,13 +244,15 @@ pub(super) fn fail(code: u8, error: &anyhow::Error) -> ExitCode {
     ExitCode::from(code)
 }
 
-/// Returns whether an error is about the permissions of a file, and has no remedy yet. RocksDB
-/// reports such an error only as text. An error of the cluster's users has its own remedy.
+/// Returns whether an error is about the permissions of a file, and has no remedy yet. The text is
+/// searched, because RocksDB reports such an error only as text. A remedy follows a semicolon. An
+/// error about the permissions of a cluster's user already has one, and so does not match.
 fn lacks_file_permission(line: &str) -> bool {
     line.to_lowercase().contains("permission denied") && !line.contains("; ")
 }
 
-/// Under this name, errors are exactly those of `etcdutl`.
+/// Returns whether the binary was called as `etcdutl`. Its errors must then be exactly those of
+/// etcd's tool.
 fn is_called_as_etcdutl() -> bool {
     let binary = std::env::args_os().next().unwrap_or_default();
     Path::new(&binary).ends_with(ETCDUTL_NAME)
@@ -265,7 +277,8 @@ fn json(result: &impl Serialize) -> String {
     serde_json::to_string(result).expect("texts and numbers are JSON") + "\n"
 }
 
-/// Formats a table: centered headings, values aligned to the right.
+/// Formats a table with centered headings, and with values that are aligned to the right. Each cell
+/// is a pair of its heading and its value.
 fn table(rows: &[Vec<(&str, String)>]) -> String {
     let Some(first) = rows.first() else {
         return String::new();
@@ -276,11 +289,13 @@ fn table(rows: &[Vec<(&str, String)>]) -> String {
         lengths.max().unwrap_or_default()
     };
     let widths: Vec<usize> = (0..first.len()).map(width).collect();
+
     let rule = |left: &str, between: &str, right: &str| {
         let parts: Vec<_> = widths.iter().map(|width| "─".repeat(width + 2)).collect();
         format!("{left}{}{right}\n", parts.join(between))
     };
     let line = |cells: Vec<String>| format!("│ {} │\n", cells.join(" │ "));
+
     let names = first.iter().zip(&widths);
     let names = names.map(|((name, _), width)| format!("{:^width$}", name.to_uppercase()));
     let values = rows.iter().map(|row| {
@@ -288,6 +303,7 @@ fn table(rows: &[Vec<(&str, String)>]) -> String {
         let values = cells.map(|((_, value), width)| format!("{value:>width$}"));
         line(values.collect())
     });
+
     [
         rule("┌", "┬", "┐"),
         line(names.collect()),

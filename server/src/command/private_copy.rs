@@ -1,8 +1,10 @@
-//! A temporary directory for a copy of a past state.
+//! The temporary directory into which `history`, `undelete` and `snapshot serve` restore a past
+//! state.
 //!
-//! Guarantees that only its owner can read it, and that it leaves a member on the same disk its
-//! reserve. It is removed when it is dropped, or by the next command if its process was killed.
-//! A closed terminal does not kill that process, but stops it like SIGTERM.
+//! Guarantees that only its owner can read the directory, and that a reserve of disk space stays
+//! free for a member on the same disk. The directory is removed when the [`PrivateCopy`] is
+//! dropped. If the process was killed, the next such command removes it. Closing the terminal does
+//! not kill the process, but stops it as SIGTERM does.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -23,11 +25,14 @@ use crate::flag::limits::parse_size;
 const NAME_PREFIX: &str = "metastore-past-";
 /// The number of hexadecimal digits after the prefix.
 const NAME_DIGITS: usize = 16;
-/// `/tmp` is often in memory, which a member on this machine needs.
+/// The default is not `/tmp`, because that is often in memory, which a member on this machine
+/// needs.
 const DEFAULT_PARENT: &str = "/var/tmp";
-/// The raft log of a served copy, and the space without which its member would not start.
+/// The space that a copy needs besides its data. A served copy has a raft log, and its member would
+/// not start without some free space.
 const FIXED_BYTES: u64 = 192 << 20;
-/// How often the creation and the removal are tried, because others can be in the way for a moment.
+/// How often the creation and the removal of the directory are tried. Another command, or a thread
+/// of the engine, can be in the way for a moment.
 const ATTEMPTS: usize = 5;
 
 #[derive(Args)]
@@ -42,6 +47,7 @@ pub(super) struct CopyArgs {
 }
 
 impl CopyArgs {
+    /// Returns the directory in which the copy is created.
     fn parent(&self) -> PathBuf {
         let variable = std::env::var_os("TMPDIR").filter(|path| !path.is_empty());
         match self.temp_dir.clone().or(variable.map(PathBuf::from)) {
@@ -60,7 +66,7 @@ fn parse_bytes(text: &str) -> Result<u64, &'static str> {
 pub(super) struct PrivateCopy {
     path: PathBuf,
     reserve_bytes: Option<u64>,
-    /// The directory itself. Its lock shows other commands that it is in use.
+    /// The opened directory. Its lock shows other commands that the copy is in use.
     lock: File,
 }
 
@@ -82,7 +88,8 @@ impl PrivateCopy {
             let path = absolute.join(format!("{NAME_PREFIX}{number:0NAME_DIGITS$x}"));
             let created = DirBuilder::new().mode(0o700).create(&path);
             created.with_context(advice)?;
-            // Until it is locked, another command can take it for abandoned.
+            // Until the directory is locked, another command can take it for abandoned and remove
+            // it.
             if let Some(lock) = lock(&path) {
                 return Ok(Self {
                     path,
@@ -99,13 +106,14 @@ impl PrivateCopy {
         &self.path
     }
 
-    /// Fails unless the reserve stays free while files of this size are restored. The engine can
-    /// have its data twice for a while.
+    /// Fails unless the reserve stays free while files of this size are restored. The size counts
+    /// twice, because the engine can have its data twice for a while.
     pub(super) fn check_space_for(&self, file_bytes: u64) -> anyhow::Result<()> {
         self.check_space(file_bytes.saturating_mul(2).saturating_add(FIXED_BYTES))
     }
 
-    /// Fails if the reserve is in use, as after compressed files have needed more than expected.
+    /// Fails if less than the reserve is free. That can happen after a restore, if compressed files
+    /// have needed more space than expected.
     pub(super) fn check_reserve(&self) -> anyhow::Result<()> {
         self.check_space(0)
     }
@@ -130,7 +138,7 @@ impl PrivateCopy {
 
 impl Drop for PrivateCopy {
     fn drop(&mut self) {
-        // Threads of the engine can still create a file.
+        // The removal is repeated, because threads of the engine can still create a file.
         let mut result = Ok(());
         for _ in 0..ATTEMPTS {
             result = fs::remove_dir_all(&self.path);
@@ -154,14 +162,15 @@ fn terminate_on_hangup() -> io::Result<()> {
     // The thread ends with the process.
     std::thread::Builder::new().spawn(move || {
         for _ in hangups.forever() {
-            // It fails only for an unknown signal.
+            // `raise` fails only for an unknown signal.
             let _ = signal_hook::low_level::raise(SIGTERM);
         }
     })?;
     Ok(())
 }
 
-/// Reads the kernel's mask of the ignored signals, because `sigaction` would need unsafe code.
+/// Returns whether the process ignores SIGHUP. This reads the kernel's mask of the ignored signals,
+/// because `sigaction` would need unsafe code.
 fn is_hangup_ignored() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -169,17 +178,21 @@ fn is_hangup_ignored() -> bool {
     mask.is_some_and(|mask| mask & (1 << (SIGHUP - 1)) != 0)
 }
 
-/// Locks a directory of this user. Returns none if it is in use, gone, or something else.
+/// Locks a directory that this user owns. Returns `None` if the path is already locked, is gone, or
+/// is anything else than such a directory.
 fn lock(path: &Path) -> Option<File> {
     let found = fs::symlink_metadata(path).ok()?;
     if !found.is_dir() || found.uid() != rustix::process::geteuid().as_raw() {
         return None;
     }
+
     let file = File::open(path).ok()?;
     file.try_lock().ok()?;
+    // Another command may have removed the directory before the lock was taken.
     path.exists().then_some(file)
 }
 
+/// Removes the copies that no process has locked, which killed commands have left behind.
 fn remove_abandoned(parent: &Path) {
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         let path = entry.path();

@@ -1,4 +1,5 @@
-//! Prints the progress of long subcommands and handles their interruption.
+//! Prints the progress of long subcommands on standard error, and tells them when the user has
+//! interrupted them with SIGINT or SIGTERM.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -14,7 +15,7 @@ use signal_hook::iterator::Signals;
 use super::print::size;
 use super::write_line;
 
-/// Minimum interval between two lines.
+/// The minimum interval between two lines of progress.
 const PRINT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Prints the progress, and reports whether the user has interrupted the command.
@@ -24,8 +25,8 @@ pub(super) struct ProgressPrinter {
 }
 
 impl ProgressPrinter {
-    /// From now on SIGINT and SIGTERM are only counted, so that the command can clean up before it
-    /// exits.
+    /// Creates the printer. From now on, SIGINT and SIGTERM no longer end the process. They are
+    /// only counted, so that the command can clean up before it exits.
     pub(super) fn install() -> io::Result<Self> {
         let signal_count = Arc::new(AtomicUsize::new(0));
         let mut signals = Signals::new([SIGINT, SIGTERM])?;
@@ -36,19 +37,22 @@ impl ProgressPrinter {
                 count.fetch_add(1, Ordering::Relaxed);
             });
         });
+
         Ok(Self {
             last_printed: Mutex::new(Instant::now()),
             signal_count,
         })
     }
 
-    /// Prints a line, unless the last one is too recent. Breaks if the command was interrupted.
+    /// Prints a line of progress, unless the previous one is too recent. Returns `Break` if the
+    /// user has interrupted the command.
     pub(super) fn report(&self, text: impl FnOnce() -> String) -> ControlFlow<()> {
         let mut last_printed = self.last_printed.lock();
         if last_printed.elapsed() > PRINT_INTERVAL {
             *last_printed = Instant::now();
             self.print(&text());
         }
+
         match self.signal_count() {
             0 => ControlFlow::Continue(()),
             _ => ControlFlow::Break(()),
@@ -62,6 +66,7 @@ impl ProgressPrinter {
         move |read| self.report(|| format!("read {} of {}", size(read), size(total)))
     }
 
+    /// Prints a line at once, whenever the previous one was printed.
     pub(super) fn print(&self, text: &str) {
         write_line(io::stderr(), &format!("{text}\n"));
     }

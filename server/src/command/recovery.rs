@@ -1,5 +1,6 @@
-//! A restore of a snapshot and the changes after it: the flags of its target, and the report of
-//! what it has reached.
+//! Restores a snapshot and the changes after it into an engine, for all commands that read backups.
+//! This file has the flags that name the target, the selected files, and the report of the state
+//! that was reached. The crate `change_archive` does the restore itself.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -47,24 +48,30 @@ impl TargetArgs {
     }
 }
 
-/// The files that are restored.
+/// The files that a command has selected for a restore, and the way in which they are restored.
 pub(super) struct Recovery {
     pub(super) snapshot: PathBuf,
+    /// Says whether the checksum of the snapshot is verified.
     pub(super) integrity: Integrity,
+    /// The change archive, if changes are applied after the snapshot.
     pub(super) changes: Option<PathBuf>,
     pub(super) target: Target,
+    /// Raises the revision of the restored state, if it is set.
     pub(super) bump: Option<RevisionBump>,
-    /// Keeps a member from deleting the files meanwhile.
+    /// Keeps the retention of a member from deleting the files during the restore.
     pub(super) _hold: Option<Hold>,
 }
 
 impl Recovery {
+    /// Opens the snapshot and the change archive, and warns of files in the archive that are
+    /// ignored.
     pub(super) fn open(
         &self,
         progress: &ProgressPrinter,
     ) -> anyhow::Result<(SnapshotFile, Option<ArchiveReader>)> {
         let reading = progress.file_read_callback(&self.snapshot);
         let snapshot = snapshot_file::open(&self.snapshot, self.integrity, &reading)?;
+
         let archive = self
             .changes
             .as_deref()
@@ -93,7 +100,8 @@ impl Recovery {
         restored.map_err(|error| self.name_file(error))
     }
 
-    /// Adds the name of the file that caused the error: the snapshot, or that of the changes.
+    /// Adds the name of the file that has caused the error, which is the snapshot or the change
+    /// archive.
     fn name_file(&self, error: anyhow::Error) -> anyhow::Error {
         match (error.downcast::<metastore_snapshot::Error>(), &self.changes) {
             (Ok(error), _) => snapshot_file::add_name(error, &self.snapshot),
@@ -103,7 +111,7 @@ impl Recovery {
     }
 }
 
-/// Describes the progress for the user; `bytes` is the size of the snapshot.
+/// Describes the progress for the user. `bytes` is the size of the snapshot.
 fn describe_stage(stage: RestoreStage, bytes: u64) -> String {
     match stage {
         RestoreStage::Importing(imported) => {
@@ -117,6 +125,7 @@ fn describe_stage(stage: RestoreStage, bytes: u64) -> String {
 }
 
 /// Describes the revision and the time of the restored state, and what could not be verified.
+/// `replayed` is `None` if only a snapshot was restored, and then `revision` is described.
 pub(super) fn describe_reached(
     replayed: Option<Replayed>,
     revision: i64,
@@ -140,13 +149,13 @@ pub(super) fn describe_reached(
             replayed.snapshot, replayed.revision
         );
     }
-    let (revision, time) = replayed.map_or((revision, ReachedTime::Unknown), |replayed| {
-        (replayed.revision, replayed.time)
-    });
+
+    let revision = replayed.map_or(revision, |replayed| replayed.revision);
+    let time = replayed.map_or(ReachedTime::Unknown, |replayed| replayed.time);
     let time = match time {
         ReachedTime::At(time) => format!("at {}", format_time(time)),
         ReachedTime::Before(time) => format!("at an unknown time before {}", format_time(time)),
-        // etcd's format has no time.
+        // A snapshot in etcd's format records no time, so only the time of its file can be given.
         ReachedTime::Unknown => match snapshot.metadata().and_then(|file| file.modified()) {
             Ok(time) => format!(
                 "of the snapshot, whose file was last modified at {}",
@@ -155,10 +164,12 @@ pub(super) fn describe_reached(
             Err(_) => "of the snapshot".to_owned(),
         },
     };
+
     format!("{text}reached revision {revision}, the state {time}")
 }
 
-/// Returns the state that the changes have reached, before a revision bump, for `--write-out json`.
+/// Returns the revision and the time that the changes have reached, for `--write-out json`. The
+/// revision is the one before `--bump-revision` has raised it.
 pub(super) fn report_reached(replayed: Replayed) -> Value {
     let time = match replayed.time {
         ReachedTime::At(time) => Some(format_time(time)),

@@ -1,5 +1,12 @@
-//! `metastore snapshot`: prints the status of a snapshot file, creates a data directory from one,
-//! or one from a data directory (`etcdutl/etcdutl/snapshot_command.go`).
+//! `metastore snapshot` and `etcdutl snapshot`, which follow etcd's
+//! `etcdutl/etcdutl/snapshot_command.go`.
+//!
+//! - `status` prints information about a snapshot file.
+//! - `restore` creates a data directory from a snapshot file.
+//! - `save` creates a snapshot file from the data directory of a stopped member.
+//!
+//! Each of them also accepts a directory of backups, which `backups` reads. The subcommand `serve`
+//! is in `snapshot_serve`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -149,7 +156,8 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
     }
 }
 
-/// Runs the command as etcdutl does, in which only `status` has a format.
+/// Runs the command as etcdutl does, where only `status` prints a result in the format of
+/// `--write-out`.
 pub(super) fn execute_as_etcdutl(mut arguments: Arguments) -> ExitCode {
     if !matches!(arguments.act, SnapshotCommand::Status { .. }) {
         arguments.global.write_out = None;
@@ -168,17 +176,17 @@ fn execute(arguments: &Arguments) -> ExitCode {
             Ok(()) => print::report(format, restore_snapshot(options)),
             Err(error) => print::fail(EXIT_BAD_ARGS, &error),
         },
-        SnapshotCommand::Save(options) => print::report(
-            format,
-            match &options.backup_dir {
+        SnapshotCommand::Save(options) => {
+            let saved = match &options.backup_dir {
                 Some(directory) => {
                     let target = options.target.target();
                     let bump = options.bump_revision;
                     backups::save(directory, target, bump, &options.filename)
                 }
                 None => save(options, &arguments.global),
-            },
-        ),
+            };
+            print::report(format, saved)
+        }
     }
 }
 
@@ -192,6 +200,7 @@ impl Restore {
             );
             return Ok(());
         }
+
         anyhow::ensure!(
             self.bump_revision.is_some_and(|by| by > 0) == self.mark_compacted,
             "--mark-compacted required if --bump-revision > 0"
@@ -204,7 +213,7 @@ impl Restore {
         Ok(())
     }
 
-    /// Returns the files, for a member of a cluster of this size.
+    /// Selects the files to restore. `members` is the number of members of the new cluster.
     fn recovery(&self, members: usize, progress: &ProgressPrinter) -> anyhow::Result<Recovery> {
         let path = &self.filename;
         let target = self.target.target();
@@ -218,6 +227,7 @@ impl Restore {
             );
             return backups::select(path, target, self.bump_revision, seen, progress);
         }
+
         reject_directory(path)?;
         let archive = path.with_extension("changes");
         if self.changes.is_none() && archive.is_dir() {
@@ -226,6 +236,7 @@ impl Restore {
                 shell_word(&archive)
             ));
         }
+
         let by = self.bump_revision.filter(|by| *by > 0);
         Ok(Recovery {
             snapshot: path.clone(),
@@ -242,13 +253,17 @@ impl Restore {
     }
 }
 
+/// Saves the data of a stopped member as a snapshot file. Returns the report for
+/// `--write-out json`.
 fn save(options: &Save, global: &GlobalArgs) -> anyhow::Result<Value> {
     let data_dir = options.data_dir.clone().unwrap_or_default();
     let (mut member, engine) = stopped_member::open(&data_dir, global.timeout)?;
     if let Some(wal_dir) = &options.wal_dir {
         member.set_log(wal_dir)?;
     }
-    // A salvage can read all tables at once. If the limit stays too low, the loss is reported.
+
+    // A salvage can open all table files of the engine at once. If the limit of open files stays
+    // too low, the salvage reports what it could not read as lost.
     let _ = crate::process::raise_file_limit();
     let at_gap = if options.stop_at_gap {
         AtGap::Stop
@@ -262,6 +277,7 @@ fn save(options: &Save, global: &GlobalArgs) -> anyhow::Result<Value> {
         findings,
         losses,
     } = save_member(&member, engine, &options.filename, salvage)?;
+
     let mut message = String::new();
     message.extend(findings.iter().map(|finding| format!("found: {finding}\n")));
     message.extend(losses.iter().map(|loss| format!("lost: {loss}\n")));
@@ -282,6 +298,7 @@ fn save(options: &Save, global: &GlobalArgs) -> anyhow::Result<Value> {
                     restore this file with --bump-revision 1000000000 --mark-compacted\n";
     }
     write_line(io::stderr(), &message);
+
     Ok(json!({
         "file": options.filename.to_string_lossy(),
         "revision": revision,
@@ -291,7 +308,8 @@ fn save(options: &Save, global: &GlobalArgs) -> anyhow::Result<Value> {
     }))
 }
 
-/// Rejects a directory without backups, which is usually the data directory around them.
+/// Rejects a path that is a directory. The caller has found no backups in it, so the user has
+/// probably named the data directory that contains the backups.
 fn reject_directory(path: &Path) -> anyhow::Result<()> {
     anyhow::ensure!(
         !path.is_dir(),
@@ -307,6 +325,7 @@ fn status(path: &Path) -> anyhow::Result<Status> {
     let progress = ProgressPrinter::install()?;
     let reading = progress.file_read_callback(path);
     let source = snapshot_file::open(path, Integrity::IfPresent, &reading)?;
+
     if !source.has_checksum() {
         progress.print(&format!(
             "{} has no checksum, so damage may go unnoticed: it was copied from a data directory, or its last bytes are missing",
@@ -316,6 +335,8 @@ fn status(path: &Path) -> anyhow::Result<Status> {
     Status::of(&source, &reading).map_err(|error| snapshot_file::add_name(error, path))
 }
 
+/// Creates a data directory from the snapshot or the backups. Returns the report for
+/// `--write-out json`.
 fn restore_snapshot(options: &Restore) -> anyhow::Result<Value> {
     let config = options.membership.config()?;
     let identity = config.identity_in_new_cluster()?;
@@ -323,6 +344,7 @@ fn restore_snapshot(options: &Restore) -> anyhow::Result<Value> {
     let recovery = options.recovery(identity.members.len(), &progress)?;
     let (source, archive) = recovery.open(&progress)?;
     let bytes = source.bytes() + archive.as_ref().map_or(0, |archive| archive.bytes);
+
     let Restored {
         records,
         revision,
@@ -334,6 +356,7 @@ fn restore_snapshot(options: &Restore) -> anyhow::Result<Value> {
         options.auth_override.apply(auth, &**engine)?;
         Ok(restored)
     })?;
+
     progress.print(&describe_reached(replayed, revision, &recovery.snapshot));
     let directory = config.data.location.directory.display();
     progress.print(&format!(

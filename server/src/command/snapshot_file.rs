@@ -1,4 +1,5 @@
-//! Opens the snapshot file that a command names, so that each error about it contains its name.
+//! Opens the snapshot file that the user has named in a command, and adds the file's name to each
+//! error about it.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -11,7 +12,8 @@ use metastore_transport::go_errors;
 
 use super::write_line;
 
-/// Opens the file. See [`SnapshotFile::open`].
+/// Opens the file with [`SnapshotFile::open`]. Warns first if it is the database in a data
+/// directory of etcd, which may lack recent writes.
 pub(super) fn open(
     path: &Path,
     integrity: Integrity,
@@ -23,13 +25,13 @@ pub(super) fn open(
     SnapshotFile::open(path, integrity, progress).map_err(|error| add_name(error, path))
 }
 
-/// Returns an error about the file with its name.
+/// Adds the name of the snapshot file to an error, if the error is about that file.
 pub(super) fn add_name(error: Error, path: &Path) -> anyhow::Error {
     match error {
         Error::Io(error) if error.raw_os_error().is_some() => {
             anyhow!(go_errors::path_error("open", path, &error))
         }
-        // These are errors about the new data directory.
+        // These errors are about the new data directory, so the name would mislead.
         Error::State(_) | Error::Store(_) | Error::Engine(_) => error.into(),
         _ => anyhow::Error::new(error).context(path.display().to_string()),
     }

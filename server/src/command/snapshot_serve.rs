@@ -1,4 +1,6 @@
-//! `metastore snapshot serve`: serves a state of the past from a private copy, on a Unix socket.
+//! `metastore snapshot serve` lets a user read a past state with any etcd client. It restores the
+//! state into a private copy, and runs a read-only member on that copy, which listens on a Unix
+//! socket.
 
 use std::fs;
 use std::io;
@@ -26,7 +28,7 @@ use crate::flag::command_line;
 use crate::process;
 use crate::serve::serve_read_only;
 
-/// Interval between two checks of whether the user has interrupted the command.
+/// The interval between two checks of whether the user has interrupted the command.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// A member must have a peer URL. Nothing listens at this one.
 const PEER_URL: &str = "unix://none:0";
@@ -47,6 +49,7 @@ pub(super) struct Arguments {
     socket: Option<PathBuf>,
 }
 
+/// The result that the command prints when it is ready.
 #[derive(Serialize)]
 struct Served {
     endpoint: String,
@@ -68,15 +71,16 @@ impl Printable for Served {
 
 pub(super) fn execute(arguments: &Arguments, format: RequestedFormat) -> ExitCode {
     let code = print::with_format(format, |format| serve(arguments, format));
-    // Threads of the engine may still run.
+    // The process exits directly, because threads of the engine may still run.
     process::exit(if code == ExitCode::SUCCESS { 0 } else { 1 })
 }
 
 fn serve(arguments: &Arguments, format: Format) -> anyhow::Result<()> {
-    // A socket gets its permissions when it is created.
+    // A socket gets its permissions when it is created. With this mask, only the user can connect.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     let progress = ProgressPrinter::install()?;
     let copy = PrivateCopy::create(&arguments.past.copy)?;
+
     let socket = match &arguments.socket {
         Some(path) => std::path::absolute(path)?,
         None => copy.path().join("socket"),
@@ -104,6 +108,8 @@ fn serve(arguments: &Arguments, format: Format) -> anyhow::Result<()> {
     serve_read_only(&config, announce, interrupted)
 }
 
+/// Returns the URL of the socket. Fails if the path would not survive as part of a URL in a list of
+/// endpoints.
 fn endpoint_of(socket: &Path) -> anyhow::Result<Url> {
     let url = Url::parse(&format!("unix://{}", socket.display())).ok();
     let url = url.filter(|url| url.socket_path().as_deref() == Some(socket));
@@ -114,7 +120,8 @@ fn endpoint_of(socket: &Path) -> anyhow::Result<Url> {
         })
 }
 
-/// Fails unless a socket can be created. It replaces only one at which nothing listens.
+/// Fails unless a socket can be created at the path. An existing socket is removed if nothing
+/// listens at it.
 fn check_socket(path: &Path) -> anyhow::Result<()> {
     let name = path.display();
     if let Ok(found) = fs::symlink_metadata(path) {
@@ -134,7 +141,8 @@ fn check_socket(path: &Path) -> anyhow::Result<()> {
     created.with_context(|| format!("cannot create {name}: name another path with --socket"))
 }
 
-/// Returns the configuration of the copy's member. No variable changes it.
+/// Returns the configuration of the member that serves the copy. Variables of the environment do
+/// not change it.
 fn member_config(copy: &PrivateCopy, endpoint: &Url) -> anyhow::Result<Config> {
     let line = command_line::parse(&[
         "--name=past".to_owned(),
@@ -145,6 +153,7 @@ fn member_config(copy: &PrivateCopy, endpoint: &Url) -> anyhow::Result<Config> {
         format!("--storage-engine={}", ENGINE.name()),
         format!("--data-dir={}", copy.path().join("data").display()),
     ])?;
+
     let (mut config, _) =
         config::load(line, &[], &mut Vec::new()).map_err(|error| error.invalid)?;
     config.listen.client = vec![endpoint.clone()];
@@ -165,7 +174,8 @@ fn restore(
     let identity = config.identity_in_new_cluster()?;
     let revision = build_data_dir(&config.data.location, &identity, 0, |engine, _| {
         let restored = recovery.restore(engine, &snapshot, archive, progress)?;
-        // The user can read the files anyway, and cannot show a certificate on the socket.
+        // Authentication is disabled in the copy. The user can read the backups anyway, and could
+        // not present a certificate on the socket.
         let mut users = read_auth(&snapshot)?;
         if users.enabled {
             users.enabled = false;
@@ -173,6 +183,7 @@ fn restore(
             users.put_into(&mut batch);
             engine.write(&batch)?;
         }
+
         reach_target(&recovery, engine, restored, progress)
     })?;
     copy.check_reserve()?;

@@ -1,9 +1,11 @@
-//! `metastore status`: says whether a cluster of MetaStore or etcd is all right, and what to do if
+//! `metastore status` says whether a cluster of MetaStore or etcd is all right, and what to do if
 //! it is not.
 //!
-//! `observe` asks the members, `diagnose` turns its observation into a report without any I/O, and
-//! `text` formats that. Guarantees: nothing is written to the cluster, and the exit code is 0 only
-//! if a quorum has confirmed a read and every member has responded.
+//! `observe` asks the members, `diagnose` turns that observation into a report without any I/O, and
+//! `text` formats the report.
+//!
+//! Guarantees that nothing is written to the cluster. The exit code is 0 only if a quorum has
+//! confirmed a read and every member has responded.
 
 mod certificates;
 mod diagnose;
@@ -54,6 +56,7 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
     })
 }
 
+/// Prints the report, and returns it for the exit code.
 fn status(arguments: &Arguments) -> anyhow::Result<Report> {
     let access = arguments.cluster.access_or(DEFAULT_ENDPOINT)?;
     let runtime = tokio::runtime::Builder::new_current_thread()

@@ -1,4 +1,5 @@
-//! Opens the data directory of a member that does not run.
+//! Opens the data directory of a member that does not run, for `defrag`, `snapshot save` and
+//! `etcdutl migrate`.
 
 use std::path::Path;
 use std::thread;
@@ -12,8 +13,11 @@ use crate::duration::GoDuration;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Opens and locks the directory. While another process uses it, retries until the `timeout`: 0
-/// means no limit, and `None` a single attempt. Does not change a data directory of etcd.
+/// Opens and locks the directory, and returns it with the kind of its engine. A data directory of
+/// etcd is not changed.
+///
+/// While another process uses the directory, this retries until `timeout` has passed. A timeout of
+/// 0 means no limit, and `None` means a single attempt.
 pub(super) fn open(
     directory: &Path,
     timeout: Option<GoDuration>,
@@ -24,6 +28,7 @@ pub(super) fn open(
         Some(GoDuration(0)) => None,
         Some(timeout) => Some(timeout.to_std().unwrap_or_default()),
     };
+
     loop {
         match DataDirectory::open_existing(&current_data_dir(directory)?) {
             Err(Error::InUse(_)) if limit.is_none_or(|limit| start.elapsed() < limit) => {

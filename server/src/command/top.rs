@@ -1,5 +1,8 @@
-//! `metastore top`: shows what fills the store and which clients load it, from running members or
-//! from a snapshot file.
+//! `metastore top` shows what fills the store and which clients load it. The figures come from
+//! running members, or from a snapshot file.
+//!
+//! `members` asks the members, `report` combines their responses, and `tables` formats the result.
+//! It is printed once, or `live` keeps redrawing it in a terminal.
 
 mod keyboard;
 mod live;
@@ -27,7 +30,8 @@ use members::Members;
 use report::Report;
 
 const LIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// Time between the two samples from which a single answer has its rates.
+/// The time between the two samples from which the rates are computed if the report is printed only
+/// once.
 const ONCE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Show what fills the store, and which clients load it.
@@ -86,6 +90,7 @@ fn top(arguments: &Arguments) -> anyhow::Result<()> {
     if let Some(file) = &arguments.snapshot {
         return print_report(&read_snapshot(file, arguments)?, arguments.write_out);
     }
+
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -102,9 +107,11 @@ async fn ask_members(arguments: &Arguments) -> anyhow::Result<()> {
     };
     let mut members = Members::new(&arguments.cluster.access_or(DEFAULT_ENDPOINT)?, request)?;
     let first = members.sample().await?;
+
     if io::stdout().is_terminal() && !arguments.once && arguments.write_out == Format::Table {
         return live::show(members, first, arguments.interval.unwrap_or(LIVE_INTERVAL)).await;
     }
+
     tokio::time::sleep(arguments.interval.unwrap_or(ONCE_INTERVAL)).await;
     print_report(&members.sample().await?, arguments.write_out)
 }
@@ -113,6 +120,7 @@ fn read_snapshot(file: &Path, arguments: &Arguments) -> anyhow::Result<Report> {
     let progress = ProgressPrinter::install()?;
     let reading = progress.file_read_callback(file);
     let source = snapshot_file::open(file, Integrity::IfPresent, &reading)?;
+
     let segments = |depth| Grouping::Segments(depth as usize);
     let grouping = arguments.depth.map(segments).unwrap_or_default();
     let usage = metastore_snapshot::usage(&source, grouping, arguments.keys as usize, &reading)
@@ -128,8 +136,9 @@ fn print_report(report: &Report, format: Format) -> anyhow::Result<()> {
             lines.into_iter().map(|line| line.text + "\n").collect()
         }
     };
+
     match write_output(&text) {
-        // The reader, such as `head`, has what it needs.
+        // The reader of the pipe, such as `head`, has closed it because it has all that it needs.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         result => result.context("failed to write the output"),
     }

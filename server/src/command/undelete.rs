@@ -1,4 +1,5 @@
-//! `metastore undelete`: puts the missing keys of a past state into the live cluster.
+//! `metastore undelete` puts the missing keys of a past state into the live cluster. It restores
+//! that state from backups into a private copy, and compares each of its keys with the cluster.
 //!
 //! Guarantees that no existing key is changed, and that nothing is written to a store of
 //! Kubernetes.
@@ -29,7 +30,7 @@ use super::progress::ProgressPrinter;
 use super::write_line;
 use live::{LiveCluster, is_about_key};
 
-/// The size of the past's keys and values that are in memory at once.
+/// The size of the keys and values of the past state that are in memory at once.
 const PAGE_BYTES: usize = 1 << 20;
 const MAX_CONCURRENT_REQUESTS: usize = 16;
 
@@ -56,24 +57,26 @@ pub(super) struct Arguments {
     output: OutputArgs,
 }
 
-/// What happens to a key of the past.
+/// What happens to a key of the past state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 enum Outcome {
+    /// The key would be created, but `--yes` is absent.
     Missing,
     Created,
-    /// It was created again after the past state.
+    /// The key was deleted, and has been created again since the past state.
     ExistsAgain,
+    /// The key is missing, but is skipped because it had a lease.
     HadLease,
-    /// The cluster does not accept it, for example for its size.
+    /// The cluster does not accept the key, for example because of its size.
     Rejected,
-    /// It was not deleted.
+    /// The key was not deleted.
     Exists,
 }
 
 impl Outcome {
-    /// `created_now` is the revision that has created the key in the live cluster, if it has the
-    /// key.
+    /// Compares a key of the past state with the live cluster. `created_now` is the revision that
+    /// has created the key in the live cluster, or `None` if the key does not exist there.
     fn of(past: &KeyValue, created_now: Option<i64>) -> Self {
         match created_now {
             Some(revision) if revision == past.create_revision => Self::Exists,
@@ -85,12 +88,14 @@ impl Outcome {
     }
 }
 
+/// A line of the output.
 #[derive(Serialize)]
 struct Line {
     key: String,
     outcome: Outcome,
 }
 
+/// The number of keys with each [`Outcome`].
 #[derive(Default)]
 struct Counts([u64; 6]);
 
@@ -118,11 +123,13 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
 fn undelete(arguments: &Arguments) -> anyhow::Result<()> {
     let access = arguments.cluster.access()?;
     let progress = ProgressPrinter::install()?;
-    // The worker answers the member's pings during the restore.
+    // The runtime has a worker thread, which answers the member's pings while this thread restores
+    // the past state.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()?;
+
     let mut live = runtime.block_on(LiveCluster::connect(access))?;
     if let Some(key) = runtime.block_on(live.find_key_of_kubernetes(&progress))? {
         bail!(refusal("the cluster", &key));
@@ -160,6 +167,7 @@ fn undelete(arguments: &Arguments) -> anyhow::Result<()> {
             "{missing} keys would be created; {others}\nnothing was written: add --yes for that"
         ),
     });
+
     let rejected = counts.of(Outcome::Rejected);
     ensure!(
         rejected == 0,
@@ -168,6 +176,7 @@ fn undelete(arguments: &Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns the error for a store in which `key` shows that Kubernetes uses it.
 fn refusal(store: &str, key: &[u8]) -> String {
     format!(
         "Kubernetes uses {store}, as the key \"{}\" shows, and old values can break its API server: \
@@ -178,14 +187,16 @@ fn refusal(store: &str, key: &[u8]) -> String {
 
 /// Returns the query for the keys with a prefix.
 fn query_of(prefix: &str) -> Query {
-    // No key is empty.
+    // No key is empty, so the range of all keys begins at the byte 0.
     let first = if prefix.is_empty() { "\0" } else { prefix };
     Query::range(first.to_owned(), prefix_end(prefix))
 }
 
-/// Fails if the past has no such keys, or is of Kubernetes: the keys that would show that in the
-/// live cluster can be among the deleted ones.
+/// Fails if the past state has no key with the prefix, or if Kubernetes has used it. The check of
+/// the live cluster is not enough, because the keys that reveal Kubernetes can be among the deleted
+/// ones.
 fn check_past(past: &Store, prefix: &str, progress: &ProgressPrinter) -> anyhow::Result<()> {
+    // The names of all keys are checked, and also the values of those with the prefix.
     let all_keys = Query {
         keys_only: true,
         ..query_of("")
@@ -211,7 +222,7 @@ fn check_past(past: &Store, prefix: &str, progress: &ProgressPrinter) -> anyhow:
     Ok(())
 }
 
-/// Prints what happens to each key, and creates the missing ones if the user has agreed.
+/// Prints what happens to each key, and creates the missing keys if the user has given `--yes`.
 async fn visit_keys(
     arguments: &Arguments,
     past: &Store,
@@ -259,6 +270,7 @@ async fn visit_key(
     if outcome != Outcome::Missing || !arguments.yes {
         return Ok(outcome);
     }
+
     if live.create_if_absent(past).await? {
         return Ok(Outcome::Created);
     }

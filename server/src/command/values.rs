@@ -1,5 +1,5 @@
-//! Parses the values of flags: numbers in Go's notation, as etcdutl does, and times and durations
-//! as people type them.
+//! The parsers for values that the flags of several subcommands share. They parse numbers in Go's
+//! notation, as etcdutl does, and times and durations as people type them.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! `metastore version`: prints the same as `--version`, or JSON.
+//! `metastore version` prints the same text as `--version`, or the versions as JSON.
 
 use std::io;
 use std::process::ExitCode;
@@ -25,10 +25,8 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
             "etcd": version::ETCD,
             "platform": version::platform(),
         });
-        write_line(
-            io::stdout(),
-            &arguments.output.select(version::text(), &report),
-        );
+        let text = arguments.output.select(version::text(), &report);
+        write_line(io::stdout(), &text);
         ExitCode::SUCCESS
     })
 }

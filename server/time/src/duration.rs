@@ -1,17 +1,20 @@
-//! Durations in Go's notation: `1h0m0s`, `100ms`, `1us`, `-1.5h`.
+//! Parses and formats the durations in flags. They are in Go's notation, as in etcd: `1h0m0s`,
+//! `100ms`, `1us`, `-1.5h`.
 //!
-//! Parses what Go's `time.ParseDuration` parses and formats as `Duration.String`, with the same
-//! error messages. MetaStore's own flags also accept days, weeks and words: `7d`, `2 hours`.
+//! The parser accepts the same as Go's `time.ParseDuration`, and has the same error messages. The
+//! format is that of Go's `Duration.String`. MetaStore's own flags also accept days, weeks and
+//! words, such as `7d` and `2 hours`.
 
 use std::fmt;
 use std::time::Duration;
 
 use jiff::{Span, SpanRelativeTo};
 
-/// Nanoseconds with a sign, as Go's `time.Duration`.
+/// A signed number of nanoseconds, like Go's `time.Duration`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GoDuration(pub i64);
 
+/// Go's units, each with its nanoseconds. Unicode has two characters for "micro".
 const UNITS: [(&str, u64); 8] = [
     ("ns", 1),
     ("us", 1_000),
@@ -33,9 +36,10 @@ pub enum Error {
     #[error("time: unknown unit {unit:?} in duration {duration:?}")]
     UnknownUnit {
         unit: String,
-        /// The whole string.
+        /// The whole text that was parsed.
         duration: String,
     },
+    /// The text is invalid for [`GoDuration::parse_typed`].
     #[error("expected a duration such as 90s, 20m, 1h30m, 7d or \"2 weeks\"")]
     Typed,
 }
@@ -49,12 +53,12 @@ impl GoDuration {
         Self(seconds * 1_000_000_000)
     }
 
-    /// Converts to a standard duration; `None` if it is negative.
+    /// Converts to a standard duration. Returns `None` if the duration is negative.
     pub fn to_std(self) -> Option<Duration> {
         u64::try_from(self.0).ok().map(Duration::from_nanos)
     }
 
-    /// Converts to a standard duration; `None` unless it is positive.
+    /// Converts to a standard duration. Returns `None` if the duration is 0 or negative.
     pub fn positive(self) -> Option<Duration> {
         self.to_std().filter(|duration| !duration.is_zero())
     }
@@ -62,7 +66,7 @@ impl GoDuration {
     /// Parses what `time.ParseDuration` parses.
     ///
     /// # Errors
-    /// With Go's message.
+    /// The text is invalid or out of range. The message is Go's.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let invalid = || Error::Invalid(text.to_owned());
         let (negative, mut rest) = match text.as_bytes().first() {
@@ -76,6 +80,8 @@ impl GoDuration {
         if rest.is_empty() {
             return Err(invalid());
         }
+
+        // The sum may reach 2^63, because that is the magnitude of the smallest negative duration.
         let mut total: u64 = 0;
         while !rest.is_empty() {
             let (nanoseconds, after) = Self::parse_term(text, rest)?;
@@ -85,6 +91,7 @@ impl GoDuration {
                 .ok_or_else(invalid)?;
             rest = after;
         }
+
         if negative {
             return Ok(Self((total as i64).wrapping_neg()));
         }
@@ -95,7 +102,7 @@ impl GoDuration {
     /// are rejected, because their length varies.
     ///
     /// # Errors
-    /// With the valid forms.
+    /// The text is invalid or out of range. The message lists valid forms.
     pub fn parse_typed(text: &str) -> Result<Self, Error> {
         let text = text.trim();
         if let Ok(duration) = Self::parse(text) {
@@ -114,11 +121,12 @@ impl GoDuration {
             .map_err(|_| Error::Typed)
     }
 
-    /// Parses one number with its unit at the start of `rest`. Returns its nanoseconds and the
-    /// remaining string.
+    /// Parses one number with its unit at the start of `rest`. Returns its nanoseconds, and the
+    /// text that follows it. `text` is the whole duration, for error messages.
     fn parse_term<'a>(text: &str, rest: &'a str) -> Result<(u64, &'a str), Error> {
         let invalid = || Error::Invalid(text.to_owned());
         let digits = |s: &str| s.bytes().take_while(u8::is_ascii_digit).count();
+
         let whole_length = digits(rest);
         let (integer_part, mut rest) = rest.split_at(whole_length);
         let mut fraction = "";
@@ -130,6 +138,7 @@ impl GoDuration {
         if integer_part.is_empty() && (!has_point || fraction.is_empty()) {
             return Err(invalid());
         }
+
         let unit_length = rest
             .find(|c: char| c == '.' || c.is_ascii_digit())
             .unwrap_or(rest.len());
@@ -137,6 +146,7 @@ impl GoDuration {
         if unit.is_empty() {
             return Err(Error::MissingUnit(text.to_owned()));
         }
+
         let scale = UNITS
             .iter()
             .find(|(name, _)| *name == unit)
@@ -145,6 +155,7 @@ impl GoDuration {
                 unit: unit.to_owned(),
                 duration: text.to_owned(),
             })?;
+
         let integer_part: u64 = if integer_part.is_empty() {
             0
         } else {
@@ -183,6 +194,7 @@ impl fmt::Display for GoDuration {
         if self.0 < 0 {
             f.write_str("-")?;
         }
+
         match magnitude {
             0 => f.write_str("0s"),
             1..1_000 => write!(f, "{magnitude}ns"),

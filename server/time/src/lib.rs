@@ -1,4 +1,5 @@
-//! Times and durations in flags, for the server and the kubectl plugin.
+//! Parses the times and durations that users type in flags. The `metastore` binary and the kubectl
+//! plugin share this crate.
 //!
 //! Guarantees that a text which can mean two points in time is rejected, never guessed.
 

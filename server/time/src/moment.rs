@@ -1,4 +1,5 @@
-//! Parses a point in time as people type it: `2027-01-04 13:45`, `13:45`, `2 hours ago`.
+//! Parses a point in time as people type it in flags such as `--until-time`: `2027-01-04 13:45`,
+//! `13:45` or `2 hours ago`.
 //!
 //! Guarantees that a text which can mean two points in time is rejected, never guessed.
 
@@ -42,14 +43,14 @@ pub enum Error {
     BeforeEpoch,
 }
 
-/// The current time, and the zone for times that name none.
+/// The current time, and the time zone for texts that name none.
 pub struct Clock {
     now: Timestamp,
-    /// `None` if the system names a zone that cannot be loaded.
+    /// The local time zone. It is `None` if the system names a zone that cannot be loaded.
     zone: Option<TimeZone>,
 }
 
-/// The day of a typed time.
+/// The way in which a text names its day.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Day {
     /// The text has a date.
@@ -61,6 +62,7 @@ enum Day {
 }
 
 impl Clock {
+    /// Returns the clock of this machine. A system that names no time zone is taken to use UTC.
     pub fn system() -> Self {
         let is_configured =
             std::env::var_os("TZ").is_some() || std::fs::symlink_metadata("/etc/localtime").is_ok();
@@ -91,6 +93,7 @@ impl Clock {
         Ok(time)
     }
 
+    /// Returns the time that is `duration` before now.
     fn subtract(&self, duration: GoDuration) -> Result<Zoned, Error> {
         if duration.positive().is_none() {
             return Err(Error::Syntax);
@@ -100,6 +103,8 @@ impl Clock {
         Ok(time.map_err(|_| Error::BeforeEpoch)?.to_zoned(zone))
     }
 
+    /// Parses a time of day, with an optional day before it and an optional zone or offset after
+    /// it.
     fn parse_civil(&self, text: &str) -> Result<Zoned, Error> {
         let words = Vec::from_iter(text.split_whitespace());
         let (day, date, rest) = split_day(&words)?;
@@ -110,17 +115,21 @@ impl Clock {
             [clock, zone] => (clock.to_owned(), Some(zone)),
             _ => return Err(Error::Syntax),
         };
-        // ISO 8601 would read `20` as a time of day, and requires two digits for the hour.
+
+        // The text must have a colon, because ISO 8601 would read `20` as a time of day. An hour
+        // with one digit is padded, because ISO 8601 requires two.
         let padding = match clock.find(':') {
             Some(1) => "0",
             Some(2) => "",
             _ => return Err(Error::Syntax),
         };
 
+        // Without a date in the text, `date` is a placeholder that only lets the time be parsed.
         let iso = format!("{date}T{padding}{clock}");
         let pieces = Pieces::parse(&iso).map_err(|_| Error::Syntax)?;
         let time = pieces.time().ok_or(Error::Syntax)?;
         let zone = self.select_zone(&pieces, zone_name)?;
+
         let today = self.now.to_zoned(zone.clone()).date();
         let date = match day {
             Day::Dated => pieces.date(),
@@ -138,6 +147,7 @@ impl Clock {
         Ok(resolved)
     }
 
+    /// Returns the zone that the text names by an offset or by `name`, or else the local zone.
     fn select_zone(&self, pieces: &Pieces<'_>, name: Option<&str>) -> Result<TimeZone, Error> {
         if pieces.time_zone_annotation().is_some() {
             return Err(Error::Syntax);
@@ -151,7 +161,8 @@ impl Clock {
     }
 }
 
-/// Returns the kind of day, its date or a placeholder, and the remaining words.
+/// Splits the day from the words of a time. Returns the kind of day, its date, and the remaining
+/// words. The date is a placeholder unless the kind is [`Day::Dated`].
 fn split_day<'a>(words: &[&'a str]) -> Result<(Day, Date, Vec<&'a str>), Error> {
     let (first, rest) = words.split_first().ok_or(Error::Syntax)?;
     for (name, day) in [("today", Day::Today), ("yesterday", Day::Yesterday)] {
@@ -172,7 +183,9 @@ fn split_day<'a>(words: &[&'a str]) -> Result<(Day, Date, Vec<&'a str>), Error> 
     }
 }
 
-/// Rejects abbreviations: CST is used in America and in China, and CET is typed in summer too.
+/// Returns UTC, or the zone with a name such as `Europe/Berlin`. Other abbreviations are rejected,
+/// because they are ambiguous: CST is used in America and in China, and people type CET in summer
+/// too.
 fn find_zone(name: &str) -> Result<TimeZone, Error> {
     if matches!(name.to_ascii_uppercase().as_str(), "UTC" | "GMT" | "Z") {
         return Ok(TimeZone::UTC);
@@ -203,6 +216,7 @@ fn resolve(civil: DateTime, zone: &TimeZone) -> Result<Zoned, Error> {
     }
 }
 
+/// Returns the name of a zone for messages.
 fn zone_label(zone: &TimeZone) -> String {
     match (zone.iana_name(), zone.to_fixed_offset()) {
         (Some(name), _) => name.to_owned(),
@@ -211,7 +225,8 @@ fn zone_label(zone: &TimeZone) -> String {
     }
 }
 
-/// Formats a time for people: in its zone, and in UTC, which the listings of backups use.
+/// Formats a time for people. The text has the time in its own zone, and also in UTC, which the
+/// listings of backups use.
 pub fn describe(time: &Zoned) -> String {
     let utc = Timestamp::from_millisecond(time.timestamp().as_millisecond());
     format!(

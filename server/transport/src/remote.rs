@@ -1,7 +1,9 @@
-//! A client of another etcd or MetaStore cluster. It uses one member after another, with TLS if the
-//! URL requires it, and authenticates as a user.
+//! A gRPC client of a running etcd or MetaStore cluster. The subcommands that connect to a cluster
+//! use it, such as `status`, `migrate` and `backup`.
 //!
-//! Guarantees that an unreachable member is detected.
+//! The client talks to one member at a time, until its caller switches to the next one. It uses TLS
+//! if the URL requires it, and can log in as a user. Guarantees that an unreachable member is
+//! detected.
 
 mod connect;
 mod explain;
@@ -31,32 +33,35 @@ use connect::Connector;
 pub use connect::{Cause, ConnectError, has_scheme};
 pub use explain::{connect_error, explain, is_auth_error};
 
-/// More than a server of etcd sends in one message.
+/// The limit for a received message. It is more than an etcd server sends in one message.
 pub const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
-/// The response of a cluster without authentication to a login.
+/// The error with which a cluster without authentication responds to a login.
 const AUTH_NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 
+/// All that a client needs to connect to a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClusterAccess {
-    /// Client URLs of its members. An address without a scheme uses plain text if the member speaks
-    /// it, and otherwise TLS.
+    /// The client URLs of the members. An address without a scheme uses plain text if the member
+    /// speaks it, and otherwise TLS.
     pub endpoints: Vec<String>,
     pub tls: TlsOptions,
-    /// Name and password, if authentication is enabled.
+    /// The name and the password of a user, for a cluster with authentication.
     pub user: Option<(String, String)>,
-    /// A token that replaces the login.
+    /// A token that is used instead of a login.
     pub token: Option<String>,
     pub timeouts: ClientTimeouts,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClientTimeouts {
-    /// Timeout for connecting, including the TLS handshake.
+    /// The timeout for connecting, including the TLS handshake.
     pub connect: Duration,
+    /// The timeout of a request with a single response.
     pub request: Duration,
-    /// Idle time after which a ping is sent while a response is pending; `None` for never.
+    /// The idle time after which a ping is sent while a response is pending, or `None` for never.
     pub keepalive_interval: Option<Duration>,
+    /// The timeout for the response to a ping.
     pub ping: Duration,
 }
 
@@ -74,17 +79,18 @@ impl Default for ClientTimeouts {
 /// A client of one member, which can switch to the next one.
 pub struct ClusterClient {
     access: ClusterAccess,
-    /// One for each endpoint.
+    /// One connector for each endpoint.
     connectors: Vec<Arc<Connector>>,
+    /// The index of the current endpoint.
     at: usize,
     channel: Channel,
 }
 
-/// The token of a user's request.
+/// The token that authenticates a request, or `None` for a request without a user.
 pub type Token = Option<MetadataValue<Ascii>>;
 
 impl ClusterClient {
-    /// Creates a client, which connects on first use. To be called within a runtime.
+    /// Creates a client, which connects on first use. The caller must be within a tokio runtime.
     ///
     /// # Errors
     /// There is no endpoint, or a TLS file is invalid.
@@ -95,6 +101,8 @@ impl ClusterClient {
                 .any(|scheme| url.starts_with(scheme))
         };
         let may_use_tls = |url: &String| is_secure(url) || !has_scheme(url);
+        // Invalid TLS files fail at once only if a URL certainly needs them. For an address without
+        // a scheme, the error is kept until the member turns out to speak TLS.
         let tls = if access.endpoints.iter().any(is_secure) {
             Ok(PeerClientTls::open(&access.tls)?)
         } else if access.endpoints.iter().any(may_use_tls) {
@@ -107,6 +115,7 @@ impl ClusterClient {
             connect: access.timeouts.connect,
             write: access.timeouts.keepalive_interval.unwrap_or_default() + access.timeouts.ping,
         };
+
         let connector =
             |url: &String| Arc::new(Connector::new(url, tls.clone(), &access.tls, timeouts));
         let connectors = Vec::from_iter(access.endpoints.iter().map(connector));
@@ -119,8 +128,8 @@ impl ClusterClient {
         })
     }
 
-    /// Returns the URL of the current endpoint, with `https` once an address has turned out to
-    /// speak TLS.
+    /// Returns the URL of the current endpoint. An address without a scheme gets `https` once its
+    /// member has turned out to speak TLS.
     pub fn url(&self) -> String {
         self.connectors[self.at].url()
     }
@@ -138,7 +147,8 @@ impl ClusterClient {
         self.access.endpoints.len()
     }
 
-    /// Switches to the next endpoint. To be called within a runtime.
+    /// Switches to the next endpoint, or from the last one to the first. The caller must be within
+    /// a tokio runtime.
     pub fn use_next_endpoint(&mut self) {
         self.at = (self.at + 1) % self.connectors.len();
         self.channel = channel(&self.connectors[self.at], self.access.timeouts);
@@ -148,8 +158,8 @@ impl ClusterClient {
         self.channel.clone()
     }
 
-    /// Logs in and returns a token; none if authentication is disabled. Tokens expire after some
-    /// minutes, so each call needs its own.
+    /// Logs in and returns a token. Returns `None` if no user is named, or if authentication is
+    /// disabled. Tokens expire after some minutes, so a caller must not keep one for long.
     ///
     /// # Errors
     /// The member does not respond, or rejects the credentials.
@@ -160,6 +170,7 @@ impl ClusterClient {
         let Some((name, password)) = &self.access.user else {
             return Ok(None);
         };
+
         let request = AuthenticateRequest {
             name: name.clone(),
             password: password.clone(),
@@ -195,7 +206,7 @@ impl ClusterClient {
         Ok(response.into_inner())
     }
 
-    /// Creates a request with a single response.
+    /// Creates a request that expects a single response, and so has a timeout.
     pub fn unary_request<T>(&self, token: &Token, message: T) -> Request<T> {
         let mut request = stream_request(token, message);
         request.set_timeout(self.access.timeouts.request);
@@ -203,7 +214,7 @@ impl ClusterClient {
     }
 }
 
-/// Creates a request whose response stream may never end.
+/// Creates a request without a timeout, because its response stream may never end.
 pub fn stream_request<T>(token: &Token, message: T) -> Request<T> {
     let mut request = Request::new(message);
     if let Some(token) = token {
@@ -214,12 +225,13 @@ pub fn stream_request<T>(token: &Token, message: T) -> Request<T> {
 
 fn channel(connector: &Arc<Connector>, timeouts: ClientTimeouts) -> Channel {
     let connector = connector.clone();
-    // The connector chooses the address; the endpoint only needs a valid authority.
+    // The connector chooses the address, so tonic's endpoint only needs some valid authority.
     let endpoint = Endpoint::from_static("http://remote.metastore");
     let mut endpoint = http2::configure_client(endpoint).keep_alive_timeout(timeouts.ping);
     if let Some(interval) = timeouts.keepalive_interval {
         endpoint = endpoint.http2_keep_alive_interval(interval);
     }
+
     endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
         let connector = connector.clone();
         async move { connector.connect().await.map(TokioIo::new) }

@@ -1,4 +1,5 @@
-//! The metrics port of `metastore backup`. It has the flags and the guards of a member's.
+//! The port on which `metastore backup` serves `/metrics`. It has the same flags and guards as the
+//! metrics port of a member.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -28,7 +29,8 @@ const CONNECTION_OPTIONS: ConnectionOptions = ConnectionOptions {
     keepalive_timeout: Duration::from_secs(20),
     logs_requests: false,
 };
-/// Clients of the port get a share of at most so many descriptors, so that the backups keep theirs.
+/// The clients of the port get a share of at most this many file descriptors, so that enough of
+/// them remain for the backups.
 const MAX_OPEN_FILES: u64 = 1024;
 
 #[derive(Args)]
@@ -77,7 +79,8 @@ pub(super) struct MetricsArgs {
 }
 
 impl MetricsArgs {
-    /// Binds the listeners, if there are any. To be called within a runtime.
+    /// Binds a listener for each URL of `--listen-metrics-urls`. The caller must be within a tokio
+    /// runtime.
     pub(super) fn bind(&self) -> anyhow::Result<MetricsPort> {
         let urls = &self.listen_metrics_urls;
         let mut tls = None;
@@ -86,11 +89,13 @@ impl MetricsArgs {
             let opened = ServerTls::open("metrics TLS", &options, urls, Path::new(""));
             tls = Some(Arc::new(opened.context("the metrics port")?));
         }
+
         let listeners = listen::bind_all(urls, false).context("the metrics port")?;
         Ok(MetricsPort { listeners, tls })
     }
 
-    /// Returns none if no URL has TLS.
+    /// Checks the TLS flags against each other, and returns their options. Returns `None` if no URL
+    /// uses TLS.
     fn tls_options(&self) -> anyhow::Result<Option<TlsOptions>> {
         let options = TlsOptions {
             cert_file: self.cert_file.clone(),
@@ -129,13 +134,15 @@ impl MetricsArgs {
     }
 }
 
+/// The bound listeners, which do not serve yet. There are none without `--listen-metrics-urls`.
 pub(super) struct MetricsPort {
     listeners: Vec<BoundListener>,
     tls: Option<Arc<ServerTls>>,
 }
 
 impl MetricsPort {
-    /// Serves `/metrics` until the process exits.
+    /// Starts tasks that serve `/metrics` until the process exits. `file_limit` is the process's
+    /// limit of open files.
     pub(super) fn serve(self, metrics: Arc<ClusterMetrics>, file_limit: Option<u64>) {
         if self.listeners.is_empty() {
             return;
@@ -146,6 +153,7 @@ impl MetricsPort {
             .with_state(metrics);
         let limit = proxy_clients(Some(file_limit.unwrap_or(u64::MAX).min(MAX_OPEN_FILES)));
         let budget = port::start_budget();
+
         for listener in self.listeners {
             let port = Port {
                 listener,

@@ -1,4 +1,5 @@
-//! The results of checks, as JSON. The names of the fields must not change.
+//! The results of `metastore check`, and their output as JSON. Scripts read the names of the
+//! fields, so these must not change.
 
 use std::io;
 
@@ -7,9 +8,10 @@ use serde_json::json;
 
 use crate::command::write_line;
 
+/// The result of one check.
 #[derive(Serialize)]
 pub(super) struct Outcome {
-    /// The URL of an endpoint, or what was checked for a switch.
+    /// The URL of an endpoint, or the subject of a check for the switch, such as "disk space".
     pub(super) name: String,
     pub(super) has_passed: bool,
     pub(super) message: String,
@@ -18,6 +20,7 @@ pub(super) struct Outcome {
 }
 
 impl Outcome {
+    /// Creates an outcome from the message of a success or of a failure.
     pub(super) fn new(name: &str, result: Result<String, String>) -> Self {
         Self {
             name: name.to_owned(),

@@ -1,5 +1,6 @@
-//! `metastore check --data-dir`: says whether a member of etcd can switch to MetaStore. Changes
-//! nothing.
+//! `metastore check --data-dir` tells an administrator whether a member of etcd can switch to
+//! MetaStore. It checks etcd's flags, its version and the disk space, and whether the member could
+//! serve or forward its clients. It changes nothing, so etcd may be running.
 
 use std::path::Path;
 use std::{env, fs, io};
@@ -16,9 +17,9 @@ use crate::config::{self, Config};
 use crate::flag::command_line;
 use crate::serve::{check_owner, try_forwarding};
 
-/// How etcd is started.
+/// The flags and variables with which etcd is started.
 struct Invocation {
-    /// Where the flags come from, for the output.
+    /// Says where the flags come from, for the output.
     source: String,
     flags: Vec<String>,
     environment: Vec<(String, String)>,
@@ -27,15 +28,19 @@ struct Invocation {
 /// Prints a line for each check, and fails if one has failed.
 pub(super) fn check(data_dir: &Path, flags: &[String], output: &OutputArgs) -> anyhow::Result<()> {
     let data_dir = std::path::absolute(data_dir)?;
+
     let config = find_invocation(&data_dir, flags)
         .and_then(|invocation| Ok((load_config(&invocation)?, invocation.source)));
     let (config, flags) = match config {
         Ok((config, source)) => (Some(config), Ok(format!("MetaStore accepts {source}"))),
         Err(error) => (None, Err(error)),
     };
+
+    // The data is inspected even if the flags are rejected, though then without `--wal-dir`.
     let location = config.as_ref().map(|config| &config.data.location);
     let wal_dir = location.and_then(|location| location.log_directory.as_deref());
     let mut results = vec![("flags", flags)];
+
     match EtcdInspection::of(&data_dir, wal_dir) {
         Ok(etcd) => {
             results.extend([
@@ -70,33 +75,47 @@ fn print_line(outcome: &Outcome) {
     write_line(io::stdout(), &format!("{name}: {verdict}: {message}\n"));
 }
 
-/// Returns the given flags with this environment, or else those of the running etcd, whose working
-/// directory is then used.
+/// Finds the flags and variables of etcd. If the user has given no flags and an etcd runs on the
+/// directory, they are those of that process, and the command enters its working directory.
+/// Otherwise they are the given flags and the command's own variables.
 fn find_invocation(data_dir: &Path, flags: &[String]) -> anyhow::Result<Invocation> {
-    let process = EtcdInspection::find_process(data_dir).filter(|_| flags.is_empty());
-    let Some(process) = process else {
-        let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
-        let environment = Vec::from_iter(env::vars_os().map(|(k, v)| (text(k), text(v))));
-        let has_variables = environment
-            .iter()
-            .any(|(name, _)| name.starts_with("ETCD_"));
-        ensure!(
-            !flags.is_empty() || has_variables,
-            "no process of etcd is visible on this directory: pass its flags after `--`, or set its variables"
-        );
-        return Ok(Invocation {
-            source: "the given flags and variables".to_owned(),
-            flags: flags.to_vec(),
-            environment,
-        });
-    };
+    let process = EtcdInspection::find_process(data_dir);
+    match process {
+        Some(process) if flags.is_empty() => invocation_of_process(process),
+        _ => given_invocation(flags),
+    }
+}
+
+fn given_invocation(flags: &[String]) -> anyhow::Result<Invocation> {
+    let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
+    let environment = Vec::from_iter(env::vars_os().map(|(k, v)| (text(k), text(v))));
+    let has_variables = environment
+        .iter()
+        .any(|(name, _)| name.starts_with("ETCD_"));
+    ensure!(
+        !flags.is_empty() || has_variables,
+        "no process of etcd is visible on this directory: pass its flags after `--`, or set its variables"
+    );
+
+    Ok(Invocation {
+        source: "the given flags and variables".to_owned(),
+        flags: flags.to_vec(),
+        environment,
+    })
+}
+
+/// Reads the flags and variables of the process with this ID from `/proc`.
+fn invocation_of_process(process: u32) -> anyhow::Result<Invocation> {
     let read = |name: &str| -> anyhow::Result<Vec<String>> {
         let path = format!("/proc/{process}/{name}");
         let content = fs::read(&path).with_context(|| format!("read {path}"))?;
         let content = String::from_utf8_lossy(&content);
         Ok(content.split_terminator('\0').map(str::to_owned).collect())
     };
+
+    // Relative paths in the flags refer to the working directory of etcd.
     env::set_current_dir(format!("/proc/{process}/cwd")).context("enter the directory of etcd")?;
+
     let variable = |text: &String| text.split_once('=').map(|(k, v)| (k.into(), v.into()));
     Ok(Invocation {
         source: format!("the flags and variables of process {process}"),
@@ -110,8 +129,9 @@ fn load_config(invocation: &Invocation) -> anyhow::Result<Config> {
     let line = command_line::parse(&invocation.flags)?;
     let loaded = config::load(line, &invocation.environment, &mut Vec::new());
     let (config, _) = loaded.map_err(|error| anyhow!("{}", error.invalid))?;
+
     for (port, options) in [("client", &config.client_tls), ("peer", &config.peer_tls)] {
-        // Without files, a certificate would be generated.
+        // A port without files is skipped, because opening it would generate a certificate.
         if options.has_files() {
             ServerTls::open(port, options, &[], Path::new(""))?;
         }
@@ -135,6 +155,8 @@ fn check_disk_space(etcd: &EtcdInspection) -> anyhow::Result<String> {
     Ok(text)
 }
 
+/// Tries what the member would do with its clients after the import, and describes the result.
+/// Fails if the clients would not be served.
 fn check_clients(config: &Config, etcd: EtcdInspection) -> anyhow::Result<String> {
     let record = etcd.record;
     ensure!(
@@ -142,6 +164,7 @@ fn check_clients(config: &Config, etcd: EtcdInspection) -> anyhow::Result<String
         "with --force-new-cluster the member would leave the others, and serve its own copy of the data. Remove the flag"
     );
     check_owner(config, &record)?;
+
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -149,6 +172,7 @@ fn check_clients(config: &Config, etcd: EtcdInspection) -> anyhow::Result<String
     let advise =
         |error| anyhow!("{error:#}. Correct that, or stop all members and switch them together");
     let outcome = outcome.map_err(advise)?;
+
     let waits = matches!(
         outcome,
         TrialOutcome::Forwards | TrialOutcome::PassesTls { .. }
@@ -170,6 +194,7 @@ fn check_clients(config: &Config, etcd: EtcdInspection) -> anyhow::Result<String
             "all members are stopped; a majority that is switched will serve them"
         }
     };
+
     ensure!(
         !(waits && etcd.is_restored),
         "a restored member does not work with members that run etcd: start etcd on this one first, or stop and restore them, too"
@@ -189,6 +214,7 @@ fn check_clients(config: &Config, etcd: EtcdInspection) -> anyhow::Result<String
     Ok(text)
 }
 
+/// Describes how the switch interrupts a cluster with this number of voters.
 fn describe_voters(voters: usize) -> String {
     let majority = voters / 2 + 1;
     match voters {

@@ -1,9 +1,9 @@
-//! `etcdutl migrate`: checks that a data directory has the storage version of an etcd release
-//! (`etcdutl/etcdutl/migrate_command.go`).
+//! `etcdutl migrate` checks that a data directory has the storage version of an etcd release. It
+//! follows etcd's `etcdutl/etcdutl/migrate_command.go`, and is unrelated to `metastore migrate`.
 //!
-//! Before a change of the version, scripts call it with the release that they are about to start.
-//! MetaStore has a single storage version, so the command succeeds for this one and changes
-//! nothing.
+//! Before an upgrade or a downgrade, scripts call it with the release that they are about to start.
+//! MetaStore has a single storage version, so the command succeeds only for that version, and
+//! changes nothing.
 
 use std::io;
 use std::path::PathBuf;
@@ -18,7 +18,7 @@ use super::super::{stopped_member, write_line};
 use crate::duration::GoDuration;
 use crate::flag::number::parse_bool;
 
-/// The oldest release that etcdutl accepts.
+/// The major and minor version of the oldest release that etcdutl accepts.
 const OLDEST: (u32, u32) = (3, 5);
 
 /// Check that a data directory has the storage version of an etcd release. MetaStore has only one,
@@ -38,7 +38,7 @@ pub(super) struct Arguments {
     global: GlobalArgs,
 }
 
-/// Runs the command. `timeout` replaces a missing `--timeout`.
+/// Runs the command. `timeout` is used if `--timeout` is absent.
 pub(super) fn execute(arguments: &Arguments, timeout: GoDuration) -> ExitCode {
     let target = match parse(&arguments.target_version) {
         Ok(target) => target,
@@ -50,8 +50,9 @@ pub(super) fn execute(arguments: &Arguments, timeout: GoDuration) -> ExitCode {
 
 fn check(arguments: &Arguments, target: (u32, u32), timeout: GoDuration) -> anyhow::Result<()> {
     let directory = &arguments.data_dir;
-    // The directory must be MetaStore's and not be in use.
+    // Opening the directory proves that it is MetaStore's, and that no member uses it.
     stopped_member::open(directory, Some(timeout))?;
+
     let (major, minor) = STORAGE_VERSION;
     if target != STORAGE_VERSION {
         bail!(
@@ -63,23 +64,27 @@ fn check(arguments: &Arguments, target: (u32, u32), timeout: GoDuration) -> anyh
             target.1
         );
     }
+
     let text = format!("storage version up-to-date: {major}.{minor}\n");
     write_line(io::stderr(), &text);
     Ok(())
 }
 
-/// Parses a release, with the errors of etcdutl.
+/// Parses a release such as `3.7` into its major and minor version. The errors are those of
+/// etcdutl.
 fn parse(text: &str) -> anyhow::Result<(u32, u32)> {
     let parts = text
         .split_once('.')
         .filter(|(_, minor)| !minor.contains('.'));
     let (major, minor) = parts
         .with_context(|| format!("wrong target version format, expected \"X.Y\", got {text:?}"))?;
+
     let number = |digits: &str| {
         let number = digits.parse::<u32>();
         number.map_err(|error| anyhow!("failed to parse target version: {text:?}: {error}"))
     };
     let target = (number(major)?, number(minor)?);
+
     ensure!(
         target >= OLDEST,
         "target version {text:?} not supported. Minimal \"{}.{}\"",

@@ -1,4 +1,5 @@
-//! The flags of `grpc-proxy start`, with etcd's names, defaults and errors.
+//! The flags of `metastore grpc-proxy start`, and their checks. The names, the defaults and the
+//! errors are etcd's.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use metastore_transport::tls::{TlsOptions, Version, cipher};
 use crate::command::port::ConnectionOptions;
 use crate::duration::GoDuration;
 
-/// The timeout of grpc-go if a flag is 0.
+/// The timeout of a ping if its flag is 0. This is the default of grpc-go.
 pub(super) const DEFAULT_PING_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Args)]
@@ -141,7 +142,7 @@ pub(in crate::command) struct Start {
 }
 
 impl Start {
-    /// Checks the flags as `checkArgs` does.
+    /// Checks the flags as `checkArgs` in etcd's `server/etcdmain/grpc_proxy.go` does.
     pub(super) fn check(&self) -> anyhow::Result<()> {
         let prefix = &self.resolver_prefix;
         let ttl = self.resolver_ttl;
@@ -154,10 +155,12 @@ impl Start {
             prefix.is_empty() || !self.advertise_client_url.is_empty(),
             "invalid advertise-client-url \"\""
         );
+
         ensure!(
             !self.auto_tls || self.self_signed_cert_validity > 0,
             "selfSignedCertValidity is invalid,it should be greater than 0"
         );
+
         let min = &self.tls_min_version;
         let max = &self.tls_max_version;
         for (flag, name) in [("tls-min-version", min), ("tls-max-version", max)] {
@@ -171,6 +174,7 @@ impl Start {
             max.is_empty() || Version::named(min) <= Version::named(max),
             "min version ({min}) is greater than max version ({max})"
         );
+
         ensure!(
             min != "TLS1.3" || self.listen_cipher_suites.is_empty(),
             "cipher suites cannot be configured when only TLS1.3 is enabled"
@@ -182,6 +186,7 @@ impl Start {
         {
             bail!("unexpected TLS cipher suite {name:?}");
         }
+
         ensure!(
             self.experimental_leasing_prefix.is_empty(),
             "--experimental-leasing-prefix is not supported: remove it, and all reads are sent to the members"
@@ -197,6 +202,7 @@ impl Start {
                 .any(|file| !file.is_empty())
     }
 
+    /// Returns the TLS options of the port on which the proxy serves its clients.
     pub(super) fn listener_tls(&self) -> TlsOptions {
         TlsOptions {
             cert_file: path(&self.cert_file),
@@ -212,20 +218,21 @@ impl Start {
         }
     }
 
-    /// Returns whether endpoints without a scheme use TLS.
+    /// Returns whether the proxy uses TLS for members whose endpoints have no scheme.
     pub(super) fn has_member_tls(&self) -> bool {
         let files = [&self.cert, &self.key, &self.cacert];
         self.insecure_skip_tls_verify || files.iter().any(|file| !file.is_empty())
     }
 
-    /// Returns the options for connections to the members.
+    /// Returns the TLS options for connections to the members.
     pub(super) fn member_tls(&self) -> TlsOptions {
         TlsOptions {
             cert_file: path(&self.cert),
             key_file: path(&self.key),
             trusted_ca_file: path(&self.cacert),
             insecure_skip_verify: self.insecure_skip_tls_verify,
-            // With `--client-cert-auth` every client would have the permissions of that user.
+            // A member with `--client-cert-auth` takes the common name for a user. Every client of
+            // the proxy would then have the permissions of that user.
             forbids_common_name: true,
             ..TlsOptions::default()
         }
@@ -244,6 +251,7 @@ impl Start {
     }
 }
 
+/// Returns the path in a flag, or `None` if the flag is empty.
 fn path(text: &str) -> Option<PathBuf> {
     (!text.is_empty()).then(|| text.into())
 }

@@ -1,4 +1,5 @@
-//! `/debug/pprof/` of the proxy, as for a member.
+//! The endpoints below `/debug/pprof/`, which the gRPC proxy serves with `--enable-pprof`. They
+//! respond as those of a member do.
 
 use axum::Router;
 use axum::http::{StatusCode, Uri};

@@ -1,4 +1,5 @@
-//! Restores the backups of one history one after another, and visits their changes.
+//! Reads the changes for `metastore history`. It restores the backups of one history into a private
+//! copy, one after another, and passes their puts and deletions to a [`Visitor`].
 //!
 //! Guarantees that each change is visited once, in order, and only after its backup is verified.
 
@@ -19,13 +20,17 @@ use crate::command::progress::ProgressPrinter;
 use crate::command::recovery::Recovery;
 use crate::process;
 
-/// The progress is checked once for this many changes.
+/// The progress is reported, and an interruption is noticed, once for this many changes.
 const CHANGES_PER_REPORT: u64 = 1024;
 
+/// Collects the lines of the list from the changes.
 pub(super) trait Visitor {
+    /// Is called for each change. `roots` are the key prefixes below which API servers of
+    /// Kubernetes have stored their objects.
     fn visit(&mut self, change: &Change<'_>, roots: &Roots) -> anyhow::Result<()>;
 
-    /// Is called between changes that only a snapshot has, and those of an archive.
+    /// Is called between the changes that only a snapshot has and the changes of an archive. The
+    /// time that has passed between them is unknown.
     fn pause(&mut self) {}
 }
 
@@ -49,14 +54,13 @@ impl Visitor for Deletions {
 /// Where the changes that were read begin.
 #[derive(Clone, Copy)]
 pub(super) enum Beginning {
-    /// At the compaction of a file that the user has named.
-    Snapshot {
-        oldest_revision: i64,
-    },
+    /// The changes begin at the compaction of a snapshot file that the user has named.
+    Snapshot { oldest_revision: i64 },
+    /// The changes begin with one of the backups in a directory.
     Backup(SelectionStart),
 }
 
-/// What was read.
+/// The times and revisions whose changes were read.
 pub(super) struct Range {
     pub(super) beginning: Beginning,
     pub(super) end: ReachedTime,
@@ -67,7 +71,7 @@ pub(super) struct Range {
 }
 
 impl Range {
-    /// Returns a revision if it can be restored.
+    /// Returns the revision if the files that were read can restore it, and otherwise `None`.
     pub(super) fn restorable(&self, revision: i64) -> Option<i64> {
         let is_kept = self.revisions.iter().any(|kept| kept.contains(&revision));
         is_kept.then_some(revision)
@@ -77,6 +81,8 @@ impl Range {
         self.revisions.last().map_or(0, |kept| *kept.end())
     }
 
+    /// Adds the revisions of the next backup. They are joined with the last range if they overlap
+    /// it.
     fn extend(&mut self, next: RangeInclusive<i64>) {
         match self.revisions.last_mut() {
             Some(last) if next.start() <= last.end() => {
@@ -87,15 +93,15 @@ impl Range {
     }
 }
 
-/// Visits the changes up to the target. Those before `since_ms` can be left out, and without it all
-/// but those of the most recent backups.
+/// Visits the changes up to the target, and returns the range that was read. Changes before
+/// `since_ms` may be left out. Without `since_ms`, only the most recent backups are read.
 pub(super) fn read_changes(
     past: &PastArgs,
     since_ms: Option<i64>,
     visitor: &mut dyn Visitor,
     progress: &ProgressPrinter,
 ) -> anyhow::Result<Range> {
-    // Each backup is held by an open file.
+    // Each selected backup needs a file descriptor for its hold.
     let _ = process::raise_file_limit();
     let mut reader = Reader {
         copy: PrivateCopy::create(&past.copy)?,
@@ -109,13 +115,14 @@ pub(super) fn read_changes(
         visitor,
         progress,
     };
+
     if !past.is_directory()? {
         let oldest_revision = reader.read(&past.select(progress)?)?;
         reader.range.beginning = Beginning::Snapshot { oldest_revision };
         return Ok(reader.range);
     }
 
-    // A burst that ends after the time is needed from its beginning.
+    // A burst that ends after `since_ms` must be read from its beginning, which can be earlier.
     let since = match since_ms {
         Some(time) => Since::Time(time.saturating_sub(MAX_BURST_MS)),
         None => Since::Recently,
@@ -129,7 +136,7 @@ pub(super) fn read_changes(
         progress.print(&format!("reading the backup {}", selected.backup.name));
         reader.read(&Recovery {
             snapshot: selected.backup.snapshot,
-            // The selection has compared the checksum.
+            // The selection has already verified the checksum of the snapshot.
             integrity: Integrity::Ignored,
             changes: Some(selected.backup.changes),
             target: selected.target,
@@ -138,6 +145,7 @@ pub(super) fn read_changes(
         })?;
         reader.range.history = (selected.histories > 1).then_some(selected.history);
     }
+
     if let Some(history) = reader.range.history {
         progress.print(&format!(
             "warning: the backups have several histories, and this is history {history}; \
@@ -156,6 +164,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// Restores one snapshot with its changes, visits them, and deletes the restored state again.
     /// Returns the oldest revision that the snapshot has.
     fn read(&mut self, recovery: &Recovery) -> anyhow::Result<i64> {
         let progress = self.progress;
@@ -169,7 +178,9 @@ impl Reader<'_> {
         let name = || recovery.snapshot.display().to_string();
         let (restored, mut all) = restored.with_context(name)?;
         self.copy.check_reserve()?;
+
         let revision = reach_target(recovery, &engine, restored, progress)?;
+        // If a snapshot was taken back to an earlier revision, its state must be read again.
         if revision < restored.revision {
             all.state = state_of(&engine)?;
         }
@@ -200,7 +211,8 @@ impl Reader<'_> {
         Ok(oldest)
     }
 
-    /// Visits the records that no earlier backup had.
+    /// Visits the records that no earlier backup had. `snapshot` is the revision of the snapshot,
+    /// so all later records come from the archive.
     fn visit_records(
         &mut self,
         state: &Snapshot,
@@ -208,7 +220,8 @@ impl Reader<'_> {
         times: &ChangeTimes,
     ) -> anyhow::Result<()> {
         let last = self.range.last_revision();
-        // The record that shows a root of Kubernetes can come after those of its objects.
+        // The first pass learns the key prefixes of Kubernetes, because the record that reveals a
+        // prefix can come after the records of its objects.
         for_each_record(state, last, self.progress, |_, record| {
             self.roots.learn(record.key, record.value);
             Ok(())

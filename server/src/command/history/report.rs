@@ -1,4 +1,5 @@
-//! The output of `metastore history`, as lines and as JSON.
+//! The output of `metastore history`, as lines of text and as JSON. A report has either a row for
+//! each version of a key, or a row for each burst of deletions.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +15,12 @@ use crate::command::print::size;
 
 #[derive(Serialize)]
 pub(super) struct Report<R> {
-    /// The number for `--history`, if the files have several.
+    /// The number for `--history`, if the files have several histories.
     history: Option<usize>,
     /// The first and the last revision of each range that can be restored.
     revisions: Vec<[i64; 2]>,
     pub(super) searched: Searched,
-    /// The number of earlier items that exceed the limit.
+    /// The number of earlier rows that are left out because of `--limit`.
     omitted: u64,
     pub(super) items: Vec<R>,
 }
@@ -45,7 +46,7 @@ impl<R: Row> Report<R> {
         text
     }
 
-    /// Explains what the lines cannot show.
+    /// Returns notes for the user that explain what the lines cannot show.
     pub(super) fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         if self.omitted > 0 {
@@ -54,6 +55,7 @@ impl<R: Row> Report<R> {
                 self.omitted
             ));
         }
+
         if self.items.iter().any(|row| row.go_back_to().is_none()) {
             notes.push(
                 "-: the files that were read cannot restore the state before it; an older backup \
@@ -61,6 +63,7 @@ impl<R: Row> Report<R> {
                     .into(),
             );
         }
+
         if self.items.iter().any(Row::is_unreadable) {
             notes.push(
                 "an object that is encrypted or in an unknown format can have a deletionTimestamp \
@@ -68,19 +71,25 @@ impl<R: Row> Report<R> {
                     .into(),
             );
         }
+
         notes
     }
 }
 
+/// A line of the list. Versions and bursts have the same first three columns.
 pub(super) trait Row: Serialize {
     /// The heading of the last column.
     const HEADING: &str;
+    /// The message for an empty list.
     const NOTHING_FOUND: &str;
 
     fn time(&self) -> &Time;
     fn revision(&self) -> i64;
+    /// Returns the revision before the change, or `None` if the files cannot restore it.
     fn go_back_to(&self) -> Option<i64>;
+    /// Returns whether a value was encrypted or had an unknown format.
     fn is_unreadable(&self) -> bool;
+    /// Returns the text of the last column.
     fn describe(&self) -> String;
 }
 
@@ -103,7 +112,7 @@ fn columns(time: &str, revision: &str, go_back_to: &str, text: &str) -> String {
     format!("{time:21} {revision:>10}  {go_back_to:>10}  {text}\n")
 }
 
-/// A time in whole seconds, because that of a change is not more exact.
+/// The time of a change. It has whole seconds, because the archive does not know it more exactly.
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Time {
@@ -117,6 +126,7 @@ impl From<When> for Time {
     fn from(when: When) -> Self {
         match when {
             When::At(time) => Self::At(format_time(time / 1000 * 1000)),
+            // An upper bound is rounded up, so that it stays true.
             When::Before(time) => Self::Before(format_time(time.saturating_add(999) / 1000 * 1000)),
             When::Unknown => Self::Unknown,
         }
@@ -130,6 +140,7 @@ fn name_of(unreadable: Unreadable) -> &'static str {
     }
 }
 
+/// One version of the key of `--key`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct VersionRow {
@@ -203,6 +214,7 @@ impl Row for VersionRow {
     }
 }
 
+/// One burst of deletions, for `--deleted`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct BurstRow {
@@ -212,7 +224,7 @@ pub(super) struct BurstRow {
     last_revision: i64,
     go_back_to: Option<i64>,
     kind: &'static str,
-    /// The namespace, or the name of the definition.
+    /// The namespace, or the name of the CustomResourceDefinition, if the burst has one.
     name: Option<String>,
     keys: u64,
     prefix: String,
@@ -230,6 +242,7 @@ impl BurstRow {
             Subject::Namespace(name) => ("namespace", Some(name)),
             Subject::Definition(name) => ("customresourcedefinition", Some(name)),
         };
+
         let go_back_to = range.restorable(burst.revision_before());
         let unreadable = burst.unreadable.into_iter();
         Self {
@@ -291,7 +304,7 @@ impl Row for BurstRow {
         };
         text += &format!(": {}", self.describe_resources());
 
-        // The names are parts of keys.
+        // The names in the text are parts of keys, so they can contain any byte.
         let text = printable_key(text.as_bytes());
         match self.keys {
             1 => format!("{text}, {}", self.prefix),

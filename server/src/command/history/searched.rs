@@ -1,5 +1,5 @@
-//! Describes the span that `metastore history` has searched, so that an empty list is not taken
-//! for a statement about any other time.
+//! Describes the period that `metastore history` has searched. The command prints this last, so
+//! that the user does not take an empty list for a statement about any other time.
 
 use metastore_change_archive::{ReachedTime, format_time};
 use serde::Serialize;
@@ -10,11 +10,13 @@ use crate::command::past_state::FIRST_REVISION;
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Searched {
-    /// None if only revisions are known, as for a snapshot file.
+    /// The first time that was searched. It is `None` if only revisions are known, as for a
+    /// snapshot file.
     from: Option<String>,
     until: Option<String>,
     /// The number of earlier backups that were not read.
     older_backups: usize,
+    /// The sentence for the user.
     #[serde(skip)]
     pub(super) text: String,
 }
@@ -48,6 +50,7 @@ impl Searched {
         if let Some(earlier) = describe_earlier(range.beginning, from_ms) {
             text += &format!("; {earlier}");
         }
+
         if let ReachedTime::At(end_ms) = range.end
             && since_ms.is_some_and(|since| since > end_ms)
         {
@@ -64,7 +67,8 @@ impl Searched {
     }
 }
 
-/// Says how to search the time before `from_ms`, or why that is not possible.
+/// Returns a text that says how to search the time before `from_ms`, or why that is not possible.
+/// Returns `None` if the store had no earlier changes.
 fn describe_earlier(beginning: Beginning, from_ms: Option<i64>) -> Option<String> {
     let start = match beginning {
         Beginning::Snapshot { oldest_revision } if oldest_revision == FIRST_REVISION => {

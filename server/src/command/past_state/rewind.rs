@@ -1,7 +1,10 @@
-//! Takes a restored snapshot back to one of the revisions since its compaction.
+//! Takes a restored snapshot back to one of the revisions since its compaction. The commands that
+//! read a past state do this for `--until-revision` if there is no change archive.
 //!
-//! Guarantees the keys, the history and the hash that the store had at that revision. A snapshot
-//! has no history of users and leases, so those are its own, and the leases of the earlier keys.
+//! Guarantees that the keys, their old revisions and the hash are those that the store had at that
+//! revision. A snapshot has no earlier versions of users and leases, so these stay as they are in
+//! the snapshot. A lease that had ended before the snapshot is created again if an earlier key
+//! needs it.
 
 use std::collections::HashSet;
 use std::ops::{ControlFlow, RangeInclusive};
@@ -16,7 +19,7 @@ use metastore_state_machine::exported_state::{for_each_lease, put_lease};
 
 /// The revision of an empty store.
 pub(in crate::command) const FIRST_REVISION: i64 = 1;
-/// TTL in seconds of a lease that had ended before the snapshot, so that its own is unknown.
+/// The TTL in seconds for a lease that had ended before the snapshot, whose real TTL is unknown.
 const ENDED_LEASE_TTL: i64 = 60;
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -25,7 +28,7 @@ pub(in crate::command) fn oldest_revision(state: &Snapshot) -> anyhow::Result<i6
     Ok(state.compactions()?.scheduled.max(FIRST_REVISION))
 }
 
-/// Removes the changes after `revision` from an engine whose last one is `newest`.
+/// Removes all changes after `revision` from the engine. `newest` is the engine's last revision.
 pub(super) fn rewind(engine: &Arc<dyn Engine>, newest: i64, revision: i64) -> anyhow::Result<()> {
     check_kept(oldest_revision(&state_of(engine)?)?..=newest, revision)?;
 
@@ -39,6 +42,7 @@ pub(super) fn rewind(engine: &Arc<dyn Engine>, newest: i64, revision: i64) -> an
     add_ended_leases(engine)
 }
 
+/// Fails unless `revision` is among the revisions that the snapshot has kept.
 fn check_kept(kept: RangeInclusive<i64>, revision: i64) -> anyhow::Result<()> {
     let (oldest, newest) = kept.into_inner();
     let range = format!("the snapshot has only the revisions {oldest} to {newest}");
@@ -53,7 +57,8 @@ fn check_kept(kept: RangeInclusive<i64>, revision: i64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Creates the missing leases to which records are attached, as a restore of changes does.
+/// Creates each lease to which a record is attached, but which the engine lacks. A restore of a
+/// change archive does the same.
 fn add_ended_leases(engine: &Arc<dyn Engine>) -> anyhow::Result<()> {
     let state = state_of(engine)?;
     let mut existing = HashSet::new();
@@ -74,6 +79,7 @@ fn add_ended_leases(engine: &Arc<dyn Engine>) -> anyhow::Result<()> {
             };
             put_lease(&mut batch, lease);
         }
+
         if batch.byte_len() >= BATCH_BYTES {
             written = engine.write(&batch);
             batch.clear();

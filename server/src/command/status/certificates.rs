@@ -1,4 +1,6 @@
-//! Reads the periods of certificates, from connections and from files.
+//! Reads the validity periods of certificates, so that `metastore status` can warn before one
+//! expires. The certificates come from the ports of the members, and from the files of `--cert` and
+//! `--cacert`.
 
 use std::path::Path;
 
@@ -13,7 +15,8 @@ use x509_parser::parse_x509_certificate;
 
 use super::observation::Validity;
 
-/// Returns the period of the certificate of a chain that expires first, which ends the whole chain.
+/// Returns the period of the certificate in a chain that expires first, because the whole chain
+/// becomes invalid with it.
 pub(super) fn chain_validity(chain: &[CertificateDer<'_>]) -> Option<Validity> {
     let periods = chain.iter().filter_map(validity);
     periods.min_by_key(|period| period.not_after)
@@ -38,14 +41,18 @@ pub(super) async fn of_peer(url: &str, access: &ClusterAccess) -> anyhow::Result
         connect: access.timeouts.connect,
         write: access.timeouts.connect,
     };
+
     let stream = Dialer::new(Some(tls), None, timeouts).connect(url).await;
     let stream = stream.map_err(|error| anyhow::anyhow!("{url}: {}", os_error(&error)))?;
     let certificate = chain_validity(stream.server_chain());
     certificate.with_context(|| format!("{url}: the certificate is unreadable"))
 }
 
-/// Returns the client certificate, and the CAs in `--cacert` that have issued one in the chains of
-/// the servers. Other CAs of that file may expire without harm.
+/// Returns a description and the period of each local certificate on which the connections depend.
+/// `servers` are the certificates that the members have presented.
+///
+/// The result has the client certificate, and the first to expire of those CAs in `--cacert` that
+/// have issued one of `servers`. Other CAs in that file may expire without harm.
 pub(super) fn of_files(
     tls: &TlsOptions,
     servers: &[CertificateDer<'_>],
@@ -61,7 +68,8 @@ pub(super) fn of_files(
 
     if let Some(file) = &tls.trusted_ca_file {
         let trusted = read(file);
-        // Of a CA that was renewed, the later certificate counts.
+        // If the file has several certificates of one CA, as after a renewal, the one that expires
+        // last counts.
         let issuer = |server| {
             let issuers = trusted.iter().filter(|ca| has_issued(ca, server));
             issuers.filter_map(validity).max_by_key(|ca| ca.not_after)
@@ -74,13 +82,15 @@ pub(super) fn of_files(
     found
 }
 
-/// A file that cannot be read has already failed the connections that need it.
+/// Returns the certificates in a file. Errors are ignored, because a file that cannot be read has
+/// already failed the connections that need it.
 fn read(file: &Path) -> Vec<CertificateDer<'static>> {
     let bytes = metastore_files::read(file).unwrap_or_default();
     let certificates = CertificateDer::pem_slice_iter(&bytes).flatten();
     certificates.chain(pem::relabelled_cas(&bytes)).collect()
 }
 
+/// Returns whether the certificate names this CA as its issuer. The signature is not verified.
 fn has_issued(ca: &CertificateDer<'_>, certificate: &CertificateDer<'_>) -> bool {
     match (
         parse_x509_certificate(ca),

@@ -1,7 +1,10 @@
-//! Turns an observation into a report with findings and advice, without any I/O.
+//! Turns what `metastore status` has observed into a report with findings and advice, without any
+//! I/O. A finding here is one line of the report: a problem, a warning, or something that could not
+//! be observed. This file checks the cluster as a whole, and `member` checks a single member.
 //!
-//! Guarantees: a response counts for the member whose ID it has, whatever its URL. There is a
-//! problem unless a quorum has confirmed a read and every listed member has given its status.
+//! Guarantees that a response counts for the member whose ID it has, at whichever URL it was
+//! received. The report has a problem unless a quorum has confirmed a read and every listed member
+//! has given its status.
 
 mod findings;
 mod member;
@@ -18,14 +21,15 @@ use super::report::{Certificate, Kind, Level, Member, Report, Role, duration};
 use crate::command::member_error::MemberError;
 use findings::{Findings, fact_of};
 
-/// A certificate is a problem this long before it expires, or for the last sixth of a shorter life,
-/// as in the operator.
+/// A certificate is a problem this long before it expires, or during the last sixth of its validity
+/// if that is shorter. The operator uses the same rule.
 const CERTIFICATE_MARGIN_SECONDS: i64 = 14 * 86_400;
 
 struct Diagnosis<'o> {
     observation: &'o Observation,
     /// The endpoints that do not belong to another cluster.
     endpoints: Vec<&'o Endpoint>,
+    /// The newest list of the cluster's members, if any member has returned one.
     listed: Option<&'o [ListedMember]>,
     findings: Findings,
     certificates: Vec<Certificate>,
@@ -73,7 +77,8 @@ pub(super) fn diagnose(observation: &Observation) -> Report {
 }
 
 impl<'o> Diagnosis<'o> {
-    /// Returns the listed members, or without a list those that have responded.
+    /// Returns the IDs of the listed members. Without a list, it returns those of the members that
+    /// have responded.
     fn member_ids(&self) -> BTreeSet<u64> {
         match self.listed {
             Some(listed) => listed.iter().map(|member| member.id).collect(),
@@ -89,6 +94,7 @@ impl<'o> Diagnosis<'o> {
         self.listed?.iter().find(|member| member.id == id)
     }
 
+    /// Returns the name of a member, or its ID if the name is unknown.
     fn name(&self, id: u64) -> String {
         match self.listed_member(id) {
             Some(member) if !member.name.is_empty() => printable_line(&member.name).into_owned(),
@@ -96,7 +102,8 @@ impl<'o> Diagnosis<'o> {
         }
     }
 
-    /// Returns the endpoint at which a member has shown the most.
+    /// Returns the endpoint at which a member has responded. Among several, it prefers one with a
+    /// status, and then one with the member's own metrics.
     fn endpoint(&self, id: u64) -> Option<&'o Endpoint> {
         let endpoints = self.endpoints.iter().copied();
         let own = endpoints.filter(|endpoint| endpoint.member_id() == Some(id));
@@ -108,14 +115,15 @@ impl<'o> Diagnosis<'o> {
         endpoints.filter_map(|endpoint| endpoint.status.as_ref().ok())
     }
 
-    /// Returns the name of the leader of the newest term. A member may name a leader that has just
-    /// lost its quorum.
+    /// Returns the name of the leader of the newest term. Returns `None` if the quorum is lost,
+    /// because a member may still name the leader that has just lost it.
     fn leader(&self, has_quorum: Option<bool>) -> Option<String> {
         let led = self.statuses().filter(|status| status.leader != 0);
         let newest = led.max_by_key(|status| status.raft_term)?;
         (has_quorum != Some(false)).then(|| self.name(newest.leader))
     }
 
+    /// Adds the findings about one member, and returns its row of the report.
     fn check_member(&mut self, id: u64) -> Member {
         let mut member = Member {
             id: format!("{id:x}"),
@@ -124,7 +132,8 @@ impl<'o> Diagnosis<'o> {
         };
         let endpoint = self.endpoint(id);
         if let Some(endpoint) = endpoint {
-            // Without a leader, a member that is missing may know of later entries.
+            // Only members with a leader tell how far the log is committed. Without a leader, a
+            // member that does not respond may know of later entries.
             let led = self.statuses().filter(|status| status.leader != 0);
             let committed = led.map(StatusResponse::committed_position).max();
             member::describe(&mut member, endpoint, committed);
@@ -137,6 +146,7 @@ impl<'o> Diagnosis<'o> {
         member
     }
 
+    /// Reports why a listed member has not responded.
     fn explain_absence(&mut self, member: &Member, listed: &ListedMember) {
         let Member { name, id, .. } = member;
         if listed.client_urls.is_empty() {
@@ -165,16 +175,22 @@ impl<'o> Diagnosis<'o> {
         }
     }
 
+    /// Checks the certificates of a member's client port and peer port, and notes in its row
+    /// whether it uses TLS and when the first one expires.
     fn check_certificates(&mut self, id: u64, endpoint: Option<&Endpoint>, member: &mut Member) {
         let name = &member.name;
         let mut expiries = Vec::new();
+        // The row says "no TLS", or gives a time, only if both ports could be observed.
         let mut is_complete = endpoint.is_some() && self.listed.is_some();
+
         let is_secure = |endpoint: &&Endpoint| {
             endpoint.url.starts_with("https:") || endpoint.url.starts_with("unixs:")
         };
         let unread = "it could not be read".to_owned();
+        // For each port, `None` means that it is not known to use TLS.
         let client = endpoint.filter(is_secure);
         let client = client.map(|endpoint| endpoint.certificate.ok_or(&unread));
+
         let mut peers = self.observation.peer_certificates.iter();
         let peer = peers.find(|(member, _)| *member == id);
         let peer = peer.map(|(_, certificate)| certificate.as_ref().copied());
@@ -226,10 +242,12 @@ impl<'o> Diagnosis<'o> {
         self.findings.problem(Kind::Certificate, &fact, advice);
     }
 
-    /// Reports the endpoints of the user that stand for no member.
+    /// Reports each endpoint that the user has named, and at which no member of this cluster
+    /// responds.
     fn check_given_endpoints(&mut self, cluster_id: Option<u64>) {
         let ids = self.member_ids();
         let listed = self.listed.unwrap_or_default();
+        // The URL of an absent member already has a finding from `explain_absence`.
         let is_reported = |url: &String| {
             let mut absent = listed.iter().filter(|one| self.endpoint(one.id).is_none());
             absent.any(|member| member.client_urls.contains(url))
@@ -258,8 +276,8 @@ impl<'o> Diagnosis<'o> {
         }
     }
 
-    /// Returns whether a quorum has confirmed a read, or `None` if no member could be asked for
-    /// one.
+    /// Returns whether a quorum has confirmed a read, and adds the findings about that. Returns
+    /// `None` if the responses prove neither a quorum nor its loss.
     fn check_quorum(&mut self) -> Option<bool> {
         let ids = self.member_ids();
         let responding =
@@ -291,6 +309,8 @@ impl<'o> Diagnosis<'o> {
             return None;
         }
 
+        // A member that refuses even a local list of the members has rejected the request, for
+        // example for its user. Its failed read then says nothing about the quorum.
         let has_failed = |one: &Endpoint| one.has_leader() == Some(false) || one.read.is_some();
         let is_rejected = |one: &Endpoint| one.read.is_some() && one.members.is_err();
         let rejected = responding.iter().find(|(_, one)| is_rejected(one));
@@ -323,15 +343,16 @@ impl<'o> Diagnosis<'o> {
         None
     }
 
-    /// Reports a member that cannot serve, although the cluster can.
+    /// Reports a member that cannot serve reads, although another member has confirmed the quorum.
     fn check_reads(&mut self, id: u64, endpoint: &Endpoint) {
-        // These causes have their own findings, with the advice that helps.
+        // Damage, a full disk and a hung disk have their own findings, with the advice that helps.
         let is_hung = endpoint.own_metrics().is_some_and(member::is_disk_hung);
         if endpoint.is_damaged() || endpoint.is_disk_full() || is_hung {
             return;
         }
 
         let name = self.name(id);
+        // After a majority has switched to MetaStore, a member that still runs etcd is left behind.
         let is_left_behind = endpoint.own_metrics().is_some()
             && !endpoint.is_metastore()
             && self
@@ -379,9 +400,11 @@ impl<'o> Diagnosis<'o> {
         self.findings.problem(Kind::Quorum, &fact, advice);
     }
 
-    /// Returns the names of the alarms, or `None` if no member has given its status.
+    /// Reports each alarm, and returns their names. Returns `None` if no member has given its
+    /// status.
     fn check_alarms(&mut self, members: &[Member]) -> Option<Vec<String>> {
         self.statuses().next()?;
+
         let mut alarms = BTreeSet::new();
         for text in self.statuses().flat_map(|status| &status.errors) {
             if let MemberError::Alarm { name, member } = MemberError::parse(text) {
@@ -411,13 +434,14 @@ impl<'o> Diagnosis<'o> {
             let fact = format!("the alarm {alarm} is raised for {subject}{effect}");
             self.findings.problem(Kind::Alarm, &fact, &advice);
         }
+
         let names = alarms
             .iter()
             .map(|(name, _)| printable_line(name).into_owned());
         Some(BTreeSet::from_iter(names).into_iter().collect())
     }
 
-    /// Reports what shows only in all members together.
+    /// Reports what shows only when all members are compared, such as different versions.
     fn compare(&mut self, members: &[Member]) {
         let versions = BTreeSet::from_iter(members.iter().filter_map(Member::binary_version));
         if versions.len() > 1 {
@@ -441,6 +465,7 @@ impl<'o> Diagnosis<'o> {
             let fact = "the age of backups: no member shows any in its --backup-dir";
             self.findings.unknown(Kind::Backup, fact);
         }
+
         if members
             .iter()
             .any(|member| member.is_metastore == Some(false))

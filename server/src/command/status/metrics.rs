@@ -1,4 +1,4 @@
-//! Reads a member's `/metrics` on its client port.
+//! Reads `/metrics` on a member's client port, and picks the figures that `metastore status` needs.
 
 use anyhow::{Context, ensure};
 use axum::body::{Body, to_bytes};
@@ -10,9 +10,10 @@ use metastore_transport::url::Url;
 
 use super::observation::Metrics;
 
-/// Many times what a member with `--metrics=extensive` sends.
+/// The limit is many times what a member with `--metrics=extensive` sends.
 const MAX_METRICS_BYTES: usize = 16 << 20;
 
+/// Requests the metrics over `stream`, which is a new connection to `url`.
 pub(super) async fn fetch(url: &str, stream: Stream) -> anyhow::Result<Metrics> {
     let url = Url::parse(url)?;
     let host = if url.is_unix() {
@@ -21,7 +22,8 @@ pub(super) async fn fetch(url: &str, stream: Stream) -> anyhow::Result<Metrics> 
         url.authority()
     };
 
-    // With TLS the connection has negotiated HTTP/2. Without TLS, etcd takes all HTTP/2 for gRPC.
+    // With TLS, the connection has negotiated HTTP/2. Without TLS it must use HTTP/1, because etcd
+    // then takes all HTTP/2 for gRPC.
     let stream = TokioIo::new(stream);
     let response = if url.is_secure() {
         let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
@@ -42,6 +44,7 @@ pub(super) async fn fetch(url: &str, stream: Stream) -> anyhow::Result<Metrics> 
     Ok(parse(&String::from_utf8_lossy(&body)))
 }
 
+/// Parses the text format of Prometheus.
 fn parse(text: &str) -> Metrics {
     let mut metrics = Metrics::default();
     for line in text.lines() {
@@ -49,7 +52,8 @@ fn parse(text: &str) -> Metrics {
             continue;
         };
         let (name, labels) = series.split_once('{').unwrap_or((series, ""));
-        // The labels that matter are the only ones of their series.
+        // Each label that is needed here is the only label of its series, so the first value is
+        // taken.
         let label = labels.split('"').nth(1);
         let value = value.parse::<f64>().ok().filter(|value| *value >= 0.0);
         let number = value.map(|value| value as u64);

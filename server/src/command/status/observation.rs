@@ -1,48 +1,55 @@
-//! What `status` has seen. An error is the line that explains why something was not seen: a fact,
-//! and after a semicolon its remedy.
+//! The data that `metastore status` has collected from the members. `observe` creates it, and
+//! `diagnose` reads it.
+//!
+//! An error in these types is a line that explains why something was not seen. It states a fact,
+//! and may have a remedy after a semicolon.
 
 use metastore_proto::etcdserverpb::{Member, StatusResponse};
 
 use crate::command::member_error::MemberError;
 
 pub(super) struct Observation {
-    /// The given endpoints in their order, and then those that members advertise.
+    /// The endpoints that the user has named, in their order, and then those that members
+    /// advertise.
     pub(super) endpoints: Vec<Endpoint>,
-    /// The certificates of the members' peer ports with TLS, by the ID of the member.
+    /// The certificate of each peer port that uses TLS, with the ID of its member.
     pub(super) peer_certificates: Vec<(u64, Result<Validity, String>)>,
-    /// The certificates in the files of the command that its connections depend on, with their
-    /// descriptions.
+    /// The certificates in `--cert` and `--cacert` on which the command's connections depend, each
+    /// with a description.
     pub(super) own_certificates: Vec<(String, Validity)>,
-    /// Unix time.
+    /// The time of the observation, as Unix time in seconds.
     pub(super) now: i64,
 }
 
+/// The responses at one client URL.
 #[derive(Clone)]
 pub(super) struct Endpoint {
     pub(super) url: String,
-    /// Whether the user has named it.
+    /// Whether the user has named this URL.
     pub(super) is_given: bool,
     pub(super) status: Result<StatusResponse, String>,
     pub(super) members: Result<Vec<Member>, String>,
-    /// The result of a linearizable read; `None` if the member has no leader or is a learner.
+    /// The result of a linearizable read. It is `None` if none was tried, because the member has
+    /// given no status, has no leader, or is a learner.
     pub(super) read: Option<Result<(), String>>,
     pub(super) metrics: Result<Metrics, String>,
-    /// The certificate in the chain of the client port that expires first; `None` without TLS or
-    /// without a connection.
+    /// The period of the certificate that expires first in the chain of the client port. It is
+    /// `None` without TLS or without a connection.
     pub(super) certificate: Option<Validity>,
 }
 
-/// The period of a certificate, in Unix time.
+/// The validity period of a certificate, as Unix time in seconds.
 #[derive(Clone, Copy)]
 pub(super) struct Validity {
     pub(super) not_before: i64,
     pub(super) not_after: i64,
 }
 
-/// The figures of `/metrics`, which needs neither a user nor a quorum. One that is absent is
-/// `None`.
+/// The figures from `/metrics`, which can be read without a user and without a quorum. A figure
+/// that the member does not report is `None`.
 #[derive(Clone, Default, Debug, PartialEq)]
 pub(super) struct Metrics {
+    /// The ID of the member that has reported these metrics.
     pub(super) member: Option<u64>,
     pub(super) version: Option<String>,
     pub(super) metastore_version: Option<String>,
@@ -109,7 +116,8 @@ impl Endpoint {
         errors.any(|error| matches!(error, MemberError::Damage(_)))
     }
 
-    /// Earlier versions of MetaStore show this only in their metrics.
+    /// Returns whether the member's disk is full. Earlier versions of MetaStore report that only in
+    /// their metrics.
     pub(super) fn is_disk_full(&self) -> bool {
         self.status.as_ref().is_ok_and(|status| status.is_disk_full)
             || self
@@ -126,6 +134,7 @@ impl Endpoint {
 
     /// Returns whether the server is known to be MetaStore.
     pub(super) fn is_metastore(&self) -> bool {
+        // Only MetaStore sets `required_memory` in its status.
         self.status
             .as_ref()
             .is_ok_and(|status| status.required_memory > 0)
@@ -144,7 +153,9 @@ pub(super) fn cluster_id(endpoints: &[Endpoint]) -> Option<u64> {
     endpoints.iter().find_map(Endpoint::cluster_id)
 }
 
-/// Returns the newest list of the members of that cluster.
+/// Returns the newest list of members among the endpoints of the cluster that [`cluster_id`]
+/// selects. A list that a quorum has confirmed is preferred, and then that of the member which has
+/// applied the most.
 pub(super) fn listed_members(endpoints: &[Endpoint]) -> Option<&[Member]> {
     let cluster = cluster_id(endpoints);
     let lists = endpoints.iter().filter_map(|endpoint| {

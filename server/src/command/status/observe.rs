@@ -1,8 +1,9 @@
-//! Asks the given endpoints, and then the members that those list.
+//! Makes the requests of `metastore status`. It asks the endpoints that the user has named, and
+//! then the other members that these list.
 //!
-//! Guarantees: every request has a timeout. A member gets the password only if it asks for a user,
-//! and never in plain text at a URL that the user has not named, unless an endpoint of the user is
-//! in plain text, too.
+//! Guarantees that every request has a timeout, and that a member gets the password only if it asks
+//! for a user. The password is never sent in plain text to a URL that the user has not named,
+//! unless one of the user's own endpoints is in plain text too.
 
 use std::time::{Duration, SystemTime};
 
@@ -22,9 +23,10 @@ use tonic::{Response, Status};
 use super::observation::{Endpoint, Metrics, Observation, Validity, listed_members};
 use super::{certificates, metrics};
 
-/// Limit of the advertised URLs that are asked, and of the peer ports.
+/// At most this many advertised URLs are asked, and at most this many peer ports.
 const MAX_ADVERTISED_URLS: usize = 64;
 
+/// The client of one URL.
 struct Session {
     client: ClusterClient,
     timeout: Duration,
@@ -33,6 +35,8 @@ struct Session {
     chain: Mutex<Vec<CertificateDer<'static>>>,
 }
 
+/// Collects all that the members show. A member that does not respond is part of the observation.
+///
 /// # Errors
 /// A file of the TLS flags is invalid.
 pub(super) async fn observe(access: &ClusterAccess) -> anyhow::Result<Observation> {
@@ -59,7 +63,8 @@ pub(super) async fn observe(access: &ClusterAccess) -> anyhow::Result<Observatio
     sessions.extend(others);
     endpoints.extend(found);
 
-    // The lag compares positions in the log, so all are read again at the same time.
+    // The lag compares the positions of the members in the log, so all statuses are read again at
+    // the same time.
     let pairs = sessions.iter().zip(&mut endpoints);
     let responding = pairs.filter(|(_, endpoint)| endpoint.status.is_ok());
     join_all(responding.map(async |(session, endpoint)| {
@@ -78,7 +83,8 @@ pub(super) async fn observe(access: &ClusterAccess) -> anyhow::Result<Observatio
     })
 }
 
-/// A gRPC proxy lists itself and other proxies instead of the members, and gives them no IDs.
+/// Returns whether a list of members comes from a gRPC proxy. A proxy lists itself and other
+/// proxies instead of the members, and gives them no IDs.
 fn is_list_of_proxy(members: &[Member]) -> bool {
     members.iter().all(|member| member.id == 0)
 }
@@ -93,6 +99,7 @@ fn advertised_urls<'m>(members: &'m [Member], asked: &[Endpoint]) -> Vec<&'m Str
             .filter(is_direct)
             .any(|one| one.member_id() == Some(id))
     };
+
     let missing = members.iter().filter(|member| !has_responded(member.id));
     missing
         .flat_map(|member| &member.client_urls)
@@ -102,8 +109,8 @@ fn advertised_urls<'m>(members: &'m [Member], asked: &[Endpoint]) -> Vec<&'m Str
         .collect()
 }
 
-/// Returns the access to an advertised URL, without credentials if they would lose their
-/// encryption.
+/// Returns the settings for a connection to an advertised URL. They have no credentials if that URL
+/// is in plain text, and none of the user's endpoints has responded in plain text.
 fn access_to(url: &str, access: &ClusterAccess, given: &[Endpoint]) -> ClusterAccess {
     let is_exposed = |url: &str| url.starts_with("http:");
     let mut responding = given.iter().filter(|endpoint| endpoint.status.is_ok());
@@ -115,6 +122,7 @@ fn access_to(url: &str, access: &ClusterAccess, given: &[Endpoint]) -> ClusterAc
     access
 }
 
+/// Reads the certificate of each member that has a peer URL with TLS.
 async fn peer_certificates(
     members: &[Member],
     access: &ClusterAccess,
@@ -142,12 +150,13 @@ impl Session {
         })
     }
 
+    /// Asks for the status, the members and the metrics.
     async fn ask(&self) -> Endpoint {
         let status = self.status().await;
         let has_connected = !matches!(&status, Err(error) if connect_error(error).is_some());
         let status = self.explained(status);
         let url = self.client.url();
-        if let (false, Err(error)) = (has_connected, &status) {
+        if !has_connected && let Err(error) = &status {
             return Endpoint::failed(url, error.clone());
         }
 
@@ -170,8 +179,9 @@ impl Session {
         }
     }
 
-    /// A linearizable list of the members is a read that needs a quorum, but no permission for any
-    /// key.
+    /// Returns the list of members, and the result of a linearizable read if one was tried. The
+    /// read is a linearizable request for that list, because this needs a quorum, but no permission
+    /// for any key. If it fails, the member's local list is requested.
     async fn list_and_read(
         &self,
         status: &Result<StatusResponse, String>,
@@ -209,6 +219,8 @@ impl Session {
         self.explained(response.await.map(|response| response.members))
     }
 
+    /// Reads the metrics on a new connection, and keeps the certificates that the server presents
+    /// on it.
     async fn metrics(&self) -> anyhow::Result<Metrics> {
         let stream = self.client.connect().await?;
         *self.chain.lock() = stream.server_chain().to_vec();
@@ -217,7 +229,8 @@ impl Session {
         fetched.context("no response in time")?
     }
 
-    /// Logs in only if the member requires it, because a login needs a quorum.
+    /// Sends a request. The session logs in only if the member rejects the request for its user,
+    /// because a login needs a quorum.
     async fn call<T>(
         &self,
         send: impl AsyncFn(Token) -> Result<Response<T>, Status>,
@@ -234,6 +247,7 @@ impl Session {
         Ok(send(Some(token)).await?.into_inner())
     }
 
+    /// Turns an error into one line with the URL, the cause and a remedy.
     fn explained<T>(&self, result: anyhow::Result<T>) -> Result<T, String> {
         result.map_err(|error| explain(&error.context(self.client.url())))
     }

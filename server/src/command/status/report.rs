@@ -1,7 +1,7 @@
-//! What `status` shows.
+//! The report of `metastore status`. `diagnose` creates it, and it is printed as text or as JSON.
 //!
-//! Guarantees: the names of the fields and of the kinds are those of the JSON output, and must not
-//! change. What was not observed is `None`. IDs are hexadecimal, as in etcdctl.
+//! The names of the fields and of the kinds are those of the JSON output, and must not change. What
+//! was not observed is `None`. IDs are hexadecimal, as in etcdctl.
 
 use serde::Serialize;
 
@@ -17,27 +17,27 @@ pub(super) struct Report {
     pub(super) alarms: Option<Vec<String>>,
     pub(super) members: Vec<Member>,
     pub(super) certificates: Vec<Certificate>,
-    /// The worst come first.
+    /// The findings, the most urgent first.
     pub(super) findings: Vec<Finding>,
 }
 
 #[derive(Default, Serialize)]
 pub(super) struct Member {
     pub(super) id: String,
-    /// The ID, if the name is unknown.
+    /// The name of the member, or its ID if the name is unknown.
     pub(super) name: String,
     /// The URL at which the member has responded.
     pub(super) endpoint: Option<String>,
     pub(super) role: Option<Role>,
     pub(super) is_metastore: Option<bool>,
-    /// The version of etcd that the member is or implements.
+    /// The version of etcd that the member runs, or that its MetaStore implements.
     pub(super) version: Option<String>,
     pub(super) metastore_version: Option<String>,
     pub(super) revision: Option<i64>,
-    /// Number of committed log entries that the member has not applied.
+    /// The number of committed log entries that the member has not applied.
     pub(super) lag: Option<u64>,
     pub(super) size: Option<u64>,
-    /// Also `None` if there is no quota.
+    /// The quota of the store in bytes. It is also `None` if there is no quota.
     pub(super) quota: Option<u64>,
     /// Whether the member reports damaged files. Only MetaStore does.
     pub(super) is_damaged: Option<bool>,
@@ -46,7 +46,7 @@ pub(super) struct Member {
     pub(super) backup_age_seconds: Option<u64>,
     /// Whether the member's client port or peer port uses TLS.
     pub(super) has_tls: Option<bool>,
-    /// Time until the first of the certificates of these ports expires.
+    /// The time until the first certificate of these two ports expires.
     pub(super) certificate_seconds_left: Option<i64>,
 }
 
@@ -61,10 +61,11 @@ pub(super) enum Role {
 #[derive(Serialize)]
 pub(super) struct Certificate {
     pub(super) name: String,
-    /// Unix time.
+    /// The time at which the certificate expires, as Unix time in seconds.
     pub(super) not_after: i64,
 }
 
+/// One line of the report, with the advice that belongs to it.
 #[derive(Debug, Serialize)]
 pub(super) struct Finding {
     pub(super) level: Level,
@@ -76,13 +77,15 @@ pub(super) struct Finding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Level {
-    /// Makes the exit code 1.
+    /// A finding of this level makes the exit code 1.
     Problem,
     Warning,
+    /// Something could not be observed.
     Unknown,
 }
 
-/// The subject of a finding, the most urgent first.
+/// The subject of a finding. Findings of one level are printed in this order, the most urgent
+/// first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Kind {
@@ -103,8 +106,8 @@ pub(super) enum Kind {
 }
 
 impl Member {
-    /// Returns the version of the member's binary, which is not the version of the API in
-    /// MetaStore.
+    /// Returns the version of the member's binary. For MetaStore, this differs from the version of
+    /// etcd that it implements.
     pub(super) fn binary_version(&self) -> Option<String> {
         if self.is_metastore? {
             return self.metastore_version.clone();
@@ -113,7 +116,7 @@ impl Member {
     }
 }
 
-/// Formats a time in its largest unit of which it has at least two.
+/// Formats a duration in the largest unit of which it has at least two.
 pub(super) fn duration(seconds: u64) -> String {
     match seconds {
         ..120 => format!("{seconds}s"),

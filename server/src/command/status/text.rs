@@ -1,12 +1,14 @@
-//! The text of a report: a summary, the members, the findings, and what to do.
+//! Formats the report of `metastore status` as text. The text has four paragraphs: a summary, a
+//! table of the members, the findings, and what to do.
 
 use super::report::{Level, Member, Report, Role, duration};
 use crate::command::layout::{self, Style, Table};
 use crate::command::print::size;
 
-/// The cell of what was not observed.
+/// The word in the summary for a value that was not observed.
 const UNKNOWN: &str = "unknown";
 
+/// Returns the text. Its table is fitted into a width of `columns`.
 pub(super) fn format(report: &Report, columns: usize) -> String {
     let mut paragraphs = Vec::new();
     if !report.members.is_empty() {
@@ -75,6 +77,7 @@ fn members(report: &Report) -> Table {
         "CERT",
     ];
     let mut table = Table::new(&["MEMBER"], &figures);
+
     for member in &report.members {
         let role = member.role.map(|role| match role {
             Role::Leader => "leader",
@@ -86,6 +89,7 @@ fn members(report: &Report) -> Table {
             None => size(bytes),
         });
         let api_version = || Some(format!("API {}", member.version.as_ref()?));
+
         let cells = [
             Some(member.name.clone()),
             Some(member.id.clone()),
@@ -96,13 +100,15 @@ fn members(report: &Report) -> Table {
             backup(member),
             certificate(member),
         ];
-        // With the whole word in each cell, the table would not fit 80 columns.
+        // A cell that was not observed gets a question mark. With "unknown" in each cell, the table
+        // would not fit 80 columns.
         let cells = cells.map(|cell| cell.unwrap_or_else(|| "?".to_owned()));
         table.push(Style::Plain, cells.into());
     }
     table
 }
 
+/// Returns the cell with the age of the member's backups, or `None` if that is unknown.
 fn backup(member: &Member) -> Option<String> {
     if member.has_backups == Some(false) {
         return Some("none".to_owned());
@@ -110,6 +116,8 @@ fn backup(member: &Member) -> Option<String> {
     member.backup_age_seconds.map(duration)
 }
 
+/// Returns the cell with the time until a certificate of the member expires, or `None` if that is
+/// unknown.
 fn certificate(member: &Member) -> Option<String> {
     if member.has_tls == Some(false) {
         return Some("none".to_owned());
@@ -118,10 +126,12 @@ fn certificate(member: &Member) -> Option<String> {
     Some(left.map_or_else(|_| "expired".to_owned(), duration))
 }
 
+/// Returns the numbered steps that the findings advise, each only once.
 fn advice(report: &Report) -> Vec<String> {
     let mut steps = Vec::<&String>::new();
     for advice in report.findings.iter().flat_map(|one| &one.advice) {
-        // The advice for an alarm begins with that for its cause.
+        // Comparing the beginning finds more repetitions, because the advice for an alarm begins
+        // with the advice for its cause.
         if !steps.iter().any(|step| step.starts_with(advice)) {
             steps.push(advice);
         }
@@ -135,6 +145,7 @@ fn advice(report: &Report) -> Vec<String> {
         };
         return vec![format!("nothing to do: no problem was found{limit}")];
     }
+
     let steps = steps.iter().zip(1..);
     let steps = steps.map(|(advice, number)| format!("{number}. {advice}"));
     std::iter::once("what to do:".to_owned())

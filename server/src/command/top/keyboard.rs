@@ -1,4 +1,5 @@
-//! Reads keys from the terminal as they are pressed.
+//! Reads keys from the terminal as they are pressed, so that `q` ends the live view of
+//! `metastore top`.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -17,15 +18,18 @@ pub(super) struct Keyboard {
 }
 
 impl Keyboard {
-    /// Returns `None` without a terminal, and in the background, where the kernel would stop the
-    /// process for using it.
+    /// Turns off the echo and the line editing. Returns `None` if standard input is not a terminal.
+    /// Also returns `None` if the process is in the background, where the kernel would stop it for
+    /// using the terminal.
     pub(super) fn open() -> Option<Self> {
         if is_in_background() {
             return None;
         }
+
         let saved_modes = tcgetattr(io::stdin()).ok()?;
         let input = io::stdin().as_fd().try_clone_to_owned().ok()?;
         let input = Receiver::from_owned_fd_unchecked(input).ok()?;
+
         let mut modes = saved_modes.clone();
         modes.local_modes -= LocalModes::ICANON | LocalModes::ECHO;
         modes.special_codes[SpecialCodeIndex::VMIN] = 1;
@@ -48,8 +52,9 @@ impl Keyboard {
         }
     }
 
-    /// Does not block, and needs no `O_NONBLOCK`, which would also apply to the output and to the
-    /// shell.
+    /// Reads one byte, or fails with `WouldBlock` if there is none. It asks for the number of
+    /// waiting bytes instead of setting `O_NONBLOCK`, which would also apply to the output and to
+    /// the shell.
     fn read_key(&self) -> io::Result<u8> {
         if rustix::io::ioctl_fionread(&self.input)? == 0 {
             return Err(io::ErrorKind::WouldBlock.into());
@@ -62,7 +67,7 @@ impl Keyboard {
 
 impl Drop for Keyboard {
     fn drop(&mut self) {
-        // The terminal may be closed.
+        // An error is ignored, because the terminal may be closed.
         let _ = tcsetattr(&self.input, OptionalActions::Now, &self.saved_modes);
     }
 }

@@ -1,7 +1,7 @@
-//! The live view, which is redrawn in place on the terminal's alternate screen.
+//! The live view of `metastore top`, which is redrawn in place on the terminal's alternate screen.
 //!
-//! Guarantees: the terminal's content and modes are restored when the view ends, and while Ctrl-Z
-//! suspends it.
+//! Guarantees that the terminal's content and modes are restored when the view ends, and while
+//! Ctrl-Z suspends it.
 
 use std::io;
 use std::pin::pin;
@@ -16,7 +16,7 @@ use super::report::Report;
 use super::{tables, write_output};
 use crate::command::layout::{Line, Style, shorten, terminal_size};
 
-/// Columns and rows of a terminal that does not know its size.
+/// The columns and rows that are assumed if the terminal does not know its size.
 const DEFAULT_SIZE: (usize, usize) = (80, 24);
 
 const ENTER_SCREEN: &str = "\x1b[?1049h";
@@ -39,19 +39,22 @@ impl Screen {
         write_output(ENTER_SCREEN).map(|()| Self { keyboard })
     }
 
-    /// Returns the terminal to the shell until it continues the process.
+    /// Handles Ctrl-Z: restores the terminal and stops the process. Enters the screen again when
+    /// the shell continues the process.
     fn suspend(self) -> io::Result<Self> {
-        // Without a shell's job control, as in `kubectl exec`, nothing would continue it.
+        // Without a shell's job control, as in `kubectl exec`, nothing would continue the process.
         if getsid(None)? == getpgrp() {
             return Ok(self);
         }
+
         drop(self);
         kill_process(getpid(), Signal::STOP)?;
         Self::enter()
     }
 
     async fn wait_for_quit(&mut self) -> io::Result<()> {
-        // The shell may have moved the process to the foreground.
+        // A process in the background has no keyboard, but the shell may have moved it to the
+        // foreground since then.
         self.keyboard = self.keyboard.take().or_else(Keyboard::open);
         match &self.keyboard {
             Some(keyboard) => keyboard.wait_for_quit().await,
@@ -61,8 +64,10 @@ impl Screen {
 
     fn draw(&self, report: &Report) -> io::Result<()> {
         let (columns, rows) = terminal_size().unwrap_or(DEFAULT_SIZE);
-        // Erasing the rest of a full line would erase its last character.
+        // The last column stays empty, because erasing the rest of a full line would erase its last
+        // character.
         let columns = columns - 1;
+
         let has_colour = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
         let line = |line: &Line| {
             let style = match line.style {
@@ -73,6 +78,7 @@ impl Screen {
             };
             format!("{style}{}{END_LINE}", shorten(&line.text, columns))
         };
+
         let lines = tables::lines(report, columns, rows);
         let lines: Vec<_> = lines.iter().map(line).collect();
         write_output(&format!("{BEGIN_FRAME}{}{END_FRAME}", lines.join("\n")))
@@ -81,7 +87,7 @@ impl Screen {
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        // The terminal may be closed.
+        // An error is ignored, because the terminal may be closed.
         let _ = write_output(LEAVE_SCREEN);
     }
 }
@@ -100,11 +106,14 @@ pub(super) async fn show(
     let mut hangup = signal(SignalKind::hangup())?;
     let mut suspend = signal(SignalKind::from_raw(Signal::TSTP.as_raw()))?;
     let mut screen = Screen::enter()?;
+
     loop {
         let mut next = pin!(async {
             tokio::time::sleep(interval).await;
             members.sample().await
         });
+
+        // While the next sample is pending, the screen is redrawn after a resize or a suspension.
         let result = loop {
             screen.draw(&report)?;
             tokio::select! {
@@ -118,6 +127,7 @@ pub(super) async fn show(
                 _ = quit.recv() => return Ok(()),
             }
         };
+
         match result {
             Ok(next) => report = next,
             Err(error) => {

@@ -1,4 +1,5 @@
-//! Asks all members for their usage at the same time, and explains why one gives none.
+//! Makes the requests of `metastore top`. It asks all members for their usage at the same time, and
+//! explains why a member does not report it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,12 +16,13 @@ use tonic::{Code, Status};
 
 use super::report::{Report, Sample};
 
-/// Timeout of a request for which the member reads its whole index.
+/// The minimum timeout of a request with `--depth`, for which the member reads its whole index.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Members {
     members: Vec<Arc<Member>>,
     request: UsageRequest,
+    /// The samples of the previous call, from which the rates are computed.
     previous: Vec<Sample>,
 }
 
@@ -31,8 +33,8 @@ struct Member {
 }
 
 impl Members {
-    /// Creates the clients, which connect on first use and again after a failure. To be called
-    /// within a runtime.
+    /// Creates the clients, which connect on first use and again after a failure. The caller must
+    /// be within a tokio runtime.
     pub(super) fn new(access: &ClusterAccess, request: UsageRequest) -> anyhow::Result<Self> {
         let member = |url: &String| {
             let mut access = access.clone();
@@ -45,6 +47,7 @@ impl Members {
                 token: Mutex::new(None),
             }))
         };
+
         let members = access.endpoints.iter().map(member);
         Ok(Self {
             members: members.collect::<Result<_, _>>()?,
@@ -56,10 +59,11 @@ impl Members {
     /// Returns a report, with the rates since the previous call.
     ///
     /// # Errors
-    /// No member gives its usage. The error has a line for each.
+    /// No member reports its usage. The error has a line for each member.
     pub(super) async fn sample(&mut self) -> anyhow::Result<Report> {
         let ask = |member: &Arc<Member>| tokio::spawn(member.clone().sample(self.request));
         let calls: Vec<_> = self.members.iter().map(ask).collect();
+
         let mut samples = Vec::new();
         let mut failures = Vec::new();
         for call in calls {
@@ -68,6 +72,7 @@ impl Members {
                 Err(failure) => failures.push(printable_line(&failure).into_owned()),
             }
         }
+
         let previous = std::mem::replace(&mut self.previous, samples);
         let Some(mut report) = Report::of_members(&self.previous, &previous) else {
             bail!("{}", failures.join("\n"));
@@ -81,9 +86,11 @@ impl Member {
     async fn sample(self: Arc<Self>, request: UsageRequest) -> Result<Sample, String> {
         let usage = self.usage(request).await;
         let url = self.client.url();
+
         match usage {
             Ok(mut usage) => {
-                // The share applies only to the groups that the member maintains.
+                // The share of the quota applies only to the groups that the member maintains, and
+                // not to those of `--depth`.
                 if request.depth > 0 {
                     usage.group_quota = 0;
                 }
@@ -101,6 +108,8 @@ impl Member {
         }
     }
 
+    /// Requests the usage with the saved token. Logs in if there is none, or if the member rejects
+    /// it.
     async fn usage(&self, request: UsageRequest) -> anyhow::Result<UsageResponse> {
         let saved = self.token.lock().clone();
         if saved.is_some() {
@@ -111,12 +120,13 @@ impl Member {
                 result => return Ok(result?),
             }
         }
+
         let token = self.client.authenticate().await?;
         self.token.lock().clone_from(&token);
         Ok(self.call(&token, request).await?)
     }
 
-    /// Uses the token with which the member has just given its usage.
+    /// Requests the status, with the token that the member has just accepted for its usage.
     async fn status(&self) -> anyhow::Result<StatusResponse> {
         let token = self.token.lock().clone();
         let request = self.client.unary_request(&token, StatusRequest {});

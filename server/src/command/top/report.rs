@@ -1,7 +1,8 @@
-//! What `top` shows, combined from the responses of members or taken from a file.
+//! The report of `metastore top`. It is combined from the responses of the members, or taken from a
+//! snapshot file. Rates are computed from two consecutive responses of a member.
 //!
-//! Guarantees: every text is printable. The names of the fields are those of the JSON output, and
-//! must not change. A figure that the source does not have is `None`.
+//! Guarantees that every text is printable. The names of the fields are those of the JSON output,
+//! and must not change. A figure that the members or the file do not provide is `None`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -34,9 +35,10 @@ pub(super) struct Report {
     /// The size of the database in a file, including its free pages.
     pub(super) file_size: Option<u64>,
     pub(super) quota: Option<u64>,
+    /// The share of the quota that one group may use.
     pub(super) group_quota: Option<u64>,
     pub(super) is_group_quota_enforced: bool,
-    /// Number of members whose watchers and clients are summed.
+    /// The number of members whose watchers and clients are summed.
     pub(super) members: usize,
     pub(super) groups: Vec<Group>,
     pub(super) prefix_quotas: Vec<PrefixQuota>,
@@ -46,16 +48,18 @@ pub(super) struct Report {
     /// Whether any of the members has a leader.
     pub(super) has_leader: Option<bool>,
     pub(super) alarms: Option<Vec<String>>,
-    /// Why endpoints are not included, and what is wrong with single members.
+    /// Lines that say why an endpoint is not included, or what is wrong with a single member.
     pub(super) notes: Vec<String>,
 }
 
 #[derive(Default, Serialize)]
 pub(super) struct Group {
     pub(super) prefix: String,
+    /// Whether this row is the sum of the groups that are not listed separately.
     pub(super) is_other: bool,
     pub(super) keys: u64,
     pub(super) bytes: u64,
+    /// The size of the old revisions, which a compaction frees.
     pub(super) history_bytes: u64,
     pub(super) revisions: Option<u64>,
     pub(super) writes_per_second: Option<f64>,
@@ -86,10 +90,12 @@ pub(super) struct Client {
     pub(super) common_name: String,
     pub(super) user: String,
     pub(super) address: String,
+    /// Whether this row is the sum of the clients that are not listed separately.
     pub(super) is_other: bool,
     pub(super) requests: u64,
     pub(super) received_bytes: u64,
     pub(super) sent_bytes: u64,
+    /// The time that the client's requests have taken.
     pub(super) microseconds: u64,
     pub(super) requests_per_second: Option<f64>,
     pub(super) received_bytes_per_second: Option<f64>,
@@ -107,11 +113,14 @@ impl Report {
         report
     }
 
-    /// Returns the store of the first sample, with the watchers and clients of all members; `None`
-    /// without a sample.
+    /// Returns a report with the sizes and keys of the first sample, and with the watchers and
+    /// clients of all members. `previous` are the earlier samples, for the rates. Returns `None` if
+    /// there is no sample.
     pub(super) fn of_members(samples: &[Sample], previous: &[Sample]) -> Option<Self> {
         let first = samples.first()?;
         let mut report = Self::new(first.url.as_bytes(), &first.usage);
+
+        // Each member counts once, even if it has responded at several endpoints.
         let mut members = Vec::new();
         let mut ids = HashSet::new();
         for sample in samples {
@@ -124,6 +133,7 @@ impl Report {
                 members.push(sample);
             }
         }
+
         let mut watchers = sum_watchers(&members, &first.usage);
         let rates = first
             .since(previous)
@@ -133,7 +143,9 @@ impl Report {
             group.watchers = watchers.remove(&group_id(usage));
             group.writes_per_second = rates.next().flatten();
         }
-        // These groups are empty, and only other members have watchers for them.
+
+        // The remaining watchers belong to groups that the first member does not list. These groups
+        // are empty, and only other members have watchers for them.
         watchers.retain(|_, watchers| *watchers > 0);
         for ((is_other, prefix), watchers) in watchers {
             report.groups.push(Group {
@@ -143,12 +155,14 @@ impl Report {
                 ..Group::default()
             });
         }
+
         report.members = members.len();
         report.clients = sum_clients(&members, previous);
         report.add_statuses(&members);
         Some(report)
     }
 
+    /// Adds whether there is a leader, the alarms, and a note for each other error of a member.
     fn add_statuses(&mut self, members: &[&Sample]) {
         let statuses = || members.iter().flat_map(|member| &member.status);
         let has_leader = statuses().any(|status| status.leader != 0);
@@ -175,6 +189,7 @@ impl Report {
         }
     }
 
+    /// Returns the figures of one response, without rates, watchers and clients.
     fn new(source: &[u8], usage: &UsageResponse) -> Self {
         let group_quota = limit(usage.group_quota);
         let group = |group: &GroupUsage| Group {
@@ -203,6 +218,7 @@ impl Report {
             history_bytes: key.history_bytes,
             revisions: key.revisions,
         };
+
         Self {
             source: printable_key(source),
             revision: usage.header.unwrap_or_default().revision,
@@ -238,21 +254,24 @@ impl Sample {
     }
 }
 
+/// Returns a limit from a response, in which 0 means that there is none.
 fn limit(value: u64) -> Option<u64> {
     (value > 0).then_some(value)
 }
 
+/// Identifies a group by its `is_other` and its prefix.
 type GroupId<'u> = (bool, &'u [u8]);
 
 fn group_id(group: &GroupUsage) -> GroupId<'_> {
     (group.is_other, &group.prefix)
 }
 
-/// The sum of the groups that a member does not list.
+/// The row with the sum of the groups that a member does not list.
 const OTHER: GroupId<'static> = (true, &[]);
 
-/// Returns the watchers of all members. Those of a group that `shown` has summed up with others are
-/// counted there, too.
+/// Returns the watchers of each group, summed over all members. `shown` is the response whose
+/// groups the report lists. If it has put a group into its [`OTHER`] row, the watchers of that
+/// group are counted in that row too.
 fn sum_watchers<'u>(members: &[&'u Sample], shown: &UsageResponse) -> BTreeMap<GroupId<'u>, u64> {
     let listed: HashSet<_> = shown.groups.iter().map(group_id).collect();
     let mut sums = BTreeMap::new();
@@ -264,18 +283,20 @@ fn sum_watchers<'u>(members: &[&'u Sample], shown: &UsageResponse) -> BTreeMap<G
     sums
 }
 
-/// Returns the increase of a counter a second; `None` if it has fallen, as after a restart.
+/// Returns the increase of a counter per second. Returns `None` if the counter has fallen, as after
+/// a restart.
 fn rate(before: u64, now: u64, seconds: f64) -> Option<f64> {
     Some(now.checked_sub(before)? as f64 / seconds)
 }
 
-/// Returns the writes a second of each group of `current`.
+/// Returns the writes per second of each group of `current`, in the order of these groups.
 fn write_rates(earlier: &UsageResponse, current: &UsageResponse, seconds: f64) -> Vec<Option<f64>> {
     let groups = earlier.groups.iter();
     let before: HashMap<_, _> = groups
         .map(|group| (group_id(group), group.writes))
         .collect();
-    // A group that was not listed is new, unless it was among the others.
+    // A group that was not listed before is new, so it had 0 writes. But if there was a row for
+    // other groups, it may have been among these, and its earlier count is unknown.
     let unlisted = (!before.contains_key(&OTHER)).then_some(0);
     let of_group = |group: &GroupUsage| {
         let before = before.get(&group_id(group)).copied().or(unlisted)?;
@@ -314,6 +335,7 @@ impl Client {
                 *rates.get_or_insert_default() += rate;
             }
         };
+
         add(
             &mut self.requests,
             &mut self.requests_per_second,
@@ -337,22 +359,24 @@ impl Client {
     }
 }
 
-/// Returns the clients of all members, longest time first. Rates are computed for each member, so
-/// that one that fails or returns causes no jump.
+/// Returns the clients of all members, sorted by the time that their requests have taken, the
+/// longest first. The rates are computed for each member separately, so that a member which fails
+/// or returns causes no jump.
 fn sum_clients(members: &[&Sample], previous: &[Sample]) -> Vec<Client> {
     let mut sums = BTreeMap::new();
-    let new = ClientUsage::default();
+    let new_client = ClientUsage::default();
     for member in members {
         let earlier = member.since(previous);
         let known = earlier.iter().flat_map(|(usage, _)| &usage.clients);
         let known: HashMap<_, _> = known.map(|client| (client_id(client), client)).collect();
         for client in &member.usage.clients {
             let id = client_id(client);
-            let before = known.get(&id).copied().unwrap_or(&new);
+            let before = known.get(&id).copied().unwrap_or(&new_client);
             let sum = sums.entry(id).or_insert_with(|| Client::new(client));
             sum.add(client, earlier.map(|(_, seconds)| (before, seconds)));
         }
     }
+
     let mut clients: Vec<_> = sums.into_values().collect();
     clients.sort_by_key(|client| Reverse(client.microseconds));
     clients

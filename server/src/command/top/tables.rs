@@ -1,4 +1,5 @@
-//! The text of a report: a summary, and a table for each of its lists.
+//! Formats the report of `metastore top` as text: a summary, and then tables of the groups, the
+//! quotas of prefixes, the keys and the clients.
 
 use std::cmp::Reverse;
 
@@ -8,11 +9,11 @@ use crate::command::print::size;
 
 /// The cell of a figure or a name that does not exist.
 const NONE: &str = "-";
-/// Width from which all totals of clients fit beside their rates.
+/// From this width on, all totals of the clients fit beside their rates.
 const MIN_WIDE_COLUMNS: usize = 110;
 
-/// Returns at most `rows` lines, whose tables have at most `columns`. Rows at the end of tables are
-/// left out to fit.
+/// Returns at most `rows` lines, whose tables are fitted into a width of `columns`. Rows at the end
+/// of the tables are left out if they do not fit.
 pub(super) fn lines(report: &Report, columns: usize, rows: usize) -> Vec<Line> {
     let mut lines = summary(report);
     let tables = [
@@ -36,6 +37,7 @@ fn summary(report: &Report) -> Vec<Line> {
     } else if report.members > 1 {
         source += &format!("; watchers and clients of {} members", report.members);
     }
+
     let of_quota = |quota| {
         let percent = report.size.saturating_mul(100) / quota;
         format!(" of {} ({percent} %)", size(quota))
@@ -49,6 +51,7 @@ fn summary(report: &Report) -> Vec<Line> {
         size(sum(|group| group.history_bytes)),
     );
     let mut lines = vec![Style::Plain.line(source), Style::Summary.line(sizes)];
+
     if report.has_leader == Some(false) {
         let warning = "NO LEADER: writes fail; `metastore status` says what to do";
         lines.push(Style::Warning.line(warning.to_owned()));
@@ -57,8 +60,10 @@ fn summary(report: &Report) -> Vec<Line> {
         let warning = format!("ALARM {alarm}: writes fail; `metastore status` says what to do");
         lines.push(Style::Warning.line(warning));
     }
+
+    // The table of groups marks each group above its share with "!", which this line explains.
     let has_mark = report.groups.iter().any(|group| group.is_above_share);
-    if let Some(share) = report.group_quota.filter(|_| has_mark) {
+    if has_mark && let Some(share) = report.group_quota {
         let effect = if report.is_group_quota_enforced {
             "enforced"
         } else {
@@ -68,6 +73,7 @@ fn summary(report: &Report) -> Vec<Line> {
         let legend = format!("! exceeds the share of one group, with history: {share}, {effect}");
         lines.push(Style::Warning.line(legend));
     }
+
     let note = |note| Style::Warning.line(format!("note: {note}"));
     lines.extend(report.notes.iter().map(note));
     lines
@@ -81,6 +87,7 @@ fn groups(report: &Report) -> Table {
         &["KEYS", "CURRENT", "HISTORY", "WRITES/S", "WATCHERS"]
     };
     let mut table = Table::new(&["GROUP"], figures);
+
     for group in &report.groups {
         let name = match group.prefix.as_str() {
             _ if group.is_other => "(other groups)",
@@ -92,6 +99,7 @@ fn groups(report: &Report) -> Table {
         } else {
             (Style::Plain, "")
         };
+
         let mut cells = vec![
             format!("{mark}{name}"),
             group.keys.to_string(),
@@ -140,18 +148,21 @@ fn keys(title: &str, keys: &[Key]) -> Table {
     table
 }
 
-/// Returns the clients, the currently busiest first.
+/// Returns the table of the clients, with the currently busiest first.
 fn clients(clients: &[Client], columns: usize) -> Table {
     let is_wide = columns >= MIN_WIDE_COLUMNS;
     let totals: &[&str] = if is_wide { &["IN", "OUT", "TIME"] } else { &[] };
     let figures = [&["REQUESTS"], totals, &["REQ/S", "IN/S", "OUT/S", "TIME/S"]].concat();
     let mut table = Table::new(&["CLIENT", "USER", "ADDRESS"], &figures);
+
     let name = |name: &str| or_none((!name.is_empty()).then_some(name));
     let whole = |rate: Option<f64>| rate.map(|rate| rate.round() as u64);
+
     let mut clients = Vec::from_iter(clients);
     clients.sort_by_key(|client| {
         Reverse([client.microseconds_per_second, client.sent_bytes_per_second].map(whole))
     });
+
     for client in clients {
         let mut cells = vec![
             name(if client.is_other {

@@ -1,4 +1,5 @@
-//! The requests of `metastore undelete` to the live cluster.
+//! The requests of `metastore undelete` to the live cluster. They look for signs of Kubernetes,
+//! check whether a key exists, and create it if it does not.
 
 use std::time::{Duration, Instant};
 
@@ -18,8 +19,8 @@ use tonic::{Code, Status};
 
 use crate::command::progress::ProgressPrinter;
 
-/// A token expires after five minutes by default, and a login costs a member the hash of a
-/// password.
+/// A token is reused for this long. It expires after five minutes by default, and each login costs
+/// a member the hash of a password.
 const MAX_TOKEN_AGE: Duration = Duration::from_secs(20);
 /// etcd counts all later keys for each page, so small pages are expensive.
 const KEYS_PER_PAGE: i64 = 10_000;
@@ -27,13 +28,14 @@ const KEYS_PER_PAGE: i64 = 10_000;
 pub(super) struct LiveCluster {
     client: ClusterClient,
     token: Token,
+    /// The time of the last login.
     authenticated: Option<Instant>,
-    /// That of the first response.
+    /// The header of the first response, which has the ID and the revision of the cluster.
     header: ResponseHeader,
 }
 
 impl LiveCluster {
-    /// Uses the first member that answers a linearizable read.
+    /// Connects to the first member that answers a linearizable read.
     pub(super) async fn connect(access: ClusterAccess) -> anyhow::Result<Self> {
         let endpoints = access.endpoints.clone();
         let mut cluster = Self {
@@ -53,20 +55,23 @@ impl LiveCluster {
             cluster.authenticated = None;
         }
 
-        // A member that responds says more than a closed port, for example that it has no leader.
+        // The error of a member that has responded is preferred, because it says more than a closed
+        // port, for example that the member has no leader.
         let failure = failures
             .into_iter()
             .min_by_key(|error| connect_error(error).is_some());
         Err(failure.context("no endpoint")?)
     }
 
+    /// Fails unless the current endpoint is a member that serves a linearizable read.
     async fn probe(&mut self) -> anyhow::Result<()> {
         self.renew_token().await?;
         self.header = self.read_keys(get("\0")).await?.header.unwrap_or_default();
         reject_proxy(&self.client).await
     }
 
-    /// Names the cluster, and warns if it cannot be the one that had the past revision.
+    /// Returns a line that names the cluster, and a warning if it cannot be the cluster that had
+    /// the past revision.
     pub(super) fn describe(&self, past_revision: i64) -> String {
         let url = self.client.url();
         let ResponseHeader {
@@ -76,6 +81,7 @@ impl LiveCluster {
         } = self.header;
         let mut text =
             format!("the live cluster is {cluster_id:x} at {url}, with revision {revision}");
+
         if revision < past_revision {
             text += &format!(
                 "\nwarning: the past has the higher revision {past_revision}, so this is another \
@@ -85,6 +91,7 @@ impl LiveCluster {
         text
     }
 
+    /// Logs in, unless the last login is recent.
     pub(super) async fn renew_token(&mut self) -> anyhow::Result<()> {
         if self
             .authenticated
@@ -96,7 +103,8 @@ impl LiveCluster {
         Ok(())
     }
 
-    /// Reads the names of all keys, because an API server can have any `--etcd-prefix`.
+    /// Returns a key that shows that Kubernetes uses the cluster, if there is one. It reads the
+    /// names of all keys, because an API server can have any `--etcd-prefix`.
     pub(super) async fn find_key_of_kubernetes(
         &mut self,
         progress: &ProgressPrinter,
@@ -113,8 +121,9 @@ impl LiveCluster {
                 return Ok(Some(found.key.to_vec()));
             }
 
-            let Some(last) = page.kvs.last().filter(|_| page.more) else {
-                return Ok(None);
+            let last = match page.kvs.last() {
+                Some(last) if page.more => last,
+                _ => return Ok(None),
             };
             request.key = [&last.key[..], b"\0"].concat().into();
             let flow = progress.report(|| format!("{} live keys are left to check", page.count));
@@ -122,13 +131,14 @@ impl LiveCluster {
         }
     }
 
-    /// Returns the revision that has created a key, if it exists.
+    /// Returns the revision that has created a key in the live cluster, or `None` if the key does
+    /// not exist there.
     pub(super) async fn create_revision(&self, past: &KeyValue) -> anyhow::Result<Option<i64>> {
         let found = self.read_keys(get(past.key.clone())).await?;
         Ok(found.kvs.first().map(|live| live.create_revision))
     }
 
-    /// Returns whether it has created the key.
+    /// Puts a key with its past value, unless it exists. Returns whether the key was created.
     pub(super) async fn create_if_absent(&self, past: &KeyValue) -> anyhow::Result<bool> {
         let key = || past.key.clone();
         let is_absent = compare(key(), CompareResult::Equal, TargetUnion::CreateRevision(0));
@@ -148,14 +158,15 @@ impl LiveCluster {
     }
 }
 
-/// Returns whether the cluster has rejected a request for its key or its size, and may accept
-/// others.
+/// Returns whether the cluster has rejected a request because of its key or its size, and so may
+/// still accept other keys.
 pub(super) fn is_about_key(error: &anyhow::Error) -> bool {
     error
         .downcast_ref()
         .is_some_and(|status: &Status| match status.code() {
             Code::InvalidArgument | Code::PermissionDenied | Code::OutOfRange => true,
-            // The store uses this code for its quota, and gRPC for a large message.
+            // The store uses this code for its quota, which affects all keys. gRPC uses it for a
+            // message that is too large.
             Code::ResourceExhausted => !status.message().starts_with("etcdserver:"),
             _ => false,
         })

@@ -1,7 +1,12 @@
-//! Opens the connections to one endpoint, and finds out why that fails.
+//! Opens the connections of a `ClusterClient` to one endpoint, and finds out why that fails.
 //!
-//! Guarantees: the test for the other scheme carries no request and no password. The scheme of a
-//! URL is never changed, and an address that has used TLS never returns to plain text.
+//! Each connection for gRPC begins with a greeting, which is the exchange of the prefaces of
+//! HTTP/2. If the greeting fails, the connector tests the other scheme: TLS instead of plain text,
+//! or the reverse. It can then name a wrong scheme as the cause, and an address without a scheme
+//! switches to TLS.
+//!
+//! Guarantees that this test carries no request and no password. The scheme of a URL is never
+//! changed, and an address that has used TLS never returns to plain text.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -14,14 +19,14 @@ use crate::stream::Stream;
 use crate::tls::{PeerClientTls, TlsOptions};
 use crate::url::Url;
 
-/// The other scheme is tried only after every so many failed greetings. That test takes a
-/// connection of its own, for which a round-robin load balancer could always choose its only
-/// working server.
+/// The other scheme is tested only once for this many failed greetings. The test takes a connection
+/// of its own. If it followed every failure, a round-robin load balancer could always give its only
+/// working server to the test.
 const SCHEME_TEST_PERIOD: u32 = 8;
 
-/// The start of `handshake_text` for an alert of the server, and for a certificate that the client
-/// rejects.
+/// The start of the text that `tls::handshake_text` returns for an alert of the server.
 const REMOTE_ERROR: &str = "remote error: tls: ";
+/// The start of that text for a server certificate that the client rejects.
 const VERIFICATION_ERROR: &str = "tls: failed to verify certificate: ";
 /// The start of the standard library's error for a name that does not resolve.
 const LOOKUP_ERROR: &str = "failed to lookup address information: ";
@@ -62,15 +67,17 @@ pub enum Cause {
     OtherProtocol(String),
 }
 
+/// Opens the connections to one endpoint, and remembers its scheme between them.
 pub(super) struct Connector {
     /// A URL, or an address without a scheme.
     endpoint: String,
     /// Whether the address without a scheme has turned out to speak TLS.
     has_detected_tls: AtomicBool,
-    /// The failed greetings that the other scheme has not explained.
+    /// The number of failed greetings that a wrong scheme has not explained.
     unexplained_failures: AtomicU32,
-    /// An error in the files matters only when TLS is used.
+    /// The TLS configuration, or the error in its files. That error matters only when TLS is used.
     tls: Result<PeerClientTls, String>,
+    /// Whether the client has a certificate to present.
     has_certificate: bool,
     timeouts: Timeouts,
 }
@@ -103,7 +110,8 @@ impl Connector {
         }
     }
 
-    /// Opens a connection for gRPC.
+    /// Opens a connection for gRPC. An address without a scheme switches to TLS if its member
+    /// expects that.
     pub(super) async fn connect(&self) -> Result<GreetedStream, ConnectError> {
         let mut result = self.connect_to_url().await;
         if matches!(result, Err(Cause::SpeaksTls)) && !has_scheme(&self.endpoint) {
@@ -123,9 +131,13 @@ impl Connector {
         result.map_err(|cause| ConnectError { url, cause })
     }
 
+    /// Connects to the current URL and greets the server. If the server does not respond with
+    /// HTTP/2, this may test the other scheme to name the cause.
     async fn connect_to_url(&self) -> Result<GreetedStream, Cause> {
         let url = Url::parse(&self.url()).map_err(|error| Cause::InvalidUrl(error.to_string()))?;
-        if let (true, Err(error)) = (url.is_secure(), &self.tls) {
+        if url.is_secure()
+            && let Err(error) = &self.tls
+        {
             return Err(Cause::InvalidFiles(error.clone()));
         }
 
@@ -134,16 +146,19 @@ impl Connector {
         if !matches!(result, Err(Cause::OtherProtocol(_))) {
             return result;
         }
+
         let earlier_failures = self.unexplained_failures.fetch_add(1, Ordering::Relaxed);
         if !earlier_failures.is_multiple_of(SCHEME_TEST_PERIOD) {
             return result;
         }
 
-        // A load balancer also closes the connection if one of its servers is down.
+        // The greeting is repeated first, because a load balancer also closes the connection if one
+        // of its servers is down.
         let result = greet().await;
         if result.is_ok() || !self.speaks_other_scheme(&url).await {
             return result;
         }
+
         self.unexplained_failures.store(0, Ordering::Relaxed);
         if url.is_secure() {
             Err(Cause::SpeaksPlainText)
@@ -152,6 +167,7 @@ impl Connector {
         }
     }
 
+    /// Returns whether the server speaks plain text although `url` has TLS, or the reverse.
     async fn speaks_other_scheme(&self, url: &Url) -> bool {
         let (scheme, rest) = url.as_str().split_at(url.scheme().as_str().len());
         if let Some(plain) = scheme.strip_suffix('s') {
@@ -184,6 +200,8 @@ impl Connector {
         stream.map_err(|error| self.cause_of(&error))
     }
 
+    /// Classifies an error. Failures of the name lookup and of TLS can be told apart only by their
+    /// texts.
     fn cause_of(&self, error: &io::Error) -> Cause {
         let text = os_error(error);
         if let Some(reason) = text.strip_prefix(LOOKUP_ERROR) {
@@ -192,6 +210,7 @@ impl Connector {
         if let Some(reason) = text.strip_prefix(VERIFICATION_ERROR) {
             return Cause::UntrustedServer(reason.to_owned());
         }
+
         // With TLS 1.2 a server reports a missing certificate as a failed handshake.
         match text.strip_prefix(REMOTE_ERROR) {
             Some("certificate required" | "bad certificate" | "handshake failure")

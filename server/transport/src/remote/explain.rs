@@ -1,4 +1,6 @@
-//! Turns the error of a request into one line with its remedy, for the users of client commands.
+//! Turns the error of a request into one line for the user of a client command, such as
+//! `metastore status`. The line states the fact, and then a remedy after a semicolon if one is
+//! known.
 
 use std::error::Error;
 
@@ -9,19 +11,17 @@ use super::connect::{Cause, ConnectError};
 
 /// The response to a client without a user, if authentication is enabled.
 const NO_USER: &str = "etcdserver: user name is empty";
-/// etcd 3.5 sends this text without the code `PermissionDenied` for some of its methods.
+/// For some of its methods, etcd 3.5 sends this text without the code `PermissionDenied`.
 const DENIED_BY_ETCD_3_5: &str = "auth: permission denied";
 
-/// Returns the error with its context, as `{error:#}` does. A failed request is given as its cause
-/// and its remedy.
+/// Returns the error with its context, as `{error:#}` does. The error of a failed request is
+/// replaced with its cause and a remedy.
 pub fn explain(error: &anyhow::Error) -> String {
     let connect_error = connect_error(error);
     let mut parts = Vec::new();
     for cause in error.chain() {
-        if let (true, Some(failed)) = (
-            cause.is::<Status>() || cause.is::<ConnectError>(),
-            connect_error,
-        ) {
+        let is_request_error = cause.is::<Status>() || cause.is::<ConnectError>();
+        if is_request_error && let Some(failed) = connect_error {
             parts.push(failed.url.clone());
             parts.push(line(&failed.cause.to_string(), remedy(&failed.cause)));
             break;
@@ -34,7 +34,7 @@ pub fn explain(error: &anyhow::Error) -> String {
     }
 
     if connect_error.is_some() {
-        // The caller may have named the URL, too.
+        // The caller may have added the URL as context too, and it should appear only once.
         parts.dedup();
     }
     parts.join(": ")
@@ -45,7 +45,8 @@ pub fn connect_error(error: &anyhow::Error) -> Option<&ConnectError> {
     error.chain().find_map(|cause| cause.downcast_ref())
 }
 
-/// Returns whether the member rejects a request for its user, or for the lack of one.
+/// Returns whether the member has rejected a request because of its user, or because it has no
+/// user.
 pub fn is_auth_error(status: &Status) -> bool {
     matches!(
         status.code(),
@@ -87,6 +88,7 @@ fn remedy(cause: &Cause) -> &'static str {
     }
 }
 
+/// Returns the line for a request that has failed although a connection was made.
 fn explain_status(status: &Status) -> String {
     let message = status.message();
     let has_timed_out = status.code() == Code::DeadlineExceeded
@@ -98,12 +100,15 @@ fn explain_status(status: &Status) -> String {
             "`metastore status` shows whether the cluster has a leader; if it is only slow, raise --command-timeout",
         );
     }
-    // The peer port of MetaStore speaks HTTP/2, too.
+
+    // A plain HTTP response means that the user has named another port. For example, the peer port
+    // of MetaStore speaks HTTP/2 too.
     if let Some((_, code)) = message.split_once("while receiving response with status: ") {
         let cause = Cause::OtherProtocol(format!("its response is {code}"));
         return line(&cause.to_string(), remedy(&cause));
     }
-    // Only an error of the connection has a source.
+
+    // A status has a source only if the connection has failed. The innermost source says why.
     if let Some(root) = std::iter::successors(status.source(), |&cause| cause.source()).last() {
         // rustls appends a link to its own manual, which does not help an administrator.
         let root = root.to_string();

@@ -1,8 +1,9 @@
-//! Exchanges the prefaces of HTTP/2 on a new connection, before the client library gets it.
+//! Exchanges the prefaces of HTTP/2 on a new connection to a member, before the gRPC library gets
+//! the connection. This exchange is called the greeting.
 //!
-//! The library reports a wrong scheme or a rejected certificate only as a closed connection. Here
-//! the cause is still visible. The library then continues on the same connection, because behind a
-//! load balancer a second one could lead to another server.
+//! The library reports a wrong scheme or a rejected certificate only as a closed connection. During
+//! the greeting, the cause is still visible. The library then continues on the same connection,
+//! because behind a load balancer a second one could lead to another server.
 
 use std::io;
 use std::pin::Pin;
@@ -15,10 +16,12 @@ use crate::stream::Stream;
 
 /// The first bytes of a client, which a SETTINGS frame must follow (RFC 9113, section 3.4).
 const MAGIC: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// The header of a frame has three bytes of length, the type, the flags and the stream.
+/// A SETTINGS frame without content. Its header has three bytes of length, then the type, the flags
+/// and the stream.
 const EMPTY_SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
 const SETTINGS_ACK: [u8; 9] = [0, 0, 0, 4, 1, 0, 0, 0, 0];
-/// Far more than the settings and window updates that precede a server's acknowledgement.
+/// The limit is far more than the settings and window updates that precede a server's
+/// acknowledgement.
 const MAX_GREETING_BYTES: usize = 64 << 10;
 
 /// A connection whose server speaks HTTP/2. To the client library it looks like a new one.
@@ -26,13 +29,15 @@ pub(super) struct GreetedStream {
     stream: Stream,
     /// The server's first frames, which the library has yet to read.
     unread: Bytes,
-    /// The bytes of [`MAGIC`] that the library has yet to write. The server already has them.
+    /// The number of bytes of [`MAGIC`] that the library has yet to write. They are discarded,
+    /// because the server already has them.
     unwritten_magic_bytes: usize,
 }
 
 /// Sends empty settings, and reads until the server has acknowledged them.
 pub(super) async fn greet(mut stream: Stream) -> io::Result<GreetedStream> {
-    // If the server has closed the connection, its alert can still be read, and says why.
+    // Errors of the write are ignored. If the server has closed the connection, its TLS alert can
+    // still be read, and says why.
     let _ = stream.write_all(&[MAGIC, &EMPTY_SETTINGS].concat()).await;
     let _ = stream.flush().await;
 
@@ -40,10 +45,12 @@ pub(super) async fn greet(mut stream: Stream) -> io::Result<GreetedStream> {
     loop {
         let mut header = [0; 9];
         stream.read_exact(&mut header).await?;
+        // The first frame of a server must be its SETTINGS.
         if frames.is_empty() && header[3..] != EMPTY_SETTINGS[3..] {
             return Err(other_protocol());
         }
-        // The library must not get this frame: it would acknowledge settings that it has not sent.
+        // The library must not get this frame, because it acknowledges settings that the library
+        // has not sent.
         if header == SETTINGS_ACK {
             break;
         }

@@ -1,4 +1,6 @@
-//! Collects findings, with every text on one printable line.
+//! Collects the findings of `metastore status`, which are the lines that report a problem, a
+//! warning, or something that could not be observed. Their texts can come from a server, so each is
+//! escaped to one printable line.
 
 use metastore_files::printable_line;
 
@@ -16,15 +18,18 @@ impl Findings {
         self.add(Level::Warning, kind, fact, Some(advice));
     }
 
+    /// Adds a note that something could not be observed.
     pub(super) fn unknown(&mut self, kind: Kind, fact: &str) {
         self.add(Level::Unknown, kind, fact, None);
     }
 
-    /// Adds a problem from a line that may have its own remedy after a semicolon.
+    /// Adds a problem from the text of an error, which may have a remedy after a semicolon.
+    /// `subject` is put before the fact.
     pub(super) fn explained(&mut self, kind: Kind, subject: &str, line: &str) {
         let fallback = (line, "read the log of the member");
         let (fact, mut advice) = line.split_once("; ").unwrap_or(fallback);
-        // The remedy of other commands for a timeout is this one.
+        // The usual remedy for a timeout is to run `metastore status`, which the user has just
+        // done.
         if advice.contains("`metastore status`") {
             advice = "check the disk and the network of the member, or raise --command-timeout; without a quorum no password works, but --cert does";
         }
@@ -33,7 +38,7 @@ impl Findings {
 
     pub(super) fn add(&mut self, level: Level, kind: Kind, fact: &str, advice: Option<&str>) {
         let fact = printable_line(fact).into_owned();
-        // Every member reports the alarms of the cluster.
+        // A fact is added only once, because every member reports the alarms of the cluster.
         if self.0.iter().all(|finding| finding.fact != fact) {
             self.0.push(Finding {
                 level,
@@ -44,13 +49,14 @@ impl Findings {
         }
     }
 
+    /// Returns the findings, the most urgent first.
     pub(super) fn into_sorted(mut self) -> Vec<Finding> {
         self.0.sort_by_key(|finding| (finding.level, finding.kind));
         self.0
     }
 }
 
-/// Returns an explained error without its remedy.
+/// Returns the text of an error without the remedy that follows its semicolon.
 pub(super) fn fact_of(line: &str) -> &str {
     line.split_once("; ").map_or(line, |(fact, _)| fact)
 }

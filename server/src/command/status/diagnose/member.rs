@@ -1,4 +1,5 @@
-//! The figures and the findings of one member that has responded.
+//! The part of the diagnosis of `metastore status` that concerns one member which has responded.
+//! `describe` fills in the member's row of the report, and `check` adds the findings about it.
 
 use metastore_files::printable_line;
 use metastore_proto::etcdserverpb::StatusResponse;
@@ -13,14 +14,16 @@ use crate::command::print::size;
 const MAX_LAG_ENTRIES: u64 = 5_000;
 const QUOTA_WARNING_PERCENT: u64 = 80;
 const QUOTA_PROBLEM_PERCENT: u64 = 95;
-/// These two are the limits of the recommended alerts.
+/// This limit and the next one are those of the recommended alerts.
 const MAX_BACKUP_LAG_SECONDS: u64 = 60;
 const MAX_SYNC_SECONDS: u64 = 5;
 
-/// Fills in what the endpoint of a member has shown. `committed` is the position in the log of the
-/// cluster.
+/// Fills in a member's row from what its endpoint has shown. `committed` is the position up to
+/// which the cluster has committed its log, from which the lag is computed.
 pub(super) fn describe(member: &mut Member, endpoint: &Endpoint, committed: Option<u64>) {
     member.endpoint = Some(printable_line(&endpoint.url).into_owned());
+
+    // The metrics are used first, so that the status overwrites their figures if there is one.
     if let Some(metrics) = endpoint.own_metrics() {
         member.is_metastore = Some(metrics.is_metastore);
         member.version.clone_from(&metrics.version);
@@ -62,16 +65,19 @@ fn describe_status(member: &mut Member, status: &StatusResponse, committed: Opti
     } else {
         Role::Follower
     });
+
     member.version = Some(status.version.clone());
     member.revision = Some(header.revision);
     member.lag = committed.map(|committed| committed.saturating_sub(status.applied_position()));
     member.size = u64::try_from(status.db_size).ok();
+
     // etcd 3.5 has the quota only in its metrics.
     if status.db_size_quota != 0 {
         member.quota = u64::try_from(status.db_size_quota).ok();
     }
 }
 
+/// Adds the findings about a member, whose row `describe` has filled in.
 pub(super) fn check(member: &Member, endpoint: &Endpoint, findings: &mut Findings) {
     let name = &member.name;
     match &endpoint.status {
@@ -115,6 +121,7 @@ pub(super) fn check(member: &Member, endpoint: &Endpoint, findings: &mut Finding
             "wait if the member has just started; otherwise check its disk, its network and its log",
         );
     }
+
     if member.role == Some(Role::Learner) {
         findings.warning(
             Kind::Membership,
@@ -128,6 +135,7 @@ pub(super) fn check(member: &Member, endpoint: &Endpoint, findings: &mut Finding
     check_quota(member, findings);
 }
 
+/// Reports a member that has imported etcd's data, and waits for the others to switch.
 pub(super) fn report_waiting(name: &str, findings: &mut Findings) {
     findings.problem(
         Kind::Membership,
@@ -139,7 +147,7 @@ pub(super) fn report_waiting(name: &str, findings: &mut Findings) {
 fn check_errors(name: &str, status: &StatusResponse, findings: &mut Findings) {
     for text in &status.errors {
         match MemberError::parse(text) {
-            // These concern the whole cluster.
+            // These errors concern the whole cluster, and are reported once for it.
             MemberError::NoLeader | MemberError::Alarm { .. } => {}
             MemberError::Damage(line) => {
                 findings.explained(Kind::Damage, &format!("{name}: "), line);
@@ -151,6 +159,7 @@ fn check_errors(name: &str, status: &StatusResponse, findings: &mut Findings) {
     }
 }
 
+/// Returns whether a sync of the member's log has been running for too long.
 pub(super) fn is_disk_hung(metrics: &Metrics) -> bool {
     metrics.running_sync_seconds.unwrap_or(0) > MAX_SYNC_SECONDS
 }
@@ -188,21 +197,26 @@ fn check_backups(name: &str, metrics: &Metrics, findings: &mut Findings) {
 }
 
 fn check_quota(member: &Member, findings: &mut Findings) {
-    let (Some(bytes), Some(quota)) = (member.size, member.quota) else {
+    let Some(bytes) = member.size else {
         return;
     };
+    let Some(quota) = member.quota else {
+        return;
+    };
+
     let percent = bytes.saturating_mul(100) / quota;
     let level = match percent {
         QUOTA_PROBLEM_PERCENT.. => Level::Problem,
         QUOTA_WARNING_PERCENT.. => Level::Warning,
         _ => return,
     };
+
     let name = &member.name;
     let fact = format!("{name} uses {percent} % of its quota of {}", size(quota));
     findings.add(level, Kind::Quota, &fact, Some(space_advice(member)));
 }
 
-/// Returns how to make room in the store of a member.
+/// Returns advice on how to make room in the store of a member.
 pub(super) fn space_advice(member: &Member) -> &'static str {
     if member.is_metastore == Some(true) {
         "`metastore top` shows what fills the store: delete keys and run `etcdctl compact <revision>`, or raise \
