@@ -12,6 +12,7 @@ mod check;
 mod client_discovery;
 mod cluster;
 mod completion;
+mod console;
 mod defrag;
 mod etcdutl;
 mod gateway;
@@ -40,12 +41,12 @@ mod undelete;
 mod values;
 mod version;
 
-use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
 use clap::CommandFactory;
 
+pub use console::write_line;
 pub use help::suggest;
 
 /// A subcommand of `metastore`.
@@ -192,14 +193,6 @@ pub fn list() -> String {
         "Commands:\n\n{}",
         COMMANDS.iter().map(line).collect::<String>()
     )
-}
-
-/// Writes to standard output or error, with control characters escaped. Ignores errors, because a
-/// closed pipe is not a failure of the command.
-pub fn write_line(mut stream: impl Write, text: &str) {
-    let _ = stream
-        .write_all(metastore_files::printable_lines(text).as_bytes())
-        .and_then(|()| stream.flush());
 }
 
 #[cfg(test)]

@@ -15,9 +15,9 @@ use metastore_migration::SourceCluster;
 use serde_json::json;
 
 use super::cluster::ClusterArgs;
+use super::console::write_line;
 use super::print::{self, OutputArgs};
 use super::progress::ProgressPrinter;
-use super::write_line;
 use crate::duration::{self, GoDuration};
 
 /// The exit code if the archive cannot be continued, so that a new snapshot is needed.

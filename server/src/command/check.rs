@@ -20,8 +20,8 @@ use metastore_proto::requests::{get, put};
 use metastore_transport::remote::{ClusterClient, explain};
 
 use super::cluster::ClusterArgs;
+use super::console::write_line;
 use super::print::{self, OutputArgs, exit_code};
-use super::write_line;
 use outcome::Outcome;
 
 /// The prefix of the key that the check writes. The lease ID follows it, so that several checks can

@@ -10,8 +10,9 @@ use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, Parser, ValueHint};
 use clap_complete::Shell;
 
+use super::COMMANDS;
+use super::console::write_line;
 use super::print;
-use super::{COMMANDS, write_line};
 use crate::flag::table::FLAGS;
 use crate::flag::value::Kind;
 use crate::flag::{Effect, Flag, Section};

@@ -16,11 +16,12 @@ use clap::error::ErrorKind;
 use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
+use super::console::write_line;
 use super::print::{
     ETCDUTL_NAME, EXIT_BAD_ARGS, EXIT_ERROR, Format, GlobalArgs, RequestedFormat,
     is_wrong_argument_count,
 };
-use super::{completion, defrag, hash_kv, snapshot, write_line};
+use super::{completion, defrag, hash_kv, snapshot};
 use crate::duration::GoDuration;
 use crate::version;
 

@@ -10,7 +10,8 @@ use clap::Parser;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 
-use super::{completion, find, list, print, write_line};
+use super::console::write_line;
+use super::{completion, find, list, print};
 use crate::flag::hint::{did_you_mean, similar_names};
 use crate::flag::usage::{EXAMPLE, USAGE};
 use crate::version;

@@ -16,10 +16,11 @@ use clap::{ArgGroup, Parser};
 use metastore_files::shell_word;
 use metastore_past::{Deletions, Filter, Versions};
 
+use super::console::write_line;
 use super::past_state::PastArgs;
 use super::print::{self, OutputArgs};
 use super::progress::ProgressPrinter;
-use super::{values, write_line};
+use super::values;
 use changes::{Range, read_changes};
 use report::{BurstRow, Report, Row, VersionRow};
 

@@ -11,8 +11,8 @@ use clap::{Args, Parser, Subcommand};
 use metastore_data_dir::etcd::{finish_import, revert_import};
 use serde_json::json;
 
+use super::console::write_line;
 use super::print::{self, OutputArgs};
-use super::write_line;
 
 /// Delete the files of etcd after a member has imported them, or return to them.
 #[derive(Parser)]

@@ -15,7 +15,8 @@ use metastore_snapshot::{HashKv, Status};
 use metastore_transport::remote::explain;
 use serde::Serialize;
 
-use super::{values, write_line};
+use super::console::write_line;
+use super::values;
 use crate::duration::GoDuration;
 
 /// The exit code of a command that has failed. etcd calls it `ExitError`.

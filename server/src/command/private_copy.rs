@@ -18,8 +18,8 @@ use metastore_files::Space;
 use signal_hook::consts::{SIGHUP, SIGTERM};
 use signal_hook::iterator::Signals;
 
+use super::console::write_line;
 use super::print::size;
-use super::write_line;
 use crate::flag::limits::parse_size;
 
 const NAME_PREFIX: &str = "metastore-past-";

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
+use super::console::write_line;
 use super::print::size;
-use super::write_line;
 
 /// The minimum interval between two lines of progress.
 const PRINT_INTERVAL: Duration = Duration::from_secs(2);

@@ -23,11 +23,12 @@ use metastore_snapshot::{Integrity, RevisionBump, Status, read_auth};
 use serde_json::{Value, json};
 
 use super::auth_override::AuthOverrideArgs;
+use super::console::write_line;
 use super::membership::MemberArgs;
 use super::print::{self, EXIT_BAD_ARGS, GlobalArgs};
 use super::progress::ProgressPrinter;
 use super::recovery::{Recovery, TargetArgs, describe_reached, report_reached};
-use super::{backups, snapshot_file, snapshot_serve, stopped_member, values, write_line};
+use super::{backups, snapshot_file, snapshot_serve, stopped_member, values};
 use crate::flag::number::parse_bool;
 
 /// Print information about snapshot files, restore them, and save the data of a stopped member.

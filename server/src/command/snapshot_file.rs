@@ -10,7 +10,7 @@ use metastore_data_dir::etcd::database_warning;
 use metastore_snapshot::{Error, Integrity, SnapshotFile};
 use metastore_transport::go_errors;
 
-use super::write_line;
+use super::console::write_line;
 
 /// Opens the file with [`SnapshotFile::open`]. Warns first if it is the database in a data
 /// directory of etcd, which may lack recent writes.

@@ -21,7 +21,8 @@ use std::process::ExitCode;
 use clap::{Parser, ValueEnum};
 
 use super::cluster::{ClusterArgs, DEFAULT_ENDPOINT};
-use super::{layout, print, write_line};
+use super::console::write_line;
+use super::{layout, print};
 use report::Report;
 
 /// Show whether a cluster is all right, and what to do if it is not.

@@ -10,7 +10,7 @@ mod members;
 mod report;
 mod tables;
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -22,6 +22,7 @@ use metastore_proto::metastorepb::UsageRequest;
 use metastore_snapshot::Integrity;
 
 use super::cluster::{ClusterArgs, DEFAULT_ENDPOINT};
+use super::console::write_output;
 use super::print::{self, exit_code};
 use super::progress::ProgressPrinter;
 use super::{layout, snapshot_file};
@@ -142,12 +143,6 @@ fn print_report(report: &Report, format: Format) -> anyhow::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         result => result.context("failed to write the output"),
     }
-}
-
-fn write_output(text: &str) -> io::Result<()> {
-    let mut output = io::stdout().lock();
-    output.write_all(text.as_bytes())?;
-    output.flush()
 }
 
 #[cfg(test)]

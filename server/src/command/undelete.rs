@@ -23,11 +23,11 @@ use prost::Message;
 use serde::Serialize;
 
 use super::cluster::ClusterArgs;
+use super::console::write_line;
 use super::past_state::{ENGINE, PastArgs, open_files, reach_target};
 use super::print::{self, OutputArgs};
 use super::private_copy::PrivateCopy;
 use super::progress::ProgressPrinter;
-use super::write_line;
 use live::{LiveCluster, is_about_key};
 
 /// The size of the keys and values of the past state that are in memory at once.

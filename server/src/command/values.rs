@@ -5,7 +5,7 @@ use std::io;
 
 use metastore_change_archive::parse_time;
 
-use super::write_line;
+use super::console::write_line;
 use crate::duration::{self, GoDuration};
 use crate::flag::number::{Failure, parse_unsigned};
 use crate::moment::{self, Clock};

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use clap::Parser;
 use serde_json::json;
 
+use super::console::write_line;
 use super::print::{self, OutputArgs};
-use super::write_line;
 use crate::version;
 
 /// Print the version, and the version of etcd that it implements.

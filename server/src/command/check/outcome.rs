@@ -6,7 +6,7 @@ use std::io;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::command::write_line;
+use crate::command::console::write_line;
 
 /// The result of one check.
 #[derive(Serialize)]

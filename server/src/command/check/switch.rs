@@ -11,8 +11,8 @@ use metastore_switch::TrialOutcome;
 use metastore_transport::tls::ServerTls;
 
 use super::outcome::{self, Outcome};
+use crate::command::console::write_line;
 use crate::command::print::{OutputArgs, size};
-use crate::command::write_line;
 use crate::config::{self, Config};
 use crate::flag::command_line;
 use crate::serve::{check_owner, try_forwarding};

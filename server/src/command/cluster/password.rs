@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal};
 use anyhow::Context;
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
 
-use crate::command::write_line;
+use crate::command::console::write_line;
 
 /// The longest line that a terminal of Linux delivers.
 const MAX_LINE_BYTES: usize = 4096;

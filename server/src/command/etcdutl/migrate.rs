@@ -13,8 +13,9 @@ use anyhow::{Context, anyhow, bail, ensure};
 use clap::{ArgAction, Args};
 use metastore_snapshot::STORAGE_VERSION;
 
+use super::super::console::write_line;
 use super::super::print::{self, EXIT_BAD_ARGS, GlobalArgs};
-use super::super::{stopped_member, write_line};
+use super::super::stopped_member;
 use crate::duration::GoDuration;
 use crate::flag::number::parse_bool;
 

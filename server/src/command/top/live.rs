@@ -13,7 +13,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::keyboard::Keyboard;
 use super::members::Members;
 use super::report::Report;
-use super::{tables, write_output};
+use super::tables;
+use crate::command::console::write_output;
 use crate::command::layout::{Line, Style, shorten, terminal_size};
 
 /// The columns and rows that are assumed if the terminal does not know its size.
