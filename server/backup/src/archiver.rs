@@ -1,4 +1,7 @@
 //! The thread that archives the changes of one backup.
+//!
+//! The `writer` starts an archiver for each backup that it begins or resumes, and polls its
+//! progress. The source of the backups provides the task that the thread runs.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -16,17 +19,28 @@ use crate::errors::ErrorLog;
 use crate::layout::{Backup, Name};
 use crate::source::{ArchiveRequest, Start};
 
+/// What an archiver has reported so far.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Progress {
-    /// The files contain everything up to this revision.
+    /// The files of the archive contain all changes up to this revision.
     pub(crate) revision: i64,
-    /// When they last had all changes.
+    /// The last moment at which the files had all changes of the store.
     pub(crate) up_to_date: Option<Instant>,
     /// Whether the archiver has ended because the files have changes that the store lacks.
     pub(crate) is_diverged: bool,
 }
 
-/// Writes its last file when it is dropped.
+/// How complete an archive is after its archiver has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Completeness {
+    /// The archive has all changes up to the moment at which the archiver was told to stop.
+    Complete,
+    /// The archiver has failed, or its result was already taken. Changes may be missing.
+    Unknown,
+}
+
+/// The handle of the thread. Dropping it stops the thread, and waits until the last file is
+/// written.
 pub(crate) struct Archiver {
     pub(crate) archive: ArchiveDirectory,
     progress: Arc<Mutex<Progress>>,
@@ -35,19 +49,23 @@ pub(crate) struct Archiver {
 }
 
 impl Archiver {
-    /// Archives the changes of a backup until the process stops or the history is lost.
+    /// Starts a thread that archives the changes of a backup until it is told to stop, the process
+    /// stops, or the store no longer continues the history of the backup.
     pub(crate) fn start(
         context: &Context,
         name: Name,
         backup: &Backup,
         start: Start,
     ) -> io::Result<Self> {
-        // The archiver of the last snapshot begins when the others have been told to stop.
+        // `exit` tells the archiver that the process stops. Usually that is `finish`. But a process
+        // that stops may take one last snapshot after `finish` was cancelled, and the archiver of
+        // that snapshot must run until `stop`.
         let exit = if context.finish.is_cancelled() {
             &context.stop
         } else {
             &context.finish
         };
+
         let path = match start {
             Start::After(_) => backup.partial_changes(),
             Start::Resume => backup.changes.clone(),
@@ -84,19 +102,22 @@ impl Archiver {
                 {
                     errors.report(&*source, &failure);
                 }
+
                 if stop.is_cancelled() {
                     ControlFlow::Break(())
                 } else {
                     ControlFlow::Continue(())
                 }
             });
+
             if let Err(error) = &result {
                 let reason = format!("{error:#}");
                 tracing::info!(reason, "the changes of a backup cannot be continued");
                 let kind = error.downcast_ref::<HistoryLost>().map(|lost| lost.kind);
                 progress.lock().is_diverged = kind == Some(LossKind::Diverged);
             }
-            // The hash of all keys may still be running.
+
+            // Do not wait for blocking tasks: a hash of all keys may still be being computed.
             runtime.shutdown_background();
             result
         })?);
@@ -111,11 +132,14 @@ impl Archiver {
         self.thread.as_ref().is_none_or(JoinHandle::is_finished)
     }
 
-    /// Writes the last file. Returns whether the archive has all changes up to the stop.
-    pub(crate) fn finish(&mut self) -> bool {
+    /// Stops the thread, and waits until it has written its last file.
+    pub(crate) fn finish(&mut self) -> Completeness {
         self.stop.cancel();
-        // An error or a panic has been reported already.
-        matches!(self.thread.take().map(JoinHandle::join), Some(Ok(Ok(()))))
+        match self.thread.take().map(JoinHandle::join) {
+            Some(Ok(Ok(()))) => Completeness::Complete,
+            // The thread has already reported its error or panic.
+            _ => Completeness::Unknown,
+        }
     }
 }
 
@@ -125,8 +149,8 @@ impl Drop for Archiver {
     }
 }
 
-/// Returns a runtime for one thread that may block. The timers of the member's runtime would panic
-/// while the process exits.
+/// Returns a runtime for one thread, which is allowed to block. The threads of the backups do not
+/// use the member's runtime, because its timers would panic while the process exits.
 pub(crate) fn new_runtime() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_time().build()
 }

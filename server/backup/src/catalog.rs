@@ -1,4 +1,7 @@
-//! Verifies the backups in a directory, and selects one for a restore. Changes nothing.
+//! Verifies the backups in a directory, and selects those that a restore needs. It changes no file.
+//!
+//! The commands that list, restore or search a directory of backups use a [`Catalog`]. The process
+//! that writes the backups verifies single ones here, before it resumes one or relies on one.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -19,17 +22,19 @@ pub use crate::layout::Backup;
 use crate::layout::{self, Name};
 use crate::retention::marks::Mark;
 
-/// Maximum number of windows in an error.
+/// The maximum number of windows of each history that an error message lists.
 const MAX_NAMED_WINDOWS: usize = 10;
-/// Maximum number of backups that a selection holds at once. Each needs a file descriptor.
+/// The maximum number of backups that are held while a selection is made. Each hold needs a file
+/// descriptor.
 const MAX_HOLDS: usize = 100;
-/// How far [`Since::Recently`] reaches back at least, if two backups have that time.
+/// How far [`Since::Recently`] reaches back at least, if the last two backups cover that time.
 const RECENT_MS: i64 = 3_600_000;
 
-/// Called regularly with the backup that is being read. It can cancel the operation.
+/// A function that is called regularly with the backup that is being read. It returns `Break` to
+/// cancel the operation.
 pub type ProgressCallback<'p> = &'p dyn Fn(&Backup) -> ControlFlow<()>;
 
-/// What the files of a backup can restore.
+/// A backup whose files have been read, with what they can restore and any damage in them.
 pub struct Verified {
     pub backup: Backup,
     coverage: Coverage,
@@ -37,6 +42,7 @@ pub struct Verified {
 }
 
 impl Verified {
+    /// Returns a line for the user if the backup is damaged.
     pub fn describe_damage(&self) -> Option<String> {
         let name = &self.backup.name;
         let damage = self.coverage.damage.as_ref()?;
@@ -50,53 +56,59 @@ pub struct Selected {
     pub backup: Backup,
     /// The target, with the number that its history has within this backup.
     pub target: Target,
-    /// The number of its history in the directory, and how many that has.
+    /// The number of the target's history among those of the directory, counted from 1.
     pub history: usize,
+    /// The number of histories in the directory.
     pub histories: usize,
     pub hold: Hold,
 }
 
-/// The time from which changes are wanted.
+/// The time from which the caller of [`Catalog::select_since`] wants the changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Since {
     /// Unix time in milliseconds.
     Time(i64),
-    /// The beginning of the target's backup, or of the one before it if the target is within its
-    /// first hour. So the cost does not grow with the number of backups.
+    /// The beginning of the target's backup, or of the backup before it if the target is within the
+    /// first hour of its own. So the cost does not grow with the number of backups.
     Recently,
 }
 
 impl Since {
-    /// Returns the position of the first backup to read, given the times at which all begin and at
-    /// which the last ends. Returns none if an even older one would be needed.
+    /// Returns the position of the first backup to read, or `None` if even the oldest one begins
+    /// too late. `begins_ms` has the time at which each backup begins, and `end_ms` is the time of
+    /// the target.
     fn first_backup(self, begins_ms: &[Option<i64>], end_ms: Option<i64>) -> Option<usize> {
         let last_begun_by = |time_ms: i64| {
             let has_begun = |begin: &Option<i64>| begin.is_some_and(|begin| begin <= time_ms);
             begins_ms.iter().rposition(has_begun)
         };
+
         match self {
             Self::Time(time_ms) => last_begun_by(time_ms),
             Self::Recently => {
-                let first = end_ms.and_then(|end| last_begun_by(end.saturating_sub(RECENT_MS)));
-                first.max(begins_ms.len().checked_sub(2))
+                let recent = end_ms.and_then(|end| last_begun_by(end.saturating_sub(RECENT_MS)));
+                let second_to_last = begins_ms.len().checked_sub(2);
+                // At most two backups are read. `None` is less than any position.
+                recent.max(second_to_last)
             }
         }
     }
 }
 
-/// Where selected backups begin within their history. Times are Unix time in milliseconds.
+/// Where the selected backups begin within their history. Times are Unix time in milliseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SelectionStart {
-    /// The first time that they have.
+    /// The first confirmed time of the selected backups.
     pub time_ms: Option<i64>,
-    /// The number of backups before them.
+    /// The number of backups of the same history that are older than the selected ones.
     pub older_backups: usize,
-    /// The first time of the whole history.
+    /// The first confirmed time of the whole history.
     pub oldest_time_ms: Option<i64>,
 }
 
 /// Returns whether a path is a directory with backups, or one that a member has prepared for them.
-/// One that the user may not read counts too, so that [`Catalog::open`] names that cause.
+/// A directory that the user may not read counts too, so that [`Catalog::open`] reports the missing
+/// permission.
 pub fn is_backup_directory(path: &Path) -> bool {
     let may_have_backups = || match layout::list(path) {
         Ok(backups) => !backups.is_empty(),
@@ -105,7 +117,7 @@ pub fn is_backup_directory(path: &Path) -> bool {
     path.join(BACKUPS_MARKER).exists() || may_have_backups()
 }
 
-/// What the names in a directory of backups show.
+/// What the file names in a directory of backups show.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Summary {
     /// The name of the backup that has the highest revision.
@@ -113,7 +125,8 @@ pub struct Summary {
     pub highest_revision: i64,
 }
 
-/// Opens no file. Returns none if the directory is missing, or has no complete backup.
+/// Finds the backup with the highest revision, without opening a file. Returns `None` if the
+/// directory is missing, or has no complete backup.
 pub fn summarize(directory: &Path) -> io::Result<Option<Summary>> {
     let backups = match layout::list(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -135,6 +148,7 @@ pub struct Catalog {
 }
 
 impl Catalog {
+    /// Lists the backups of a directory. Fails if it has none.
     pub fn open(directory: &Path) -> anyhow::Result<Self> {
         let backups = layout::list(directory).with_context(|| directory.display().to_string())?;
         ensure!(
@@ -148,7 +162,7 @@ impl Catalog {
         })
     }
 
-    /// Reads all files. A backup that its member has deleted meanwhile is left out.
+    /// Reads all files of all backups. A backup that its member has deleted meanwhile is left out.
     pub fn verify(&self, progress: ProgressCallback<'_>) -> anyhow::Result<Vec<Verified>> {
         let mut verified = Vec::new();
         for backup in &self.backups {
@@ -160,14 +174,14 @@ impl Catalog {
         Ok(verified)
     }
 
-    /// Returns the highest revision in any backup. Clients may have seen it.
+    /// Returns the highest revision in any backup. Clients may have seen that revision.
     pub fn highest_revision(&self) -> i64 {
         let revisions = self.backups.iter().map(last_revision);
         revisions.max().unwrap_or_default()
     }
 
-    /// Returns the newest backup that can restore the target. Reads all files, because any of them
-    /// can show another history, or that the clock has shown a time twice.
+    /// Returns the newest backup that can restore the target. All files are read, because any of
+    /// them can show that there is another history, or that the clock has shown a time twice.
     pub fn select(
         &self,
         target: Target,
@@ -181,10 +195,10 @@ impl Catalog {
     }
 
     /// Returns the backups that have the changes from a time up to the target, oldest first. The
-    /// target of each is where the next one begins.
+    /// target of each backup is the revision at which the next one begins.
     ///
     /// # Errors
-    /// As for [`Self::select`], and if a damaged backup may have some of these changes.
+    /// Fails like [`Self::select`], and also if a damaged backup may have some of these changes.
     pub fn select_since(
         &self,
         since: Since,
@@ -196,16 +210,19 @@ impl Catalog {
         let histories = find_histories(&backups);
         let last = select_or_explain(&backups, &histories, target)?;
 
+        // Find the first part to read, among the parts of the history up to the target.
         let parts = &histories[last.history - 1].parts;
         let end = parts.iter().position(|it| it.archive == last.part.archive);
         let parts = &parts[..=end.unwrap_or_default()];
         let begin_ms = |part: &Part<'_>| part.branch().spans.first().map(|span| span.from_ms);
         let begins_ms = Vec::from_iter(parts.iter().map(begin_ms));
+
         let end_ms = match target.point {
             RecoveryTarget::End => Some(last.part.branch().end_ms),
             RecoveryTarget::Time(time_ms) => Some(time_ms),
             RecoveryTarget::Revision(_) => None,
         };
+
         let first = since.first_backup(&begins_ms, end_ms);
         let earliest = first.map(|first| &backups[parts[first].archive].backup);
 
@@ -217,9 +234,10 @@ impl Catalog {
             oldest_time_ms: begins_ms.iter().flatten().copied().min(),
         };
 
+        // Refuse the selection if damage could hide some of the wanted changes.
         let latest = &backups[last.part.archive].backup;
         for (position, other) in backups.iter().enumerate() {
-            // Without an intact file, only its name shows where a backup belongs.
+            // If a backup has no intact file, only its name shows where it belongs.
             let may_be_needed = other.coverage.branches.is_empty()
                 && !is_older(latest, &other.backup)
                 && earliest.is_none_or(|earliest| !is_older(&other.backup, earliest));
@@ -232,6 +250,7 @@ impl Catalog {
             }
         }
 
+        // Each backup but the last is read up to the snapshot of the next one.
         let mut selected = Vec::new();
         for (part, next) in parts.iter().zip(&parts[1..]) {
             let end = next.coverage.snapshot.min(part.branch().last_revision);
@@ -244,7 +263,7 @@ impl Catalog {
         Ok((start, selected))
     }
 
-    /// A member deletes its oldest backups first.
+    /// Holds the oldest backups, because a member deletes those first.
     fn hold_oldest(&self) -> Vec<Hold> {
         let oldest = self.backups.iter().take(MAX_HOLDS);
         oldest
@@ -254,6 +273,7 @@ impl Catalog {
 }
 
 impl Selected {
+    /// Holds the backup of a selection, which is to be restored up to `point`.
     fn hold(
         backups: &[Verified],
         histories: &[History<'_>],
@@ -275,7 +295,7 @@ impl Selected {
     }
 }
 
-/// Selects a target, or fails with all that can be restored instead.
+/// Selects the backup for a target. The error lists what can be restored instead.
 fn select_or_explain<'b>(
     backups: &[Verified],
     histories: &[History<'b>],
@@ -285,8 +305,10 @@ fn select_or_explain<'b>(
     selection.map_err(|cause| anyhow!("{cause}{}", describe_choices(backups, histories)))
 }
 
-/// Returns the histories in the order in which they end. Their parts name positions in `backups`.
+/// Returns the histories in the order in which they end. `Part::archive` is a position in
+/// `backups`.
 pub fn find_histories(backups: &[Verified]) -> Vec<History<'_>> {
+    // Each branch of each backup is one part and one segment, at the same position.
     let mut parts = Vec::new();
     let mut segments = Vec::new();
     for (archive, verified) in backups.iter().enumerate() {
@@ -297,6 +319,7 @@ pub fn find_histories(backups: &[Verified]) -> Vec<History<'_>> {
                 coverage,
                 branch: position,
             });
+
             let spans = branch.spans.iter();
             segments.push(Segment {
                 name: Name::of_file(&verified.backup.name),
@@ -319,7 +342,8 @@ pub fn find_histories(backups: &[Verified]) -> Vec<History<'_>> {
     histories.collect()
 }
 
-/// Selects a target. The newest state is unknown if a damaged backup may have it.
+/// Selects the backup for a target. Refuses the target "the newest state" if a damaged backup may
+/// have a newer one.
 fn select_intact<'b>(
     backups: &[Verified],
     histories: &[History<'b>],
@@ -345,7 +369,7 @@ fn select_intact<'b>(
     Ok(selection)
 }
 
-/// Returns whether the names show that one backup ends before another.
+/// Returns whether the file names show that the backup `one` ends before the backup `other`.
 fn is_older(one: &Backup, other: &Backup) -> bool {
     let is_earlier = match (Name::of_file(&one.name), Name::of_file(&other.name)) {
         (Some(one), Some(other)) if one.log_id == other.log_id => one.number < other.number,
@@ -363,6 +387,7 @@ fn last_revision(backup: &Backup) -> i64 {
 /// Lists the damage, and the newest times of each history that can be restored.
 fn describe_choices(backups: &[Verified], histories: &[History<'_>]) -> String {
     let mut lines = Vec::from_iter(backups.iter().filter_map(Verified::describe_damage));
+
     for (number, history) in (1..).zip(histories) {
         let flag = match histories {
             [_] => String::new(),
@@ -377,10 +402,12 @@ fn describe_choices(backups: &[Verified], histories: &[History<'_>]) -> String {
             ));
         }
     }
+
     lines.iter().map(|line| format!("\n{line}")).collect()
 }
 
-/// Fails only if `progress` cancels it.
+/// Reads all files of a backup. Damage is part of the result, so this fails only if `progress`
+/// cancels it.
 pub(crate) fn verify(backup: &Backup, progress: ProgressCallback<'_>) -> anyhow::Result<Verified> {
     let coverage = read_backup(backup, progress).unwrap_or_else(Coverage::of_damaged);
     ensure!(progress(backup).is_continue(), "interrupted");

@@ -1,8 +1,9 @@
-//! A cluster of etcd or MetaStore as the source of backups, through its client ports
-//! (docs/decisions/0096-backups-of-a-cluster-prove-each-connection.md).
+//! The source of backups for `metastore backup`: a cluster of etcd or MetaStore, which is reached
+//! through its client ports (docs/decisions/0096-backups-of-a-cluster-prove-each-connection.md).
 //!
-//! Guarantees that no key, lease or user of the cluster is changed, and that the position, the
-//! snapshot and the first changes of a backup come through one `connection`.
+//! No key, lease or user of the cluster is changed. The revision that is read before a snapshot,
+//! the snapshot itself and the first changes of a backup all come through one `connection`, and so
+//! belong to one history.
 
 mod changes;
 mod connection;
@@ -35,13 +36,16 @@ pub use metrics::ClusterMetrics;
 
 /// The versions of etcd whose snapshots can be restored.
 const VERSIONS: RangeInclusive<(u32, u32)> = (3, 5)..=STORAGE_VERSION;
-/// Interval between two requests for the users, each of which is an entry in the log of etcd.
+/// The interval between two requests for the state of the users. Each such request adds an entry to
+/// the log of etcd.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-/// Timeout for each part of a snapshot. MetaStore first reads all keys to find its size.
+/// The timeout for each part of a snapshot. It is long because MetaStore first reads all keys to
+/// find the size of the snapshot.
 const SNAPSHOT_PART_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// A cluster whose backups this process writes.
 pub struct Cluster {
-    /// The size that the store may reach, as far as its members have told at the start.
+    /// The size that the store may reach, as far as a member has reported it at the start.
     quota_bytes: u64,
     final_hash: FinalHash,
     metrics: Arc<ClusterMetrics>,
@@ -50,27 +54,34 @@ pub struct Cluster {
 }
 
 struct State {
-    /// The connection of the writer. An archiver begins with it, and replaces it by itself.
+    /// The connection that the thread of the backups uses. An archiver begins with the same
+    /// connection, and replaces its own copy after a failure.
     connection: Arc<Connection>,
-    /// None unless the last refresh has succeeded.
+    /// The result of the last refresh, or `None` if a request has failed since.
     report: Option<Report>,
+    /// The state of the users, if it was read after the last snapshot began.
     users: Option<Users>,
     failure_log: Throttle,
 }
 
+/// What a member has reported in its status.
 #[derive(Clone)]
 struct Report {
     received: Instant,
+    /// The size of the member's database.
     bytes: u64,
-    /// The alarm `CORRUPT` of any member, or the damage of this one.
+    /// An error in the status that casts doubt on the data: the alarm `CORRUPT` of any member, or
+    /// damage of the member that has responded.
     damage: Option<String>,
 }
 
 impl Cluster {
-    /// Asks all endpoints for their status. To be called within a runtime with several threads.
+    /// Asks all endpoints for their status, and continues with the first one that responds. The
+    /// caller must be within a runtime with several threads.
     ///
     /// # Errors
-    /// No endpoint responds, or they cannot be backed up with these credentials, or as one cluster.
+    /// No endpoint responds to these credentials, a member has an unsupported version, or the
+    /// endpoints belong to different clusters.
     pub async fn connect(access: ClusterAccess) -> anyhow::Result<Self> {
         let runtime = Handle::current();
         let connections = Connection::to_all(access, runtime.clone());
@@ -116,7 +127,8 @@ impl Cluster {
         })
     }
 
-    /// Returns the quota of the cluster. etcd 3.5 does not report it; then this is its size.
+    /// Returns the quota of the cluster. etcd 3.5 reports no quota, so for it this is the size of
+    /// its database.
     pub fn quota_bytes(&self) -> u64 {
         self.quota_bytes
     }
@@ -125,7 +137,8 @@ impl Cluster {
         self.metrics.clone()
     }
 
-    /// Ends each archive with a hash of the cluster.
+    /// Makes each archive end with a hash that the cluster has computed, so that a verification
+    /// covers all its changes.
     pub(crate) fn enable_final_hashes(&mut self) {
         self.final_hash = FinalHash::AtHandover;
     }
@@ -138,6 +151,8 @@ impl Cluster {
         self.state.lock().report.clone()
     }
 
+    /// Reads the status and the state of the users. After a failure both are unknown, and the next
+    /// request goes to the next endpoint.
     async fn read_state(&self) {
         let connection = self.connection();
         let read = async |client: &SourceCluster| {
@@ -209,11 +224,12 @@ impl Source for Cluster {
         };
         Box::pin(async move {
             let position = self.connection().call(REQUEST_TIMEOUT, read).await;
-            // The next refresh finds a member that responds.
+            // Without a report, the next refresh runs at once and looks for a member that responds.
             position.inspect_err(|_| self.state.lock().report = None)
         })
     }
 
+    /// The cluster counts as having a leader as long as its refreshes succeed.
     fn has_leader(&self) -> bool {
         self.report().is_some()
     }
@@ -230,12 +246,13 @@ impl Source for Cluster {
         self.state.lock().users
     }
 
-    /// A cluster that does not respond may have lost its data.
+    /// A cluster that does not respond counts as damaged, because it may have lost its data.
     fn may_be_damaged(&self) -> bool {
         self.report().is_none_or(|report| report.damage.is_some())
     }
 
-    /// The archiver compares the hash, which also shows whether another cluster has the data.
+    /// An archiver may always try, because it first compares the hash of the backup with that of
+    /// the cluster. The hash also shows whether a cluster with another id has the data.
     fn can_resume(&self, _: Name) -> bool {
         true
     }
@@ -279,7 +296,7 @@ impl Source for Cluster {
     }
 }
 
-/// Returns the status of a member, if the user may read all of it.
+/// Returns the status of a member. Fails if the user lacks the permission to take a snapshot.
 async fn inspect(connection: &Connection) -> anyhow::Result<StatusResponse> {
     let read = async |client: &SourceCluster| {
         // A hash needs the same permission as a snapshot, and costs nothing for a future revision.
@@ -298,14 +315,16 @@ fn cluster_id(status: &StatusResponse) -> u64 {
 }
 
 fn check_version(version: &str) -> anyhow::Result<()> {
-    let mut numbers = version.split('.').map_while(|number| number.parse().ok());
-    if numbers
-        .next()
-        .zip(numbers.next())
-        .is_some_and(|version| VERSIONS.contains(&version))
+    let mut numbers = version
+        .split('.')
+        .map_while(|number| number.parse::<u32>().ok());
+    if let Some(major) = numbers.next()
+        && let Some(minor) = numbers.next()
+        && VERSIONS.contains(&(major, minor))
     {
         return Ok(());
     }
+
     let (oldest, newest) = VERSIONS.into_inner();
     bail!(
         "the member has version {version:?}, and backups need etcd {}.{} to {}.{}, or MetaStore",
@@ -322,7 +341,8 @@ fn find_damage(errors: Vec<String>) -> Option<String> {
     errors.into_iter().find(|error| !is_harmless(error))
 }
 
-/// Passes a snapshot on. It ends with its checksum, which the writer compares.
+/// Receives a snapshot from the member, and passes it to `sender`. The snapshot ends with its
+/// checksum, which the `writer` checks once the file is complete.
 async fn download(connection: &Connection, sender: PartSender) -> anyhow::Result<()> {
     let request = async |client: &SourceCluster| client.snapshot().await;
     let stream = connection.call(SNAPSHOT_PART_TIMEOUT, request).await;

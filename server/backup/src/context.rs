@@ -1,5 +1,7 @@
-//! The options of the backups, and what their thread gets from the process.
+//! The options of the backups, and the [`Context`] that the process passes to the thread of the
+//! backups when it starts that thread.
 
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
@@ -20,38 +22,41 @@ use crate::verifier::Verifier;
 pub struct Options {
     pub directory: PathBuf,
     pub limits: Limits,
+    /// Where the member keeps its data and its log.
     pub member: Location,
 }
 
-/// The options of the backups of a cluster.
+/// The options of `metastore backup`, which writes the backups of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterOptions {
     pub directory: PathBuf,
     pub limits: Limits,
-    /// The engine into which each finished backup is restored, if they are verified.
+    /// With `--verify`, the engine into which each finished backup is restored.
     pub verification_engine: Option<Kind>,
 }
 
-/// What is copied, and where to.
+/// Which store is backed up, into which directory, and within which limits.
 pub(crate) struct Setup {
     pub(crate) source: Arc<dyn Source>,
     pub(crate) directory: PathBuf,
     pub(crate) limits: Limits,
-    /// The files of the store, if it runs in this process.
+    /// Where the store keeps its files, if it runs in this process.
     pub(crate) member: Option<Location>,
     pub(crate) verifier: Option<Verifier>,
 }
 
+/// What the parts of the thread of the backups share.
 pub(crate) struct Context {
     pub(crate) setup: Setup,
     pub(crate) runtime: Runtime,
     /// Cancelled when the process begins to stop, and the last changes are to be saved.
     pub(crate) finish: CancellationToken,
-    /// Cancelled a moment later, when the process waits for no snapshot any more.
+    /// Cancelled a moment after `finish`, when the process no longer waits for a last snapshot.
     pub(crate) stop: CancellationToken,
-    /// When an archiver last showed that it does not hang in the directory.
+    /// The last moment at which an archiver reported progress. It shows that the archiver does not
+    /// hang in a write to the directory.
     pub(crate) last_active: Arc<Mutex<Instant>>,
-    /// When the newest backup last had all changes.
+    /// The last moment at which the newest backup had all changes. The lag is measured from it.
     pub(crate) up_to_date: Arc<Mutex<Instant>>,
 }
 
@@ -69,6 +74,15 @@ impl Context {
         result.with_context(|| self.describe_stop())
     }
 
+    /// Returns `Break` if the process stops. Functions that read whole files call this regularly.
+    pub(crate) fn continue_unless_stopped(&self) -> ControlFlow<()> {
+        if self.stop.is_cancelled() {
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Returns the message of the error for work that was given up because the process stops.
     pub(crate) fn describe_stop(&self) -> String {
         format!("the {} stops", self.source().terms().process)
     }

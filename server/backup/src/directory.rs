@@ -1,5 +1,8 @@
-//! The directory of a member's backups. One process at a time writes to it, and deletes only files
-//! that a member has named.
+//! Creates, lists, marks and deletes the backups in a directory, for the thread that writes them.
+//!
+//! A lock ensures that only one process at a time writes to the directory. That process deletes
+//! only files with a [`Name`] of the kind that it gives itself, and leaves the backups of other
+//! programs alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, TryLockError};
@@ -23,15 +26,18 @@ use crate::retention::marks::Mark;
 const PRIVATE_DIR_MODE: u32 = 0o700;
 const MARKS: [Mark; 2] = [Mark::Lost, Mark::Replaced];
 
+/// A directory of backups that this process has locked.
 pub(crate) struct BackupDirectory {
     path: PathBuf,
-    /// Locked.
+    /// The file that identifies a directory of backups. It is locked as long as it is open.
     marker: File,
-    /// The complete backups. An archive has thousands of files, so it is measured only once.
+    /// The complete backups. Each is measured only once, because an archive has thousands of files;
+    /// the `writer` adds what its archiver writes later.
     pub(crate) backups: BTreeMap<Name, Usage>,
 }
 
 impl BackupDirectory {
+    /// Creates the directory and its parents, unless it exists.
     pub(crate) fn create(path: &Path) -> io::Result<()> {
         let mut builder = DirBuilder::new();
         if !path.is_dir() {
@@ -56,21 +62,21 @@ impl BackupDirectory {
             }
             locked => locked.context("lock the directory")?,
         }
+
         let scratch = path.join(layout::SCRATCH_DIRECTORY);
         if scratch.exists() {
             fs::remove_dir_all(scratch).context("delete the copy of a verification")?;
         }
+
         let directory = Self {
             path: path.to_owned(),
             marker,
             backups: BTreeMap::new(),
         };
-        for backup in directory
-            .names()?
-            .iter()
-            .map(|name| directory.backup(*name))
-        {
-            // A user may have compressed the snapshot, or moved it away.
+        for name in directory.names()? {
+            let backup = directory.backup(name);
+            // Only a partial snapshot shows that a backup is unfinished. A missing snapshot does
+            // not, because a user may have compressed it or moved it away.
             if backup.partial_snapshot().exists() {
                 delete_unfinished(&backup)?;
             }
@@ -87,12 +93,13 @@ impl BackupDirectory {
             Err(error @ (Errno::ACCESS | Errno::ROFS)) => {
                 Err(io::Error::from(error)).context("the directory is not writable")
             }
-            // A filter of system calls may reject the question itself.
+            // Other errors prove nothing: a filter of system calls may reject `accessat` itself.
             _ => Ok(()),
         }
     }
 
-    /// Returns a file that is in the directory as it was opened.
+    /// Returns an open file in the directory. It stays on the same file system even if the path
+    /// leads elsewhere later.
     pub(crate) fn marker(&self) -> &File {
         &self.marker
     }
@@ -101,8 +108,8 @@ impl BackupDirectory {
         Ok(self.marker.metadata()?.dev())
     }
 
-    /// Returns an error if the path is not on the `device` any more and has no backups, like a bare
-    /// mount point.
+    /// Returns an error if the path is no longer on `device` and is not a directory of backups.
+    /// That is how a mount point looks after its disk was unmounted.
     pub(crate) fn check_mounted(path: &Path, device: u64) -> anyhow::Result<()> {
         let is_elsewhere = path.metadata().is_ok_and(|actual| actual.dev() != device);
         if is_elsewhere && !path.join(BACKUPS_MARKER).exists() {
@@ -116,8 +123,12 @@ impl BackupDirectory {
     /// Returns whether the path still leads to the directory that was opened.
     pub(crate) fn is_in_place(&self) -> bool {
         let inode = |file: fs::Metadata| (file.dev(), file.ino());
-        let actual = fs::metadata(self.path.join(BACKUPS_MARKER)).map(inode);
-        actual.is_ok_and(|actual| self.marker.metadata().map(inode).ok() == Some(actual))
+        let Ok(actual) = fs::metadata(self.path.join(BACKUPS_MARKER)) else {
+            return false;
+        };
+        self.marker
+            .metadata()
+            .is_ok_and(|opened| inode(opened) == inode(actual))
     }
 
     pub(crate) fn backup(&self, name: Name) -> Backup {
@@ -128,24 +139,35 @@ impl BackupDirectory {
         self.backups.keys().next_back().copied()
     }
 
-    /// Updates the list of backups, which users may change, too.
+    /// Reads the list of backups again, because users may add and delete backups, too.
     pub(crate) fn refresh(&mut self) -> io::Result<()> {
         let mut backups = BTreeMap::new();
-        for backup in layout::list(&self.path)?
-            .into_iter()
-            .filter(Backup::is_complete)
-        {
-            let name = Name::of_file(&backup.name).filter(|name| self.backup(*name) == backup);
-            if let Some(name) = name {
-                let known = self.backups.get(&name).copied();
-                backups.insert(name, known.map_or_else(|| measure(&backup), Ok)?);
+        for backup in layout::list(&self.path)? {
+            if !backup.is_complete() {
+                continue;
             }
+            // Skip a backup with other file names than this process would give it, such as one with
+            // a compressed snapshot.
+            let Some(name) = Name::of_file(&backup.name) else {
+                continue;
+            };
+            if self.backup(name) != backup {
+                continue;
+            }
+
+            let usage = match self.backups.get(&name) {
+                Some(known) => *known,
+                None => measure(&backup)?,
+            };
+            backups.insert(name, usage);
         }
+
         self.backups = backups;
         Ok(())
     }
 
-    /// Creates the partial snapshot and archive of a new backup.
+    /// Creates the partial snapshot and the partial archive of a new backup. Returns the name of
+    /// the backup, and the empty file for its snapshot.
     pub(crate) fn begin(&self, unix_time: u64, log_id: u32) -> io::Result<(Name, File)> {
         let last = self.names()?.last().map_or(0, |name| name.number);
         let number = last.saturating_add(1);
@@ -154,18 +176,23 @@ impl BackupDirectory {
             unix_time,
             log_id,
         };
+
         let backup = self.backup(name);
         let mut options = File::options();
         options.write(true).create_new(true).mode(0o600);
         let file = options.open(backup.partial_snapshot())?;
+
         let created = DirBuilder::new()
             .mode(PRIVATE_DIR_MODE)
             .create(backup.partial_changes());
-        created.inspect_err(|_| drop(delete_unfinished(&backup)))?;
+        if let Err(error) = created {
+            let _ = delete_unfinished(&backup);
+            return Err(error);
+        }
         Ok((name, file))
     }
 
-    /// Returns whether a command reads a backup.
+    /// Returns whether a command holds a backup, because it is reading it.
     pub(crate) fn is_held(&self, name: Name) -> bool {
         DeletionLock::try_acquire(&self.backup(name).snapshot).is_none()
     }
@@ -178,7 +205,8 @@ impl BackupDirectory {
                 continue;
             };
 
-            // After a crash, the rest is deleted like an unfinished backup.
+            // The rename makes the backup an unfinished one, so that after a crash the next start
+            // deletes the rest.
             fs::rename(&backup.snapshot, backup.partial_snapshot())?;
             drop(lock);
             self.backups.remove(name);
@@ -186,13 +214,15 @@ impl BackupDirectory {
             delete_marks(&backup)?;
             tracing::info!(backup = backup.name, "deleted a backup");
         }
+
         if !names.is_empty() {
             release_space(&self.marker)?;
         }
         Ok(())
     }
 
-    /// Marks a backup. After an error the mark lasts only until the directory is opened again.
+    /// Marks a backup, and replaces any earlier mark. If the file of the mark cannot be written,
+    /// the mark is still kept in memory until the directory is opened again.
     pub(crate) fn set_mark(&mut self, name: Name, mark: Mark) -> io::Result<()> {
         let backup = self.backup(name);
         let path = mark_path(&backup, mark);
@@ -220,7 +250,8 @@ impl BackupDirectory {
     }
 }
 
-/// Deletes a backup that has only a partial snapshot. That file marks it, so it comes last.
+/// Deletes a backup that has only a partial snapshot. That file is what identifies an unfinished
+/// backup after a crash, so it is deleted last.
 pub(crate) fn delete_unfinished(backup: &Backup) -> io::Result<()> {
     for changes in [&backup.partial_changes(), &backup.changes] {
         if changes.exists() && !backup.snapshot.exists() {
@@ -252,9 +283,10 @@ fn delete_marks(backup: &Backup) -> io::Result<()> {
     Ok(())
 }
 
+/// Reads the last revision and the mark of a backup, and adds up the disk space of its files.
 fn measure(backup: &Backup) -> io::Result<Usage> {
     let archive = ArchiveDirectory::at(&backup.changes);
-    // An archiver may rename a partial file meanwhile.
+    // A file that has vanished is skipped, because an archiver may rename a partial file meanwhile.
     let files = fs::read_dir(&backup.changes)?.filter_map(|entry| entry.ok()?.metadata().ok());
     Ok(Usage {
         revision: archive.last_revision()?,

@@ -1,4 +1,5 @@
-//! The file system of the backups: its space, and whether the member's files use the same.
+//! Measures the file system of the backups for the retention: how much space it has, and whether
+//! the member's own files are on it, too.
 
 use std::fs::File;
 use std::io;
@@ -12,13 +13,14 @@ use crate::retention::Disk;
 const BTRFS_MAGIC: u32 = 0x9123_683e;
 
 pub(crate) struct FileSystem {
-    /// Whether the member's data or log is on it.
+    /// Whether the member's data or log is on this file system.
     is_shared: bool,
 }
 
 impl FileSystem {
     pub(crate) fn of(backups: &Path, member: Option<&Location>) -> Self {
-        // No backup is deleted for the writes of a store that may be on another machine.
+        // A store that is reached through the network may be on another machine. Its disk counts as
+        // not shared, so that no backup is deleted to keep its writes going.
         let Some(member) = member else {
             return Self { is_shared: false };
         };
@@ -28,7 +30,7 @@ impl FileSystem {
         }
     }
 
-    /// Reads the space through any file that is on this file system.
+    /// Returns the size and the free space. `file` is any open file on this file system.
     pub(crate) fn measure(&self, file: &File) -> io::Result<Disk> {
         let Space { bytes, free_bytes } = Space::of_file(file)?;
         Ok(Disk {
@@ -39,8 +41,8 @@ impl FileSystem {
     }
 }
 
-/// Makes the space of deleted files available. btrfs would report it only with its next commit, and
-/// until then one backup after the other would be deleted for the same shortage.
+/// Makes the space of deleted files show as free. btrfs would report that space only after its next
+/// commit, and until then one backup after the other would be deleted for the same shortage.
 pub(crate) fn release_space(file: &File) -> io::Result<()> {
     if rustix::fs::fstatfs(file)?.f_type as u32 == BTRFS_MAGIC {
         rustix::fs::syncfs(file)?;

@@ -1,4 +1,7 @@
-//! Reports conditions that last until an administrator acts.
+//! Logs the problems of the backups that last until an administrator acts: failed reads and writes,
+//! and backups that are kept beyond the limits.
+//!
+//! The thread of the backups meets such a problem again every second, so each message is throttled.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,7 +17,7 @@ use crate::source::{Source, Terms};
 pub(crate) const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const SPARED_LOG_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Counts each error, and logs one of each kind in a while.
+/// Counts each error in the metrics, and logs at most one error of each kind per `LOG_INTERVAL`.
 #[derive(Default)]
 pub(crate) struct ErrorLog {
     failed_read: Throttle,
@@ -58,7 +61,7 @@ impl ErrorLog {
     }
 }
 
-/// Logs the backups that stay although they are in the way.
+/// Logs the backups that the retention keeps although they exceed a limit.
 #[derive(Default)]
 pub(crate) struct SparedLog {
     throttles: BTreeMap<(Name, Exception), Throttle>,
@@ -68,6 +71,7 @@ impl SparedLog {
     pub(crate) fn report(&mut self, terms: &Terms, directory: &BackupDirectory, spared: &[Spared]) {
         self.throttles
             .retain(|(name, _), _| directory.backups.contains_key(name));
+
         for Spared { name, exception } in spared {
             let throttle = self.throttles.entry((*name, *exception)).or_default();
             if throttle.try_pass(SPARED_LOG_INTERVAL) {
@@ -78,6 +82,7 @@ impl SparedLog {
     }
 }
 
+/// Returns the message that tells the administrator why a backup is kept beyond the limits.
 fn describe(store: &str, exception: Exception) -> String {
     let Exception::LastCopy(last_copy) = exception else {
         return "keeping a backup beyond the limits while a command reads it".to_owned();
@@ -95,6 +100,7 @@ fn describe(store: &str, exception: Exception) -> String {
     )
 }
 
+/// Limits how often a message is logged.
 #[derive(Default)]
 pub(crate) struct Throttle {
     last_passed: Option<Instant>,

@@ -1,8 +1,10 @@
-//! Decides which backups of a directory continue each other. Does no I/O.
+//! Decides which backups of a directory continue each other, and so form one history. The `catalog`
+//! calls it before a restore, with what it has read from the files. This module does no I/O.
 //!
-//! Names are not enough for this: a copy can have the backups of several disks, each numbered from
-//! 1, and of a machine before and after it returned from an image. A backup continues another one
-//! if neither the revision nor the time went back between them.
+//! The names of the backups are not enough for this. A copy of a directory can have the backups of
+//! several disks, each numbered from 1. It can also have those of a machine before and after the
+//! machine was reset to a disk image. So a backup continues another one only if neither the
+//! revision nor the time went back between them.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -11,20 +13,23 @@ use metastore_change_archive::PRECISION_MS;
 
 use crate::layout::Name;
 
-/// What one backup has of one history. Times are Unix time in milliseconds.
+/// One branch of one backup, which is what that backup has of one history. Times are Unix time in
+/// milliseconds.
 #[derive(Debug, Clone)]
 pub(crate) struct Segment {
-    /// None for a backup that no member has named.
+    /// The name of the backup, or `None` if another program has named it.
     pub(crate) name: Option<Name>,
-    /// Whether it has split from an earlier segment of the same backup.
+    /// Whether this branch has split from an earlier branch of the same backup.
     pub(crate) is_fork: bool,
-    /// Whether its member has marked it, because the member's data did not continue it.
+    /// Whether the member has marked the backup as lost, because its own data did not continue the
+    /// backup.
     pub(crate) is_lost: bool,
+    /// The revision of the snapshot.
     pub(crate) snapshot: i64,
     pub(crate) last_revision: i64,
-    /// When its last change was received.
+    /// The time at which the last change was received.
     pub(crate) changed_ms: i64,
-    /// When its last observation began; 0 in the files of earlier versions.
+    /// The time at which the last observation began. It is 0 in the files of earlier versions.
     pub(crate) observed_since_ms: i64,
     pub(crate) end_ms: i64,
     /// The confirmed times.
@@ -36,7 +41,8 @@ impl Segment {
         self.name.map(|name| name.log_id)
     }
 
-    /// Returns a time before the snapshot.
+    /// Returns the time at which the backup began. The time in its name is before its snapshot;
+    /// without such a name, this is its first confirmed time.
     fn begin_ms(&self) -> i64 {
         match self.name {
             Some(name) => i64::try_from(name.unix_time).map_or(0, |s| s.saturating_mul(1000)),
@@ -44,10 +50,11 @@ impl Segment {
         }
     }
 
-    /// Returns whether a member has given this backup up, and has returned to an earlier one. Only
-    /// a machine from an image does that.
+    /// Returns whether the member has given this backup up, and has later continued the earlier
+    /// backup `previous` instead. That happens only if its machine was reset to an image.
     fn is_abandoned_for(&self, previous: &Self) -> bool {
-        // After a step back of the clock, its end is not its highest time.
+        // That requires that `previous` was observed again after all times of this backup. If the
+        // clock has stepped back, the end of this backup is not its highest time.
         let begin_ms = self.begin_ms();
         let ends = self.times.iter().map(|own| *own.end());
         let highest_ms = ends.fold(self.end_ms.max(begin_ms), i64::max);
@@ -58,8 +65,9 @@ impl Segment {
             return true;
         }
 
-        // The machine has been idle since. A clock that was ahead looks the same, unless both
-        // backups show the same time for the beginning of this one.
+        // `previous` has no change beyond this snapshot, so the machine may have been idle since
+        // its reset. But a clock that was ahead during `previous` looks the same. That is ruled out
+        // if `previous` has confirmed the time at which this backup began.
         let has_seen_begin = previous.times.iter().any(|times| {
             *times.start() <= begin_ms.saturating_add(PRECISION_MS)
                 && *times.end() >= begin_ms.saturating_sub(PRECISION_MS)
@@ -67,11 +75,13 @@ impl Segment {
         has_seen_begin && self.last_revision > previous.last_revision
     }
 
+    /// Returns whether this segment follows `previous` in the same history.
     fn continues(&self, previous: &Self) -> bool {
-        // Revisions cannot show whether a later member has got the lost changes back.
+        // Nothing that begins after a lost backup continues it. Revisions cannot show whether the
+        // member has got the lost changes back.
         let follows_loss = previous.is_lost && previous.end_ms < self.begin_ms();
         let is_same_log = self.log_id() == previous.log_id();
-        if follows_loss || is_same_log && self.is_abandoned_for(previous) {
+        if follows_loss || (is_same_log && self.is_abandoned_for(previous)) {
             return false;
         }
 
@@ -80,21 +90,25 @@ impl Segment {
             _ => false,
         };
 
-        // A member archives into both backups until the newer one is complete.
+        // The revision must not go back. `previous` may only reach beyond this snapshot if the two
+        // backups were written at the same time: a member archives into both until the newer one is
+        // complete.
         let begin_ms = self.begin_ms();
         let has_stepped_back = self.times.iter().any(|own| *own.start() < begin_ms);
         let is_handed_over = previous.changed_ms >= begin_ms
             || self.times.iter().any(|own| own.contains(&previous.end_ms))
-            || is_next && has_stepped_back;
+            || (is_next && has_stepped_back);
         if previous.last_revision > self.snapshot && !(is_same_log && is_handed_over) {
             return false;
         }
 
+        // The time must not go back either, unless a step of the clock explains it.
         if self.end_ms >= previous.end_ms {
             return true;
         }
-        // Numbers keep the order if the clock steps, but only while the member keeps its disk. The
-        // backups of an earlier disk have ended before those of the next one begin.
+
+        // Consecutive numbers keep the order if the clock steps, but only while the member keeps
+        // its disk. The backups of an earlier disk have ended before those of the next disk begin.
         is_next && (is_same_log || self.end_ms.max(begin_ms) >= previous.begin_ms())
     }
 }
@@ -102,10 +116,11 @@ impl Segment {
 /// The segments of one history.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Chain {
-    /// Their positions, in the order in which they continue each other. There is at least one.
+    /// The positions of the segments, in the order in which they continue each other. There is at
+    /// least one.
     pub(crate) segments: Vec<usize>,
-    /// Whether a restored or repaired member has later continued another history, beyond this
-    /// one's revision.
+    /// Whether a restored or repaired member has later continued another history, beyond the last
+    /// revision of this one.
     pub(crate) is_superseded: bool,
 }
 
@@ -115,11 +130,15 @@ impl Chain {
     }
 }
 
-/// Returns the histories in the order in which they end. The segments are in the order of names.
+/// Returns the histories in the order in which they end. `segments` must be in the order of the
+/// backups' names.
 pub(crate) fn find_chains(segments: &[Segment]) -> Vec<Chain> {
     let mut chains: Vec<Chain> = Vec::new();
     for position in sort_by_revision(segments) {
         let segment = &segments[position];
+
+        // Of the chains that the segment can continue, it joins the one that ends closest to its
+        // beginning.
         let mut continued = Vec::from_iter(chains.iter_mut());
         continued.retain(|chain| !segment.is_fork && segment.continues(chain.last(segments)));
         continued.sort_by_key(|chain| chain.last(segments).end_ms.abs_diff(segment.begin_ms()));
@@ -131,6 +150,8 @@ pub(crate) fn find_chains(segments: &[Segment]) -> Vec<Chain> {
             });
             continue;
         };
+
+        // A new log shows a restore or a repair, which has ended the other chains.
         if closest.last(segments).log_id() != segment.log_id() {
             for other in others {
                 other.is_superseded = true;
@@ -144,7 +165,9 @@ pub(crate) fn find_chains(segments: &[Segment]) -> Vec<Chain> {
     chains
 }
 
-/// Returns the positions in an order in which a segment follows those that it can continue.
+/// Returns the positions of the segments, in an order in which each follows those that it can
+/// continue. They are sorted by the revision of their snapshot, and then by the time at which the
+/// last backup of their log ends.
 fn sort_by_revision(segments: &[Segment]) -> Vec<usize> {
     let mut log_ends = BTreeMap::new();
     for segment in segments {

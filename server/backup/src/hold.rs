@@ -1,7 +1,7 @@
-//! Keeps a member from deleting a backup that a command reads.
+//! Keeps a member from deleting a backup while a command, such as a restore, reads it.
 //!
-//! A hold is a shared `flock` of the snapshot, and the member needs the exclusive one to delete the
-//! backup. So a hold needs no write access, and ends with its process.
+//! A [`Hold`] is a shared `flock` of the snapshot file, and the member needs the exclusive lock to
+//! delete the backup. So a hold needs no write access, and ends with its process.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -9,24 +9,25 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// A member has the exclusive lock only for a moment, unless it is frozen.
+/// How long a command waits for the shared lock. A member has the exclusive lock only for a moment,
+/// unless its process is frozen.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// While this exists, no member deletes the backup.
+/// While this value exists, no member deletes the backup.
 #[derive(Debug)]
 pub struct Hold {
     _snapshot: Option<File>,
 }
 
 impl Hold {
-    /// Holds the backup that has this snapshot. A file that cannot be locked can still be read, so
-    /// that is no error.
+    /// Holds the backup that has this snapshot. If the file cannot be locked, the hold has no
+    /// effect. That is no error, because the file can still be read.
     ///
     /// # Errors
     /// The snapshot cannot be opened. The kind is `NotFound` if it was deleted.
     pub fn acquire(snapshot: &Path) -> io::Result<Self> {
-        // Opening a pipe would disturb its writer.
+        // The snapshot may be a pipe. Opening it here would disturb the process that writes to it.
         if !fs::metadata(snapshot)?.is_file() {
             return Ok(Self { _snapshot: None });
         }
@@ -49,20 +50,23 @@ impl Hold {
     }
 }
 
-/// While this exists, no command begins to read the backup.
+/// The exclusive lock of a snapshot. While this value exists, no command begins to read the backup.
 pub(crate) struct DeletionLock {
     _snapshot: Option<File>,
 }
 
 impl DeletionLock {
-    /// Returns none if the backup is held. A snapshot that cannot be opened or locked is not.
+    /// Returns `None` if the backup is held. A backup whose snapshot cannot be opened or locked for
+    /// another reason counts as not held.
     pub(crate) fn try_acquire(snapshot: &Path) -> Option<Self> {
-        // NFS grants an exclusive lock only for a file that is open for writing.
+        // NFS grants an exclusive lock only for a file that is open for writing, so that is the
+        // second attempt.
         for is_for_writing in [false, true] {
             let mut options = File::options();
             let Ok(file) = options.read(true).write(is_for_writing).open(snapshot) else {
                 continue;
             };
+
             match file.try_lock() {
                 Ok(()) => {
                     return Some(Self {
@@ -73,6 +77,7 @@ impl DeletionLock {
                 Err(TryLockError::Error(_)) => {}
             }
         }
+
         Some(Self { _snapshot: None })
     }
 }

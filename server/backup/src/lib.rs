@@ -1,15 +1,18 @@
-//! `--backup-dir`: a member keeps snapshots and the changes between them
+//! Writes and reads directories of backups. Each backup is a snapshot with the changes after it.
+//!
+//! With `--backup-dir`, a member keeps its own backups
 //! (docs/decisions/0085-a-member-keeps-its-backups.md). `metastore backup` does the same for a
-//! cluster that it reaches through the network. The `source` of the backups is therefore the
-//! `member` or a `cluster`.
+//! cluster that it reaches through the network. The trait in `source` hides the difference, and
+//! `member` and `cluster` implement it.
 //!
-//! [`Backups`] starts a `worker`. Its `writer` saves snapshots (`snapshot`), runs an `archiver` for
-//! the newest one, and lets the `pruner` delete what `retention` selects. [`catalog`] reads such a
-//! directory for a restore, and a [`Hold`] keeps a backup meanwhile. The `verifier` restores
-//! finished backups on request.
+//! - [`Backups`] starts the thread of the backups, whose loop is in `worker`.
+//! - On that thread, the `writer` saves snapshots, and runs an `archiver` for the newest one.
+//! - The `pruner` deletes the backups that the rules in `retention` select.
+//! - With `--verify`, the `verifier` restores each finished backup as a test.
+//! - [`catalog`] reads a directory for a restore, and a [`Hold`] keeps a backup meanwhile.
 //!
-//! Guarantees: a file with its final name is complete and never changes, and only the threads of
-//! this crate wait for the directory.
+//! A file that has its final name is complete and never changes. Only the threads of this crate
+//! wait for the directory, so a directory that hangs delays no request.
 
 mod archiver;
 pub mod catalog;

@@ -1,4 +1,5 @@
-//! The member itself as the source of backups, which therefore need neither a port nor credentials.
+//! The source of backups for `--backup-dir`: the member in this process. Snapshots and changes are
+//! read directly from its store, so the backups need neither a port nor credentials.
 
 use std::io::Write;
 use std::ops::ControlFlow;
@@ -24,16 +25,19 @@ use crate::source::{
     WRITE_INTERVAL,
 };
 
+/// As both the key and the range end of a watch, this selects all keys.
 const ALL_KEYS: Bytes = Bytes::from_static(b"\0");
 const FRAGMENT_BYTES: usize = 256 << 10;
-/// A watch that is up to date collects changes for this long, so that a write wakes no thread.
+/// A watch that is up to date is read only at this interval, so that a write does not have to wake
+/// the archiver's thread.
 const BATCH_INTERVAL: Duration = Duration::from_millis(100);
-/// A watch counts as up to date if it lacks fewer revisions.
+/// A watch counts as up to date if it is fewer revisions than this behind the store.
 const MAX_REVISIONS_BEHIND: i64 = 16;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) struct Member {
     pub(crate) node: Node,
+    /// A part of the random id of the member's raft log. The names of its backups end with it.
     pub(crate) log_id: u32,
 }
 
@@ -88,8 +92,9 @@ impl Source for Member {
         node.damage().is_some() || node.view().has_alarm(AlarmType::Corrupt) || node.is_stopped()
     }
 
-    /// The last change of the backup is not enough to tell, because two histories can have the
-    /// same.
+    /// The member continues only a backup that was taken with its current raft log. Comparing the
+    /// last change of the backup is not enough, because two histories can have the same last
+    /// change.
     fn can_resume(&self, name: Name) -> bool {
         name.log_id == self.log_id
     }
@@ -117,7 +122,7 @@ impl Source for Member {
     }
 }
 
-/// Reads everything that the member has applied.
+/// Sends a snapshot of everything that the member has applied, followed by its checksum.
 fn send_snapshot(node: &Node, sender: PartSender) -> anyhow::Result<()> {
     let state = node.store().snapshot()?;
     let max_revision = Some(node.store().revision());
@@ -133,6 +138,8 @@ fn send_snapshot(node: &Node, sender: PartSender) -> anyhow::Result<()> {
     Ok(chunks.flush()?)
 }
 
+/// Archives changes until `observe` asks for a stop. Succeeds only if the archive has all changes
+/// that the member had applied at that moment.
 async fn archive(
     node: &Node,
     request: &ArchiveRequest,
@@ -142,6 +149,7 @@ async fn archive(
         node: node.clone(),
         stop: request.stop.clone(),
     };
+
     let mut revision_at_stop = None;
     let mut observe = |update| {
         if observe(update).is_break() && revision_at_stop.is_none() {
@@ -152,6 +160,7 @@ async fn archive(
             None => ControlFlow::Continue(()),
         }
     };
+
     let archive = &request.archive;
     archive_changes(
         &mut changes,
@@ -164,12 +173,13 @@ async fn archive(
 
     let archived = archive.last_revision()?;
     ensure!(
-        revision_at_stop <= Some(archived),
+        revision_at_stop.is_none_or(|revision| revision <= archived),
         "the archiver has stopped at revision {archived}, before the member's last change"
     );
     Ok(())
 }
 
+/// The member, as the source of changes for one archive.
 struct MemberChanges {
     node: Node,
     stop: CancellationToken,
@@ -194,8 +204,8 @@ impl ChangeSource for MemberChanges {
         Ok(MemberWatch { stream, next_read })
     }
 
-    /// Waits for a quorum instead of failing, because an archiver ends its watch after an error,
-    /// and so leaves a gap.
+    /// Waits for a quorum instead of failing. After an error the archiver would end its watch,
+    /// which would leave a gap in the confirmed times.
     async fn revision_range(&self, _: i64) -> anyhow::Result<(i64, i64)> {
         let barrier = async {
             while self.node.read_barrier().await.is_err() {
@@ -210,6 +220,7 @@ impl ChangeSource for MemberChanges {
             () = barrier => {}
             () = stopped => anyhow::bail!("the member has no quorum"),
         }
+
         let store = self.node.store();
         Ok((store.compact_revision().max(0), store.revision()))
     }
@@ -230,6 +241,7 @@ impl ChangeSource for MemberChanges {
     }
 }
 
+/// A watch of all keys, which returns the store's responses as those of etcd's API.
 struct MemberWatch {
     stream: WatchStream,
     next_read: Instant,
@@ -240,6 +252,7 @@ impl ChangeWatch for MemberWatch {
         if self.next_read > Instant::now() {
             sleep_until(self.next_read).await;
         }
+
         let mut response = WatchResponse::default();
         match self.stream.next().await {
             watch::WatchResponse::Events {
@@ -251,6 +264,7 @@ impl ChangeWatch for MemberWatch {
                 if !fragment && self.stream.revision() - revision < MAX_REVISIONS_BEHIND {
                     self.next_read = Instant::now() + BATCH_INTERVAL;
                 }
+                // The events are already encoded as fields of a `WatchResponse`.
                 response.merge(Bytes::from(events.to_vec()))?;
                 response.fragment = fragment;
             }

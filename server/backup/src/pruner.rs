@@ -1,4 +1,8 @@
-//! Observes what `retention` needs to know, and deletes the backups that it selects.
+//! Keeps a directory of backups within its limits. The `writer` calls it every second, and before
+//! each snapshot.
+//!
+//! The rules are in `retention`, which does no I/O. This module collects the facts for them, marks
+//! the backups that the store does not continue, and deletes the backups that the rules select.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -20,10 +24,14 @@ use crate::retention::marks::{self, Mark};
 use crate::retention::{Candidate, Decision, LastCopy, Situation};
 use crate::source::Position;
 
-/// Timeout until the member has applied all that is committed. The next step tries again.
+/// How long the pruner waits until the store has applied all that is committed. After a timeout, it
+/// tries again in the next step of the writer.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// In all methods, `continued` is the last backup that was up to date in this process.
+/// The state that the retention needs between its decisions.
+///
+/// In all methods, `continued` is the last backup whose archiver was up to date in this process.
+/// The store is known to continue that backup.
 pub(crate) struct Pruner<'c> {
     context: &'c Context,
     file_system: FileSystem,
@@ -31,14 +39,14 @@ pub(crate) struct Pruner<'c> {
     free_space: FreeSpace,
     /// Whether the backups were compared with each other since the directory was opened.
     is_searched: bool,
-    /// Whether the member was compared with its backups since the directory was opened.
+    /// Whether the store was compared with the backups since the directory was opened.
     is_compared: bool,
-    /// The backup that the member continued then, even if no archiver could run.
+    /// The backup that the store continued at the last comparison, even if no archiver could run.
     continued_at_comparison: Option<Name>,
-    /// Whether backups are intact, as far as they were verified since the last deletion, and since
-    /// `was_damaged` has changed.
+    /// For each backup that was verified, whether it is intact. The results are forgotten after a
+    /// deletion, and when `was_damaged` changes.
     intact: BTreeMap<Name, bool>,
-    /// Whether the member reported damage at the last decision.
+    /// Whether the store reported damage at the last decision.
     was_damaged: bool,
     spared_log: SparedLog,
 }
@@ -59,8 +67,8 @@ impl<'c> Pruner<'c> {
         }
     }
 
-    /// Decides how to keep the limits. If there is an obstacle, the caller ends its archiver before
-    /// it calls [`Self::carry_out`].
+    /// Decides how to keep the limits while changes are archived. If the decision has an obstacle,
+    /// the caller must end its archiver before it calls [`Self::carry_out`].
     pub(crate) fn plan_for_changes(
         &mut self,
         directory: &mut BackupDirectory,
@@ -73,14 +81,17 @@ impl<'c> Pruner<'c> {
                 set_mark(directory, name, mark);
             }
         }
+
         if !self.is_compared
             && let Some(position) = self.try_read_position()
         {
             self.check_for_loss(directory, position);
         }
+
         self.decide(directory, continued, Situation::make_room_for_changes)
     }
 
+    /// Logs the backups that a decision keeps beyond the limits, and deletes those that it selects.
     pub(crate) fn carry_out(
         &mut self,
         directory: &mut BackupDirectory,
@@ -94,7 +105,8 @@ impl<'c> Pruner<'c> {
         Ok(directory.delete(&decision.deletions)?)
     }
 
-    /// Fails if a snapshot of this size may not be written.
+    /// Deletes backups to make room for a snapshot of this size. Fails if the snapshot may not be
+    /// written.
     pub(crate) fn make_room_for_snapshot(
         &mut self,
         directory: &mut BackupDirectory,
@@ -112,12 +124,14 @@ impl<'c> Pruner<'c> {
         }
     }
 
-    /// Returns whether the newest backup has had its share of the age or of the size.
+    /// Returns whether the newest backup is old enough or large enough for the next one to begin.
     pub(crate) fn is_snapshot_due(&mut self, directory: &BackupDirectory) -> anyhow::Result<bool> {
         Ok(self.observe(directory, None)?.is_snapshot_due())
     }
 
-    /// Compares the store with its backups. Its position must be newer than their known ends.
+    /// Compares the store with its backups, and marks those that it does not continue. `position`
+    /// must have been read after the last revisions of the backups, or the store would seem to have
+    /// lost changes.
     pub(crate) fn check_for_loss(&mut self, directory: &mut BackupDirectory, position: Position) {
         let store = self.context.source().terms().store;
         let member = marks::Member {
@@ -143,7 +157,7 @@ impl<'c> Pruner<'c> {
         self.is_compared = true;
     }
 
-    /// Keeps a backup in which an archiver has found changes that the member lacks.
+    /// Marks a backup as lost, because its archiver has found changes in it that the store lacks.
     pub(crate) fn record_divergence(&mut self, directory: &mut BackupDirectory, name: Name) {
         let usage = directory.backups.get(&name);
         if usage.is_none_or(|usage| usage.mark == Some(Mark::Lost)) {
@@ -160,19 +174,24 @@ impl<'c> Pruner<'c> {
         self.continued_at_comparison = None;
     }
 
-    /// Returns none unless the store has applied all that is committed.
+    /// Returns the position of the store, or `None` unless the store has applied all that is
+    /// committed.
     fn try_read_position(&self) -> Option<Position> {
         let source = self.context.source();
         if !source.has_leader() {
             return None;
         }
+
         let position = async { tokio::time::timeout(APPLY_TIMEOUT, source.read_position()).await };
+        // The three results fail if the process stops, at the timeout, and if the store fails.
         match self.context.run_until_stopped(position) {
             Ok(Ok(Ok(position))) => Some(position),
             _ => None,
         }
     }
 
+    /// Applies a rule of the retention to the current situation. If the backups are at a limit,
+    /// it first finds out which of them must be spared, and applies the rule again.
     fn decide(
         &mut self,
         directory: &BackupDirectory,
@@ -189,12 +208,13 @@ impl<'c> Pruner<'c> {
             self.intact.clear();
         }
 
-        // The backups are opened only while they are at a limit.
+        // Opening the backups is expensive, so it is done only while they are at a limit.
         let decision = rule(&situation);
         let is_below_reserve = situation.disk.free_bytes < situation.reserve();
         if decision.deletions.is_empty() && decision.obstacle.is_none() && !is_below_reserve {
             return Ok(decision);
         }
+
         if is_damaged {
             self.spare_newest_intact(directory, &mut situation.backups)?;
         }
@@ -206,6 +226,7 @@ impl<'c> Pruner<'c> {
                 self.is_intact(directory, name)
             })?;
         }
+
         Ok(rule(&situation))
     }
 
@@ -220,7 +241,8 @@ impl<'c> Pruner<'c> {
         let names = Vec::from_iter(directory.backups.keys().copied());
         let ages = self.ages.observe(&names, now, unix_time);
 
-        // A member without a quorum marks nothing, because it may only be behind.
+        // A member without a quorum marks no backup, because it may only be behind. Until it can
+        // tell, an older backup with a higher revision than the member's is kept like a lost one.
         let revision = self.context.source().revision();
         let beyond_member =
             revision.and_then(|revision| marks::last_beyond(&directory.backups, revision));
@@ -262,7 +284,8 @@ impl<'c> Pruner<'c> {
         })
     }
 
-    /// Spares the newest intact backup, and the later ones, of which parts may still be restored.
+    /// Spares the newest intact backup of a store that may be damaged. The damaged backups after it
+    /// are spared too, because parts of them may still be restored.
     fn spare_newest_intact(
         &mut self,
         directory: &BackupDirectory,
@@ -279,21 +302,17 @@ impl<'c> Pruner<'c> {
         Ok(())
     }
 
-    /// Fails only if the member stops.
+    /// Returns whether a backup is intact, and reads all its files unless that is known. Fails only
+    /// if the process stops.
     fn is_intact(&mut self, directory: &BackupDirectory, name: Name) -> anyhow::Result<bool> {
         if let Some(is_intact) = self.intact.get(&name) {
             return Ok(*is_intact);
         }
 
-        let stop = &self.context.stop;
-        let unless_stopped = |_: &Backup| {
-            if stop.is_cancelled() {
-                return ControlFlow::Break(());
-            }
-            ControlFlow::Continue(())
-        };
+        let unless_stopped = |_: &Backup| self.context.continue_unless_stopped();
         let verified = catalog::verify(&directory.backup(name), &unless_stopped)?;
         let is_intact = verified.describe_damage().is_none();
+
         self.intact
             .retain(|name, _| directory.backups.contains_key(name));
         self.intact.insert(name, is_intact);
@@ -301,7 +320,8 @@ impl<'c> Pruner<'c> {
     }
 }
 
-/// Only logs an error, because a full disk must not keep other backups from giving way.
+/// Marks a backup. A failure is only logged, because on a full disk the pruner must still go on to
+/// delete other backups.
 fn set_mark(directory: &mut BackupDirectory, name: Name, mark: Mark) {
     if let Err(error) = directory.set_mark(name, mark) {
         tracing::warn!(

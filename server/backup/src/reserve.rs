@@ -1,5 +1,6 @@
-//! The disk space that other commands leave free, so that no member deletes backups because of
-//! them.
+//! Tells other commands how much disk space the backups leave free by default. A command that
+//! writes a temporary copy leaves the same space free, so that no member deletes backups because of
+//! that copy.
 
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ pub fn default_reserve_bytes(disk_bytes: u64) -> u64 {
         bytes: disk_bytes,
         ..Disk::default()
     };
+    // Only `reserve_bytes` matters for the reserve.
     disk.reserve(&Limits {
         retention: Duration::ZERO,
         max_bytes: 0,

@@ -1,8 +1,12 @@
-//! Decides which backups are deleted, and when the next one begins. Does no I/O.
+//! Decides which backups are deleted, and when the next backup begins. The `pruner` describes the
+//! directory as a [`Situation`], and carries out the [`Decision`]. This module does no I/O.
 //!
-//! Guarantees that neither a held backup nor a last copy is deleted for disk space, and that no
-//! backup is deleted for it in vain. `ages`, `free_space` and `marks` turn what the member observes
-//! over time into the facts of a [`Situation`].
+//! There are three limits: the age of the backups, their total size, and the reserve, which is the
+//! disk space that they leave free. Neither a held backup nor one that may be the last good copy of
+//! some data is deleted for disk space. No backup is deleted for disk space if that would not help.
+//!
+//! `ages`, `free_space` and `marks` turn what the process observes over time into the facts of a
+//! situation.
 
 pub(crate) mod ages;
 pub(crate) mod fallbacks;
@@ -17,41 +21,48 @@ use std::time::Duration;
 use crate::layout::Name;
 use marks::Mark;
 
-/// Maximum time between two snapshots.
+/// The maximum time between two snapshots.
 const MAX_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-/// A backup is deleted as a whole, so it gets only this fraction of the age and of the size.
+/// A backup can only be deleted as a whole. So the limits of age and size are divided into this
+/// many parts, and the next backup begins when the newest one has used up one part.
 const PARTS: u32 = 4;
 /// The share of the disk that stays free by default. The kubelet evicts pods below 15 %.
 const DEFAULT_RESERVE_PERCENT: u64 = 16;
 const MIN_DEFAULT_RESERVE_BYTES: u64 = 512 << 20;
-/// Changes may use this much of the reserve during a recent shortage. The member's own log and
-/// tables cause such shortages all the time, and each pause would leave a gap.
+/// During a recent shortage, changes may use this much of the reserve. The member's own log and
+/// tables cause such shortages all the time, and each pause of the archiver would leave a gap.
 const MAX_OVERDRAFT_BYTES: u64 = 192 << 20;
-/// No overdraft goes below this share of the disk, which is just above the kubelet's threshold.
+/// An overdraft leaves at least this share of the disk free, which is just above the kubelet's
+/// threshold.
 const MIN_OVERDRAWN_PERMILLE: u64 = 155;
-/// Room is made this fraction of the backups' size above the reserve, so that archiving goes on.
+/// Deletions aim at a headroom above the reserve, so that archiving does not have to pause. The
+/// headroom is the size of the backups divided by this number.
 const HEADROOM_PARTS: u64 = 8;
-/// With less disk space, a member is about to reject writes.
+/// With less free space than this, a member is about to reject writes.
 const CRITICAL_FREE_BYTES: u64 = 256 << 20;
-/// With less disk space, a member rejects writes.
+/// With less free space than this, a member rejects writes.
 const MIN_WRITABLE_BYTES: u64 = 64 << 20;
-/// Less space than this makes no difference to a member that is about to reject writes.
+/// Freeing less space than this makes no difference to a member that is about to reject writes.
 const MIN_HELPFUL_BYTES: u64 = 16 << 20;
-/// The backups themselves must not take the member's disk to the critical level.
+/// The minimum reserve on a disk that the member uses too. The backups themselves must not take
+/// that disk to the critical level.
 const MIN_SHARED_RESERVE_BYTES: u64 = CRITICAL_FREE_BYTES + (64 << 20);
 
+/// The limits within which the backups are kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// How far back the state can be restored.
     pub retention: Duration,
+    /// The maximum total size of the backups.
     pub max_bytes: u64,
     /// The disk space that the backups leave free. By default it depends on the size of the disk.
     pub reserve_bytes: Option<u64>,
 }
 
+/// What is known about the files of one backup.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Usage {
-    /// Where the backup ends.
+    /// The last revision of the backup.
     pub(crate) revision: i64,
     pub(crate) snapshot_bytes: u64,
     pub(crate) changes_bytes: u64,
@@ -64,15 +75,17 @@ impl Usage {
     }
 }
 
+/// The file system that has the backups.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Disk {
     pub(crate) bytes: u64,
     pub(crate) free_bytes: u64,
-    /// Whether the member's data or log is on it, too.
+    /// Whether the member's data or log is on this file system, too.
     pub(crate) is_shared: bool,
 }
 
 impl Disk {
+    /// Returns the number of bytes that the backups must leave free.
     pub(crate) fn reserve(&self, limits: &Limits) -> u64 {
         let share = self.bytes / 100 * DEFAULT_RESERVE_PERCENT;
         match limits.reserve_bytes {
@@ -91,19 +104,20 @@ pub(crate) fn headroom(backup_bytes: u64) -> u64 {
 /// Why a backup may be the last good copy of some data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LastCopy {
-    /// The member reports damage, and no newer backup is intact.
+    /// The store reports damage, and no newer backup is intact.
     Damage,
-    /// The member has lost changes that this backup has.
+    /// The store has lost changes that this backup has.
     Lost,
     /// A later backup is a last copy, and is damaged.
     Fallback,
-    /// A restore has replaced the member's data since. The limits of age and size still apply.
+    /// A restore has replaced the store's data since this backup. The limits of age and size still
+    /// apply to it.
     Replaced,
-    /// It is the newest backup, and the member's data is not known to continue it.
+    /// This is the newest backup, and the store's data is not known to continue it.
     Unconfirmed,
 }
 
-/// A backup, with all that decides whether it stays.
+/// A backup, with all facts that decide whether it stays.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Candidate {
     pub(crate) name: Name,
@@ -111,7 +125,7 @@ pub(crate) struct Candidate {
     /// The backup has begun at least this long ago.
     pub(crate) age: Duration,
     pub(crate) last_copy: Option<LastCopy>,
-    /// Whether a command reads it.
+    /// Whether a command is reading the backup.
     pub(crate) is_held: bool,
 }
 
@@ -121,10 +135,12 @@ impl Candidate {
     }
 }
 
+/// The limit that keeps a snapshot or further changes from being written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Obstacle {
     #[error("the backups need more space than --backup-max-bytes allows")]
     Size,
+    /// The disk has no space above the reserve, whose size in bytes this is.
     #[error(
         "backups leave {} MiB of their disk free, and it has no more space; free some, or lower \
          --backup-reserve-bytes",
@@ -140,6 +156,7 @@ pub(crate) enum Exception {
     LastCopy(LastCopy),
 }
 
+/// A backup that stays beyond a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Spared {
     pub(crate) name: Name,
@@ -148,25 +165,27 @@ pub(crate) struct Spared {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Decision {
-    /// The oldest first.
+    /// The backups to delete, oldest first.
     pub(crate) deletions: Vec<Name>,
-    /// Why nothing may be written even then.
+    /// Why nothing may be written even after these deletions.
     pub(crate) obstacle: Option<Obstacle>,
-    /// The backups that are in the way, and stay.
+    /// The backups that stay although they exceed a limit. The administrator is told about them.
     pub(crate) spared: Vec<Spared>,
 }
 
+/// All facts on which a decision is based.
 pub(crate) struct Situation {
     pub(crate) limits: Limits,
-    /// The oldest first.
+    /// The complete backups, oldest first.
     pub(crate) backups: Vec<Candidate>,
     pub(crate) disk: Disk,
-    /// The free space without what other files have taken only recently.
+    /// The space that would be free without what other files have taken only recently.
     pub(crate) lasting_free_bytes: u64,
     pub(crate) unix_time: u64,
 }
 
-/// The backups that are to be deleted. A held one stays for now, and no other goes in its place.
+/// The backups that are to be deleted. A selected backup that is held stays for now, and no other
+/// backup is deleted in its place.
 type Selection = BTreeSet<Name>;
 
 impl Situation {
@@ -181,7 +200,7 @@ impl Situation {
         self.select_for_reserve(&mut selection, 0, headroom(self.bytes()));
         self.select_for_writes(&mut selection);
 
-        // The archiver must end before its backup is deleted.
+        // Deleting the newest backup is an obstacle too, because its archiver must end first.
         let newest = self.backups.last();
         let deletes_newest = newest.is_some_and(|newest| selection.contains(&newest.name));
         let has_space =
@@ -193,10 +212,13 @@ impl Situation {
         } else {
             None
         };
+
         self.decide(&selection, obstacle)
     }
 
-    /// Decides how to add a snapshot. The newest backup stays until then, even beyond the size.
+    /// Decides how to make room for a snapshot of this size. The newest backup stays until the
+    /// snapshot is complete, even if both together exceed the limit of size. If the snapshot cannot
+    /// be written, only expired backups are deleted.
     pub(crate) fn make_room_for_snapshot(&self, bytes: u64) -> Decision {
         let expired = self.select_expired();
         if bytes > self.limits.max_bytes / 2 {
@@ -212,23 +234,26 @@ impl Situation {
         self.decide(&selection, None)
     }
 
-    /// Returns whether the newest backup has had its share of the age or of the size.
+    /// Returns whether the next backup should begin, because the newest one has used up its part of
+    /// the limit of age or of size.
     pub(crate) fn is_snapshot_due(&self) -> bool {
         let Some(newest) = self.backups.last() else {
             return true;
         };
+
         let space = self.lasting_free_bytes.saturating_add(self.bytes());
         let capacity = space.saturating_sub(self.reserve());
         let share = capacity.min(self.limits.max_bytes) / u64::from(PARTS);
         let interval = MAX_INTERVAL.min(self.limits.retention / PARTS);
 
-        // A snapshot that is much larger than the changes would only displace history.
+        // The changes must also reach half the size of their snapshot. A new snapshot that is much
+        // larger than the changes would only displace older backups.
         newest.usage.changes_bytes > share.max(newest.usage.snapshot_bytes / 2)
             || self.unix_time.abs_diff(newest.name.unix_time) >= interval.as_secs()
     }
 
-    /// Returns the backups whose successor covers the whole retention. So the last one before an
-    /// outage is kept for that long after it.
+    /// Returns the backups whose successor is old enough to cover the whole retention period. So
+    /// the last backup before an outage is kept for that period after the outage.
     fn expired(&self) -> impl Iterator<Item = &Candidate> {
         let pairs = self.backups.windows(2);
         let old = pairs.filter(|pair| pair[1].age >= self.limits.retention);
@@ -242,7 +267,8 @@ impl Situation {
             .collect()
     }
 
-    /// Selects the oldest backups until the others and `added_bytes` fit into the size.
+    /// Selects the oldest backups until the remaining ones and `added_bytes` fit into the limit of
+    /// size. It never selects the newest backup.
     fn select_for_size(&self, selection: &mut Selection, added_bytes: u64) {
         for backup in self.older() {
             if self.counted_bytes_after(selection) + added_bytes <= self.limits.max_bytes {
@@ -254,13 +280,15 @@ impl Situation {
         }
     }
 
-    /// Selects older backups if less than `wanted_bytes` have long been free above the reserve.
-    /// Selects none unless that makes room for `added_bytes`.
+    /// Selects older backups to keep the reserve free. It acts only if the lasting free space is
+    /// less than `wanted_bytes` above the reserve, and only if the deletions make room for
+    /// `added_bytes`.
     fn select_for_reserve(&self, selection: &mut Selection, added_bytes: u64, wanted_bytes: u64) {
         let reserve = self.reserve();
         if self.is_recent_shortage() {
             return;
         }
+
         let selected_bytes = total_bytes(self.selected(selection));
         let lasting_free_bytes = self.lasting_free_bytes.saturating_add(selected_bytes);
         if lasting_free_bytes >= reserve.saturating_add(wanted_bytes) {
@@ -272,6 +300,8 @@ impl Situation {
         let reachable_bytes = free_bytes + total_bytes(available.iter().copied());
         let needed_bytes = reserve.saturating_add(added_bytes);
         let ample_bytes = needed_bytes.saturating_add(headroom(self.bytes()));
+
+        // Free the headroom too if that is possible, and otherwise only what is needed.
         if reachable_bytes >= ample_bytes {
             select_oldest(
                 selection,
@@ -287,14 +317,16 @@ impl Situation {
         }
     }
 
-    /// Returns whether changes are archived below the reserve, while older backups that could end
-    /// the shortage wait whether it lasts.
+    /// Returns whether changes may be archived although the free space is below the reserve. That
+    /// is allowed during a recent shortage which deleting older backups could end. Those backups
+    /// stay until it is clear that the shortage lasts.
     fn can_overdraw(&self, selection: &Selection) -> bool {
         let floor_bytes = self
             .reserve()
             .saturating_sub(MAX_OVERDRAFT_BYTES)
             .max(self.disk.bytes / 1000 * MIN_OVERDRAWN_PERMILLE)
             .max(MIN_SHARED_RESERVE_BYTES);
+
         let free_bytes = self.free_bytes_after(selection);
         let available_bytes = total_bytes(self.available_for_reserve(selection).into_iter());
         self.is_recent_shortage()
@@ -302,10 +334,13 @@ impl Situation {
             && free_bytes + available_bytes >= self.reserve()
     }
 
+    /// Returns whether the free space is below the reserve only because of what other files have
+    /// taken recently.
     fn is_recent_shortage(&self) -> bool {
         self.disk.free_bytes < self.reserve() && self.lasting_free_bytes >= self.reserve()
     }
 
+    /// Returns the backups that may still be selected to keep the reserve free, oldest first.
     fn available_for_reserve(&self, selection: &Selection) -> Vec<&Candidate> {
         self.older()
             .iter()
@@ -313,7 +348,8 @@ impl Situation {
             .collect()
     }
 
-    /// Selects backups, even the newest, if the member is about to reject writes and that helps.
+    /// Selects backups, even the newest one, if the member is about to reject writes for lack of
+    /// disk space and deleting them helps.
     fn select_for_writes(&self, selection: &mut Selection) {
         let free_bytes = self.free_bytes_after(selection);
         if !self.are_writes_in_danger(free_bytes) {
@@ -334,6 +370,7 @@ impl Situation {
         }
     }
 
+    /// Turns a selection into a decision, which deletes no held backup.
     fn decide(&self, selection: &Selection, obstacle: Option<Obstacle>) -> Decision {
         let deleted = self.selected(selection).filter(|backup| !backup.is_held);
         let spare = |backup: &Candidate| {
@@ -348,7 +385,7 @@ impl Situation {
         }
     }
 
-    /// Returns why a backup stays, if it is in the way.
+    /// Returns why a backup stays, if it exceeds a limit or takes space that is needed.
     fn find_exception(
         &self,
         backup: &Candidate,
@@ -369,6 +406,7 @@ impl Situation {
             None if backup.is_held && lacks_space => return Some(Exception::Held),
             None => return None,
         };
+
         let is_in_the_way = match last_copy {
             LastCopy::Unconfirmed => self.are_writes_in_danger(self.free_bytes_after(selection)),
             LastCopy::Replaced => lacks_space,
@@ -379,13 +417,17 @@ impl Situation {
                     || self.expired().any(|expired| expired.name == backup.name)
             }
         };
-        is_in_the_way.then_some(Exception::LastCopy(last_copy))
+        if !is_in_the_way {
+            return None;
+        }
+        Some(Exception::LastCopy(last_copy))
     }
 
     fn are_writes_in_danger(&self, free_bytes: u64) -> bool {
         self.disk.is_shared && free_bytes < CRITICAL_FREE_BYTES
     }
 
+    /// Returns all backups except the newest.
     fn older(&self) -> &[Candidate] {
         self.backups.split_last().map_or(&[], |(_, older)| older)
     }
@@ -395,8 +437,9 @@ impl Situation {
         backups.filter(|backup| selection.contains(&backup.name))
     }
 
-    /// Returns the size that is compared with the limit. Older last copies do not count, or one of
-    /// them could prevent all further backups.
+    /// Returns the size that is compared with the limit once the selected backups are deleted.
+    /// Older backups to which that limit does not apply are not counted, because one of them could
+    /// otherwise prevent all further backups.
     fn counted_bytes_after(&self, selection: &Selection) -> u64 {
         let older = self.older().iter();
         let older = older.filter(|backup| backup.is_subject_to_age_and_size());
@@ -404,6 +447,7 @@ impl Situation {
         total_bytes(counted.filter(|backup| !selection.contains(&backup.name)))
     }
 
+    /// Returns the free space once the selected backups that are not held are deleted.
     fn free_bytes_after(&self, selection: &Selection) -> u64 {
         let deleted = self.selected(selection).filter(|backup| !backup.is_held);
         self.disk.free_bytes + total_bytes(deleted)
@@ -418,7 +462,8 @@ fn total_bytes<'c>(backups: impl Iterator<Item = &'c Candidate>) -> u64 {
     backups.map(|backup| backup.usage.bytes()).sum()
 }
 
-/// Selects the fewest of the oldest backups that have this size together, or else all.
+/// Selects the oldest of the `available` backups until they have `bytes` together. Selects all of
+/// them if they have less.
 fn select_oldest(selection: &mut Selection, available: &[&Candidate], bytes: u64) {
     let mut selected_bytes = 0;
     for backup in available {

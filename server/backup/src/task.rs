@@ -1,5 +1,8 @@
-//! Starts and stops the backups of a member or a cluster, and reports how far they are behind. A
-//! member never touches their directory here.
+//! Starts and stops the thread that writes the backups of a member or a cluster, and reports how
+//! far the backups are behind.
+//!
+//! For a member, nothing in this file touches the directory of the backups, so a directory that
+//! hangs cannot block the member's runtime.
 
 use std::io;
 use std::path::Path;
@@ -24,25 +27,31 @@ use crate::verifier::Verifier;
 use crate::worker;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a process that stops waits for a snapshot.
+/// How long a process that stops waits for a last snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long it waits for a directory that hangs. An archiver that works limits its own time.
+/// How long a process that stops waits without any progress of an archiver, as when the directory
+/// hangs. An archiver that makes progress limits its own time.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The lag at which the first warning is logged. Each further one needs twice as much.
+/// The lag at which the first warning is logged. Each further warning needs twice the lag of the
+/// one before.
 const WARNING_LAG: Duration = Duration::from_secs(60);
 
-/// The backups of a running member or cluster. They end when this is dropped.
+/// The backups of a running member or cluster. They end when this value is dropped.
 pub struct Backups {
     terms: &'static Terms,
+    /// Tells the thread to save the last changes.
     finish: CancellationToken,
+    /// Tells the thread, by being dropped, to give up a last snapshot.
     stop: DropGuard,
     last_active: Arc<Mutex<Instant>>,
+    /// Resolves when the thread has ended.
     ended: oneshot::Receiver<()>,
     _reporter: AbortOnDropHandle<()>,
 }
 
 impl Backups {
-    /// `log` is the directory of the member's raft log. To be called within a runtime.
+    /// Starts the backups of a member. `log` is the directory of its raft log. The caller must be
+    /// within a runtime.
     ///
     /// # Errors
     /// No thread can be started.
@@ -57,8 +66,8 @@ impl Backups {
         })
     }
 
-    /// Starts the backups of a cluster, after it has tried the directory. To be called within a
-    /// runtime.
+    /// Checks that the directory can be used, and starts the backups of a cluster. The caller must
+    /// be within a runtime.
     ///
     /// # Errors
     /// The directory is not writable or is in use, or no thread can be started.
@@ -79,6 +88,7 @@ impl Backups {
             cluster.enable_final_hashes();
             verifier = Some(Verifier::start(engine, options.limits, cluster.metrics())?);
         }
+
         Ok(Self::start_thread(Setup {
             source: Arc::new(cluster),
             directory: options.directory,
@@ -104,8 +114,10 @@ impl Backups {
             ended,
             _reporter: AbortOnDropHandle::new(reporter),
         };
+
         let thread = std::thread::Builder::new().name("backup".into());
         thread.spawn(move || {
+            // Dropping the sender at the end of the thread resolves `ended`.
             let _sender = sender;
             match new_runtime() {
                 Ok(runtime) => worker::run(&Context {
@@ -122,7 +134,8 @@ impl Backups {
         Ok(backups)
     }
 
-    /// Archives the last changes. To be called while raft still runs.
+    /// Archives the last changes, and waits for the thread to end. The caller must keep raft
+    /// running until this returns.
     pub async fn stop(mut self) {
         let since = Instant::now();
         self.finish.cancel();
@@ -130,6 +143,7 @@ impl Backups {
             return;
         }
 
+        // Give up a last snapshot, but wait as long as an archiver makes progress.
         drop(self.stop);
         while timeout(POLL_INTERVAL, &mut self.ended).await.is_err() {
             let last_progress = since.max(*self.last_active.lock());
@@ -142,12 +156,14 @@ impl Backups {
     }
 }
 
+/// Publishes the time since the newest backup last had all changes, and warns if it grows.
 async fn report_lag(source: Arc<dyn Source>, up_to_date: Arc<Mutex<Instant>>) {
     let mut next_warning = WARNING_LAG;
     loop {
         sleep(POLL_INTERVAL).await;
         let lag = up_to_date.lock().elapsed();
         source.set_lag(lag);
+
         if lag < WARNING_LAG {
             next_warning = WARNING_LAG;
         } else if lag >= next_warning {

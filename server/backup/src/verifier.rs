@@ -1,7 +1,9 @@
-//! `--verify`: restores each finished backup on a thread of its own, and logs one line for it.
+//! `metastore backup --verify`: restores each finished backup into a scratch directory, on a thread
+//! of its own, and logs one line with the result.
 //!
-//! Guarantees that a backup counts as verified only if the result has a hash that the cluster has
-//! computed, and that no copy is begun that would take the reserve of the disk.
+//! A backup counts as verified only if the restored data has a hash that the cluster has computed.
+//! No restore is begun that would use the reserve of the disk, which is the space that the backups
+//! leave free.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -33,7 +35,8 @@ pub(crate) struct Verifier {
 }
 
 impl Verifier {
-    /// Starts the thread. The process does not wait for it; the next one deletes its files.
+    /// Starts the thread. A process that stops does not wait for it, and the next process deletes
+    /// the scratch directory.
     pub(crate) fn start(
         engine: Kind,
         limits: Limits,
@@ -44,6 +47,7 @@ impl Verifier {
             queue,
             metrics: metrics.clone(),
         };
+
         let thread = std::thread::Builder::new().name("backup-verify".into());
         thread.spawn(move || {
             for (backup, hold) in backups {
@@ -56,8 +60,8 @@ impl Verifier {
         Ok(verifier)
     }
 
-    /// Queues a backup to which nothing is added any more. It is not deleted until its turn has
-    /// ended.
+    /// Queues a backup whose archive has ended. The backup is held, and so is not deleted, until it
+    /// has been verified.
     pub(crate) fn add(&self, backup: &Backup) {
         let hold = Hold::acquire(&backup.snapshot);
         if self.queue.try_send((backup.clone(), hold)).is_err() {
@@ -70,6 +74,8 @@ impl Verifier {
     }
 }
 
+/// Restores a backup into the scratch directory, and deletes that directory again. The restore
+/// compares the hashes that the archive has.
 fn verify(backup: &Backup, engine: Kind, limits: &Limits) -> anyhow::Result<Replayed> {
     let snapshot = SnapshotFile::open(&backup.snapshot, Integrity::Required, &|_| {
         ControlFlow::Continue(())
@@ -83,6 +89,7 @@ fn verify(backup: &Backup, engine: Kind, limits: &Limits) -> anyhow::Result<Repl
         .mode(0o700)
         .create(&scratch)
         .with_context(|| scratch.display().to_string())?;
+
     let restore_copy = || {
         let engine = metastore_engine::open(engine, &scratch, Default::default())?;
         let changes = Some((archive, Target::default()));
@@ -98,6 +105,7 @@ fn verify(backup: &Backup, engine: Kind, limits: &Limits) -> anyhow::Result<Repl
     Ok(replayed)
 }
 
+/// Fails unless the file system of `path` has `needed_bytes` free above the reserve.
 fn check_space(path: &Path, needed_bytes: u64, limits: &Limits) -> anyhow::Result<()> {
     let Space { bytes, free_bytes } = Space::of_path(path)?;
     let disk = Disk {
@@ -115,6 +123,7 @@ fn check_space(path: &Path, needed_bytes: u64, limits: &Limits) -> anyhow::Resul
     Ok(())
 }
 
+/// Logs and counts the result of a verification that began at `since`.
 fn report(
     metrics: &ClusterMetrics,
     backup: &Backup,

@@ -1,5 +1,8 @@
-//! The thread of the backups. It opens their directory, and opens it again after it has vanished.
+//! The main loop of the thread of the backups. It opens their directory, and lets the `writer` take
+//! one step each second. If the directory vanishes or cannot be used, the loop tries to open it
+//! again.
 
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -9,8 +12,9 @@ use metastore_transport::remote::explain;
 use crate::context::Context;
 use crate::directory::BackupDirectory;
 use crate::errors::ErrorLog;
-use crate::writer::{BackupWriter, CHECK_INTERVAL};
+use crate::writer::{BackupWriter, CHECK_INTERVAL, Resumption};
 
+/// Writes backups until the process stops.
 pub(crate) fn run(context: &Context) {
     let mut errors = ErrorLog::default();
     let mut device = None;
@@ -19,14 +23,14 @@ pub(crate) fn run(context: &Context) {
             let directory = &context.setup.directory;
             errors.report_unusable(context.source(), directory, &format!("{error:#}"));
         }
-        if !pause(context, CHECK_INTERVAL) {
+        if pause(context, CHECK_INTERVAL).is_break() {
             return;
         }
     }
 }
 
-/// Keeps backups until the process stops or the directory vanishes. `device` is where it was last
-/// opened.
+/// Writes backups until the process stops or the directory vanishes. `device` is the device on
+/// which this process has last opened the directory, if it has.
 fn use_directory(
     context: &Context,
     device: &mut Option<u64>,
@@ -37,15 +41,23 @@ fn use_directory(
         let place = member.check_backup_directory(path);
         place.map_err(|advice| anyhow::anyhow!("a link leads to the member's files: {advice}"))?;
     }
+
     match *device {
         None => BackupDirectory::create(path).context("create the directory")?,
-        // It may have been unmounted, or deleted together with the member's files.
+        // The directory is not created again: it may have been unmounted, or deleted together with
+        // the member's files.
         Some(device) => BackupDirectory::check_mounted(path, device)?,
     }
     let directory = BackupDirectory::open(path)?;
-    // Otherwise some files may have been written to the directory that has vanished.
-    let can_resume = device.replace(directory.device()?).is_none();
-    let mut writer = BackupWriter::new(context, directory, can_resume);
+
+    let previous_device = device.replace(directory.device()?);
+    let resumption = match previous_device {
+        None => Resumption::Allowed,
+        // Some files of the newest backup may have been written to the directory that has vanished.
+        Some(_) => Resumption::Forbidden,
+    };
+    let mut writer = BackupWriter::new(context, directory, resumption);
+
     while writer.directory.is_in_place() {
         if let Err(error) = BackupDirectory::check_writable(path) {
             errors.report_unusable(context.source(), path, &format!("{error:#}"));
@@ -55,7 +67,8 @@ fn use_directory(
         {
             errors.report(context.source(), &Failure::new(&error, Origin::Files));
         }
-        if !pause(context, CHECK_INTERVAL) {
+
+        if pause(context, CHECK_INTERVAL).is_break() {
             if let Err(error) = writer.finish() {
                 let error = explain(&error);
                 let flag = context.source().terms().directory;
@@ -67,8 +80,11 @@ fn use_directory(
     anyhow::bail!("the directory has vanished; backups continue when it exists again")
 }
 
-/// Returns whether the process still runs afterwards.
-fn pause(context: &Context, duration: Duration) -> bool {
+/// Sleeps for `duration`. Returns `Break` as soon as the process begins to stop.
+fn pause(context: &Context, duration: Duration) -> ControlFlow<()> {
     let stopped = async { tokio::time::timeout(duration, context.finish.cancelled()).await };
-    context.runtime.block_on(stopped).is_err()
+    match context.runtime.block_on(stopped) {
+        Ok(()) => ControlFlow::Break(()),
+        Err(_elapsed) => ControlFlow::Continue(()),
+    }
 }

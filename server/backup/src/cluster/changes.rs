@@ -1,8 +1,10 @@
-//! Archives the changes of one backup through the network.
+//! Archives the changes of one backup of a cluster that is reached through the network. The thread
+//! of an archiver runs [`archive`].
 //!
-//! Guarantees that an archive has one history. Changes are taken from the connection that has
-//! delivered the snapshot, or from one whose member has the hash of the backup at its last
-//! revision. A restore keeps the ids and revisions of a cluster, and can repeat its last change.
+//! An archive has only one history. Changes are taken either from the connection that has delivered
+//! the snapshot, or from a member whose hash equals that of the backup at the backup's last
+//! revision. Less evidence would not do: a restore keeps the ids and revisions of a cluster, and
+//! the restored cluster can repeat the last change.
 
 use std::cell::Cell;
 use std::ops::ControlFlow;
@@ -26,20 +28,24 @@ use crate::errors::{LOG_INTERVAL, Throttle};
 use crate::retention::marks::MIN_RAISED_REVISIONS;
 use crate::source::{ArchiveRequest, STOP_TIMEOUT, Start, WRITE_INTERVAL};
 
-/// A member reads all its keys for a hash.
+/// The timeout for a hash. It is long because a member reads all its keys to compute one.
 const HASH_TIMEOUT: Duration = Duration::from_secs(300);
-/// The writer of the backups waits for the last hash of an archive.
+/// The timeout for the last hash of an archive. It is shorter, because the thread of the backups
+/// waits for that hash.
 const FINAL_HASH_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// When an archive gets a hash, besides at its beginning and once an hour.
+/// Whether an archive gets a hash at its end. It always gets one at its beginning, and once an
+/// hour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FinalHash {
     Never,
-    /// When the next backup takes over, so that a verification covers all changes.
+    /// The archive gets a hash when the next backup takes over, so that a verification covers all
+    /// its changes.
     AtHandover,
 }
 
-/// Archives changes until the request stops. Succeeds only if the archive has all up to then.
+/// Archives changes until `request.stop` is cancelled. Succeeds only if the archive has all changes
+/// up to that moment.
 pub(super) async fn archive(
     connection: Arc<Connection>,
     request: &ArchiveRequest,
@@ -53,9 +59,11 @@ pub(super) async fn archive(
         is_confirmed: Cell::new(request.start != Start::Resume),
         revision_after_stop: Cell::new(None),
     };
+
     let mut throttle = Throttle::default();
     let mut observe = |update| match update {
-        // The metric of errors is for the directory. A member that is down shows in the lag.
+        // The metric of errors is meant for the directory, so this failure is only logged. A member
+        // that is down shows in the metric of the lag.
         ArchiveProgress::Retrying(failure) if failure.origin == Origin::Source => {
             if !request.stop.is_cancelled() && throttle.try_pass(LOG_INTERVAL) {
                 tracing::warn!(
@@ -67,6 +75,7 @@ pub(super) async fn archive(
         }
         update => observe(update),
     };
+
     let archive = &request.archive;
     archive_changes(
         &mut changes,
@@ -86,23 +95,26 @@ pub(super) async fn archive(
     Ok(())
 }
 
-/// Returns the last part of the names of a cluster's backups.
+/// Returns the last part of the names of a cluster's backups: the low 32 bits of the cluster id.
 pub(super) fn log_id_of(cluster_id: u64) -> u32 {
     cluster_id as u32
 }
 
+/// The cluster, as the source of changes for one archive.
 struct ClusterChanges<'r> {
     connection: Arc<Connection>,
     request: &'r ArchiveRequest,
     final_hash: FinalHash,
     /// Whether the member of this connection is known to have the history of the backup.
     is_confirmed: Cell<bool>,
-    /// The result of the first linearizable read that has begun after the stop.
+    /// The revision that the first linearizable read after the stop has returned. The archive is
+    /// complete if it reaches this revision.
     revision_after_stop: Cell<Option<i64>>,
 }
 
 impl ClusterChanges<'_> {
-    /// Sends a small request, for which an archiver that stops does not wait long.
+    /// Sends a small request. Once the archiver was told to stop, it waits for the response only
+    /// for `STOP_TIMEOUT`.
     async fn call<T>(
         &self,
         send: impl AsyncFn(&SourceCluster) -> anyhow::Result<T>,
@@ -117,9 +129,12 @@ impl ClusterChanges<'_> {
         }
     }
 
-    /// Returns what it means that the member's hash cannot be compared with that of the backup. A
-    /// cluster with another id may never have had its data, unless a restore has raised the
-    /// revision.
+    /// Returns the error for the case that the member's hash cannot be compared with that of the
+    /// backup.
+    ///
+    /// Usually this only ends the archive. But a cluster with another id may never have had the
+    /// backup's data, so the backup counts as diverged and is kept. The exception is a cluster
+    /// whose revision a restore has raised.
     async fn judge_unverifiable(
         &self,
         archived: i64,
@@ -144,7 +159,8 @@ impl ClusterChanges<'_> {
         Ok(HistoryLost::new(LossKind::Diverged, message))
     }
 
-    /// Returns the hash of the backup at the revisions of a member's hash.
+    /// Computes the hash of the backup's files for the same range of revisions as `other`, the hash
+    /// of a member.
     fn hash_backup(&self, other: &HashKvResponse) -> anyhow::Result<u32> {
         let unless_exiting = |_| {
             if self.request.exit.is_cancelled() {
@@ -152,7 +168,9 @@ impl ClusterChanges<'_> {
             }
             ControlFlow::Continue(())
         };
-        // A damaged file must not count as a loss of the cluster's data.
+
+        // The checksum is required, because a damaged file would give another hash, and that would
+        // look as if the cluster had lost data.
         let backup = &self.request.backup;
         let snapshot = SnapshotFile::open(&backup.snapshot, Integrity::Required, &unless_exiting)?;
         let archive = ArchiveReader::open(&backup.changes)?;
@@ -188,6 +206,8 @@ impl ChangeSource for ClusterChanges<'_> {
         self.connection.call(HASH_TIMEOUT, send).await
     }
 
+    /// Fails unless the member has the history of the backup, which ends at the revision
+    /// `archived`. The hashes are compared once for each new connection.
     async fn confirm_history(&self, archived: i64) -> anyhow::Result<()> {
         if self.is_confirmed.get() {
             return Ok(());
@@ -220,7 +240,8 @@ impl ChangeSource for ClusterChanges<'_> {
             }
         }
 
-        // Backups overlap only if their names have the same id.
+        // The cluster has the data, but a new id still ends this backup: a restore accepts backups
+        // that overlap only if their names have the same id.
         let log_id = hash.header.map(|header| log_id_of(header.cluster_id));
         if log_id != Some(self.request.name.log_id) {
             return lost(

@@ -1,8 +1,9 @@
-//! One connection to one member of a cluster.
+//! One connection to one member of a cluster whose backups `metastore backup` writes.
 //!
-//! Guarantees that all responses come from one process of that member, and so from one history. A
-//! gRPC channel reconnects silently, and could reach a restored cluster with the same revisions.
-//! So an idle stream is opened first, and a response counts only if that is still open afterwards.
+//! All responses come from one process of that member, and so from one history. A gRPC channel
+//! alone does not guarantee this: it reconnects silently, and could reach a restored cluster with
+//! the same revisions. So an idle stream is opened first, and a response counts only if that stream
+//! is still open afterwards.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -19,29 +20,33 @@ use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status, Streaming};
 
-/// Timeout for a small request. An election is shorter, and then leaves no gap in the times.
+/// The timeout for a small request. An election takes less time, and so leaves no gap in the
+/// confirmed times of an archive.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// What all connections to a cluster share.
 struct Endpoints {
     access: ClusterAccess,
-    /// Set for an endpoint once it has used TLS, so that it never returns to plain text.
+    /// The `https` URL of each endpoint that has used TLS. It is used from then on, so that the
+    /// endpoint never returns to plain text.
     secure_urls: Vec<OnceLock<String>>,
-    /// Drives the sockets, because the threads of the backups block.
+    /// The runtime that drives the sockets. The threads of the backups cannot do that, because they
+    /// block.
     runtime: Handle,
 }
 
-/// Connects on first use.
+/// A connection that is opened on its first use. Once it has ended, all its requests fail.
 pub(super) struct Connection {
     endpoints: Arc<Endpoints>,
-    /// The position of its member in the endpoints.
+    /// The position of this connection's member in the list of endpoints.
     position: usize,
     opened: OnceCell<Opened>,
 }
 
 struct Opened {
     client: SourceCluster,
+    /// A watch of a key that clients do not use. It ends when the underlying connection does.
     idle_stream: Mutex<Streaming<WatchResponse>>,
 }
 
@@ -92,13 +97,15 @@ impl Connection {
                 }
             }
         };
+
         let result = timeout(limit, call).await.unwrap_or_else(|_| {
             Err(anyhow!(
                 "no response within {limit:?}; the member may hang, lag or lack a quorum"
             ))
         });
+
         result.map_err(|error| match connect_error(&error) {
-            // It names the endpoint itself.
+            // An error of connecting already names the endpoint.
             Some(_) => error,
             None => error.context(self.endpoint().to_owned()),
         })
@@ -115,7 +122,8 @@ impl Connection {
         result
     }
 
-    /// Reads the files for TLS again, so that a renewed certificate needs no restart.
+    /// Connects to the member. The files for TLS are read again each time, so that a renewed
+    /// certificate needs no restart.
     async fn open(&self) -> anyhow::Result<Opened> {
         let access = || ClusterAccess {
             endpoints: vec![self.endpoint().to_owned()],
@@ -127,6 +135,7 @@ impl Connection {
         };
         let idle_stream = client.open_idle_stream().await;
 
+        // Remember the use of TLS even if the stream could not be opened.
         let url = client.url();
         if url.starts_with("https://") {
             self.endpoints.secure_urls[self.position].get_or_init(|| url);
@@ -146,6 +155,7 @@ impl Connection {
 }
 
 impl Opened {
+    /// Fails if the idle stream has ended, because the channel may then have reconnected.
     fn check_uninterrupted(&self) -> anyhow::Result<()> {
         let mut stream = self.idle_stream.lock();
         while let Some(message) = stream.message().now_or_never() {
@@ -155,26 +165,24 @@ impl Opened {
     }
 }
 
-/// Fails if the endpoint is a gRPC proxy, which lists itself as a member without an id. With
-/// `--namespace`, its keys and watches are not those of the snapshots that it passes on.
+/// Fails if the endpoint is a gRPC proxy, which lists itself as a member without an id. A proxy
+/// with `--namespace` shows other keys and changes than the snapshots that it passes on.
 pub async fn reject_proxy(client: &ClusterClient) -> anyhow::Result<()> {
     let token = client.authenticate().await?;
     let request = client.unary_request(&token, MemberListRequest::default());
     let response = MembersClient::new(client.channel())
         .member_list(request)
         .await?;
+
+    let members = &response.get_ref().members;
     ensure!(
-        response
-            .get_ref()
-            .members
-            .iter()
-            .all(|member| member.id != 0),
+        members.iter().all(|member| member.id != 0),
         "this is a gRPC proxy, which can hide and rename keys: name the members themselves"
     );
     Ok(())
 }
 
-/// Returns whether a request has failed for a revision that is compacted, or in the future.
+/// Returns whether a request has failed because its revision is compacted, or is in the future.
 pub(super) fn is_out_of_range(error: &anyhow::Error) -> bool {
     status_of(error).is_some_and(|status| status.code() == Code::OutOfRange)
 }

@@ -1,4 +1,5 @@
-//! The metrics of `metastore backup`. The first three have the names of a member's.
+//! The metrics of `metastore backup`. The first three have the same names as those of a member with
+//! `--backup-dir`.
 
 use metastore_metrics::{Collect, Scrape, metrics};
 

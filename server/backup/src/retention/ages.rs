@@ -1,20 +1,23 @@
-//! Tells how old backups are at least, although the wall clock may be wrong for a while.
+//! Computes a lower bound for the age of each backup, so that a wall clock that is wrong for a
+//! while makes no backup expire. The `pruner` asks for the ages before each decision.
 //!
-//! The time since this process first saw a backup comes from the monotonic clock. For the time
-//! before, only the least that the wall clock has ever claimed counts, and only after a while.
+//! An age has two parts. The time since this process first saw the backup comes from the monotonic
+//! clock. For the time before that, only the wall clock is available. The smallest value that it
+//! has ever implied is used, and only after `CLOCK_SETTLE_TIME`.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use crate::layout::Name;
 
-/// A clock that is wrong at the start has this long to be corrected.
+/// A wall clock that is wrong when the process starts has this long to be corrected.
 const CLOCK_SETTLE_TIME: Duration = Duration::from_secs(600);
 
+/// What this process remembers about the age of one backup.
 #[derive(Clone, Copy)]
 struct Sighting {
     first_seen: Instant,
-    /// The age of the backup at that moment.
+    /// The age that the backup had at `first_seen`: the smallest that the wall clock has implied.
     earlier_age: Duration,
 }
 
@@ -24,7 +27,7 @@ pub(crate) struct Ages {
 }
 
 impl Ages {
-    /// Returns the age of each backup. The oldest comes first.
+    /// Returns the age of each backup in `names`, which must begin with the oldest.
     pub(crate) fn observe(
         &mut self,
         names: &[Name],
@@ -35,7 +38,8 @@ impl Ages {
         let mut ages = Vec::new();
         let mut latest_past_time = 0;
         for name in names {
-            // A backup has not begun before its predecessors, whatever the clock said then.
+            // A backup cannot have begun before its predecessors, whatever the clock said then. A
+            // predecessor with a time in the future is ignored.
             let begun = name.unix_time.max(latest_past_time);
             if begun <= unix_time {
                 latest_past_time = begun;
@@ -57,7 +61,7 @@ impl Ages {
             }
         }
 
-        // A backup is as old as its successor, even if its name has a time in the future.
+        // A backup is at least as old as its successor, even if its name has a time in the future.
         for index in (1..ages.len()).rev() {
             ages[index - 1] = ages[index - 1].max(ages[index]);
         }

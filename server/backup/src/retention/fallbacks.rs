@@ -1,10 +1,15 @@
-//! Spares the backups that must stand in for a last copy that is damaged.
+//! Spares the backups that a restore would need instead of a damaged one.
+//!
+//! The retention keeps a backup that may be the last good copy of some data. If that backup is
+//! itself damaged, its predecessor is the next best copy. The `pruner` applies this rule before it
+//! deletes any backup.
 
 use super::{Candidate, LastCopy};
 use crate::layout::Name;
 
-/// Spares the predecessors of each damaged last copy, back to the first intact one. The `backups`
-/// begin with the oldest. A backup is verified only if that can spare another.
+/// Spares the predecessors of each damaged last copy, back to the first intact one. `backups` must
+/// begin with the oldest. `is_intact` reads all files of a backup, so it is called only if its
+/// result can spare another backup.
 pub(crate) fn spare_fallbacks(
     backups: &mut [Candidate],
     mut is_intact: impl FnMut(Name) -> anyhow::Result<bool>,
@@ -13,7 +18,7 @@ pub(crate) fn spare_fallbacks(
         let backup = backups[position];
         let fallback = match backup.last_copy {
             None => continue,
-            // The limits of age and size apply to it, and so to what stands in for it.
+            // The limits of age and size apply to a replaced backup, and so also to its fallback.
             Some(LastCopy::Replaced) => LastCopy::Replaced,
             Some(_) => LastCopy::Fallback,
         };

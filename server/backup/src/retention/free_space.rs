@@ -1,29 +1,34 @@
-//! Tells a lasting shortage of disk space from a passing one.
+//! Tells a lasting shortage of disk space from a passing one, so that no backup is deleted for a
+//! passing one. The `pruner` adds a sample before each decision.
 //!
-//! Space that other files take counts only after ten minutes. What the backups take themselves
-//! counts at once, so that on a small disk the oldest give way to new changes without a pause.
+//! Space that other files take counts only after ten minutes. Space that the backups take
+//! themselves counts at once, so that on a small disk the oldest backups give way to new changes
+//! without a pause.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use super::headroom;
 
+/// The time after which a shortage counts as lasting.
 const SHORTAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 struct Sample {
     at: Instant,
-    /// The free space and the size of the backups together.
+    /// The free space plus the size of the backups. Only other files change this sum.
     space_bytes: u64,
 }
 
 #[derive(Default)]
 pub(crate) struct FreeSpace {
-    /// The recent samples that have more space than all later ones, the oldest first.
+    /// The recent samples that have more space than all later ones, oldest first. So the first is
+    /// the maximum of the last `SHORTAGE_TIMEOUT`.
     peaks: VecDeque<Sample>,
 }
 
 impl FreeSpace {
-    /// Returns what would be free if other files took as little as at any recent moment.
+    /// Adds a sample, and returns the lasting free space: what would be free if other files took
+    /// only as much as at their recent minimum.
     pub(crate) fn observe(
         &mut self,
         now: Instant,
@@ -31,7 +36,8 @@ impl FreeSpace {
         backup_bytes: u64,
         reserve_bytes: u64,
     ) -> u64 {
-        // Nothing is known about the time before, so a shortage begins with the first sample.
+        // Nothing is known about the time before the first sample. If that sample shows a shortage,
+        // it is recorded as unlimited space, so that the shortage counts as having just begun.
         let is_short = free_bytes < reserve_bytes.saturating_add(headroom(backup_bytes));
         let space_bytes = if self.peaks.is_empty() && is_short {
             u64::MAX

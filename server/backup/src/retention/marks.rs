@@ -1,32 +1,36 @@
-//! Finds the backups that the member's data does not continue.
+//! Finds the backups that the member's data does not continue, because the member has lost data or
+//! was restored. Such a backup may be the last good copy, so the retention spares it.
 //!
-//! Revisions show that only until the member has written past them, so such a backup gets a mark.
+//! Revisions show this only until the member has written past the end of the backup. So the
+//! `pruner` records each result of this module as a [`Mark`], which is a file beside the backup.
 
 use std::collections::BTreeMap;
 
 use super::Usage;
 use crate::layout::Name;
 
-/// No cluster writes so many revisions while a member is down, so a recovery has raised them.
+/// No cluster writes this many revisions while a member is down. So a jump of this size shows that
+/// a restore or recovery has raised the revision.
 pub(crate) const MIN_RAISED_REVISIONS: i64 = 500_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mark {
-    /// The member has lost changes that this backup has. No later revision proves that it has got
-    /// them back, so only an administrator ends this mark.
+    /// The member has lost changes that this backup has. No later revision proves that the member
+    /// has got them back, so only an administrator removes this mark.
     Lost,
-    /// A restore or recovery has replaced the member's data since, and has raised the revision.
+    /// A restore or recovery has replaced the member's data since this backup, and has raised the
+    /// revision.
     Replaced,
 }
 
-/// The member, after it has applied all that is committed.
+/// The state of the member after it has applied all that is committed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Member {
     pub(crate) log_id: u32,
     pub(crate) revision: i64,
 }
 
-/// Returns the last backup that has a higher revision.
+/// Returns the newest backup that ends at a higher revision than `revision`.
 pub(crate) fn last_beyond(backups: &BTreeMap<Name, Usage>, revision: i64) -> Option<Name> {
     let (name, _) = backups
         .iter()
@@ -34,7 +38,7 @@ pub(crate) fn last_beyond(backups: &BTreeMap<Name, Usage>, revision: i64) -> Opt
     Some(*name)
 }
 
-/// Returns the marks that are new or have changed.
+/// Compares the member with its backups, and returns the marks that are new or have changed.
 pub(crate) fn find_changes(
     backups: &BTreeMap<Name, Usage>,
     member: Member,
@@ -51,20 +55,25 @@ pub(crate) fn find_changes(
     if let Some(name) = last_beyond(backups, member.revision) {
         marks.insert(name, Mark::Lost);
     }
+
     marks.retain(|name, mark| backups[name].mark != Some(*mark));
     marks
 }
 
-/// Returns the newest backup, if the member has its log and has not gone back behind its end.
+/// Returns the newest backup if the member continues it: the backup has no mark, was taken with the
+/// member's current log, and does not end beyond the member's revision.
 pub(crate) fn find_continued(backups: &BTreeMap<Name, Usage>, member: Member) -> Option<Name> {
     let (name, usage) = backups.last_key_value()?;
     let is_continued =
         name.log_id == member.log_id && usage.mark.is_none() && usage.revision <= member.revision;
-    is_continued.then_some(*name)
+    if !is_continued {
+        return None;
+    }
+    Some(*name)
 }
 
-/// Returns marks for the last backup of each log after which the revision went back. Earlier
-/// releases have left none.
+/// Compares the backups with each other. Returns a mark for the last backup of each log if the next
+/// log begins at a lower revision. Earlier releases did not mark such backups.
 pub(crate) fn find_unmarked_losses(
     backups: &BTreeMap<Name, Usage>,
     read_snapshot_revision: impl Fn(Name) -> Option<i64>,
