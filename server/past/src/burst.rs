@@ -1,24 +1,30 @@
-//! Deletions that belong together.
+//! A burst: deletions that belong together, such as those of one namespace within a few seconds.
+//!
+//! `metastore history --deleted` prints one entry for each burst. `deletions` decides where bursts
+//! begin and end, and the types here only count. An object of Kubernetes counts as deleted when it
+//! is *marked* with a `deletionTimestamp`.
 
 use std::collections::BTreeMap;
 
 use crate::change::{Change, When};
 use crate::metadata::Unreadable;
 
-/// Further resources of a burst are counted under [`OTHER_RESOURCES`].
+/// The maximum number of resources that a burst names. Further ones are counted under
+/// [`OTHER_RESOURCES`].
 const MAX_RESOURCES: usize = 64;
 const OTHER_RESOURCES: &str = "others";
 
 /// What was deleted.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
-    /// Keys that are no objects of Kubernetes.
+    /// Keys that are not objects of Kubernetes.
     Keys,
-    /// Objects of this namespace, or objects without one.
+    /// Objects of this namespace, or objects without a namespace.
     Objects(Option<String>),
-    /// A namespace, with all that was deleted after its mark.
+    /// A namespace, with all objects that were deleted after the namespace was marked.
     Namespace(String),
-    /// A CustomResourceDefinition, with the objects that were deleted after its mark.
+    /// A CustomResourceDefinition, with its objects that were deleted after the definition was
+    /// marked.
     Definition(String),
 }
 
@@ -32,16 +38,17 @@ pub struct Burst {
     pub ended: When,
     /// The number of deletions.
     pub keys: u64,
-    /// The longest prefix of all keys, which is the key if there is only one.
+    /// The longest common prefix of all keys. If there is only one key, it is that key.
     pub prefix: Vec<u8>,
     /// The number of objects of each resource.
     pub resources: BTreeMap<String, u64>,
-    /// The resources whose objects can have been marked earlier than this burst shows.
+    /// The resources whose values could not be decoded. Their objects may have been marked earlier
+    /// than this burst shows.
     pub unreadable: BTreeMap<String, Unreadable>,
 }
 
 impl Burst {
-    /// Begins a burst at a change, without counting that.
+    /// Begins an empty burst at the revision and time of a change. The change is not counted yet.
     pub(crate) fn begin(subject: Subject, change: &Change<'_>) -> Self {
         Self {
             subject,
@@ -56,7 +63,7 @@ impl Burst {
         }
     }
 
-    /// Returns the last revision that has nothing of this burst.
+    /// Returns the last revision before the burst, which is the one to restore.
     pub fn revision_before(&self) -> i64 {
         self.first_revision - 1
     }
@@ -91,6 +98,7 @@ impl Burst {
         self.ended = change.time;
     }
 
+    /// Adds to the number of deleted objects of a resource.
     pub(crate) fn count_objects(
         &mut self,
         mut resource: String,
@@ -107,11 +115,13 @@ impl Burst {
     }
 }
 
-/// A burst that has not ended. Its last revision is kept apart, because any key of that can still
-/// show that the whole revision begins the next burst.
+/// A burst that has not ended. Its last revision is counted separately, because any further key of
+/// that revision can still show that the whole revision belongs to the next burst.
 #[derive(Debug)]
 pub(crate) struct OpenBurst {
+    /// The deletions before the last revision.
     pub(crate) earlier: Option<Burst>,
+    /// The deletions of the last revision.
     pub(crate) last: Burst,
 }
 
@@ -123,7 +133,8 @@ impl OpenBurst {
         }
     }
 
-    /// Makes the revision of a change the last one, without counting the change.
+    /// Makes the revision of a change the last revision of the burst. The change is not counted
+    /// yet.
     pub(crate) fn advance_to(&mut self, change: &Change<'_>) {
         if change.revision == self.last.first_revision {
             return;

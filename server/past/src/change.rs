@@ -1,10 +1,11 @@
-//! A put or a deletion of one key.
+//! The input of this crate: a put or a deletion of one key, with the time at which it was made.
+//! `metastore history` reads these changes from a restored backup.
 
 /// When a change was made, as Unix time in milliseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum When {
     At(i64),
-    /// No archiver has seen the change when it was made.
+    /// No archiver was watching when the change was made, so only an upper bound is known.
     Before(i64),
     #[default]
     Unknown,
@@ -16,7 +17,7 @@ impl When {
         matches!(self, Self::At(own) | Self::Before(own) if own < time_ms)
     }
 
-    /// Returns whether two times are of the same kind, and at most this far apart.
+    /// Returns whether two times are the same variant, and at most `distance_ms` apart.
     pub(crate) fn is_near(self, other: Self, distance_ms: i64) -> bool {
         match (self, other) {
             (Self::At(one), Self::At(other)) | (Self::Before(one), Self::Before(other)) => {
@@ -32,7 +33,7 @@ pub struct Change<'a> {
     pub revision: i64,
     pub time: When,
     pub key: &'a [u8],
-    /// The revision that has created the key; 0 for a deletion.
+    /// The revision that has created the key. It is 0 for a deletion.
     pub create_revision: i64,
     pub lease: i64,
     pub value: &'a [u8],

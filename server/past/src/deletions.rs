@@ -1,12 +1,18 @@
-//! Groups the deletions of a store into bursts.
+//! Groups the deletions of a store into bursts, for `metastore history --deleted`. The command
+//! passes each change to [`Deletions::add`], and prints each burst with the revision before it.
 //!
-//! An object of Kubernetes counts when it is marked, or when it is deleted without a mark. A burst
-//! has the deletions in one namespace, or below the first segment of other keys, until they pause.
-//! That of a marked namespace or definition lasts until this object is gone. Changes without a time
-//! show no pause, so there a burst of other keys ends when one below its segment is put.
+//! An object of Kubernetes counts as deleted when it is *marked* with a `deletionTimestamp`, or
+//! when it is deleted without such a mark.
 //!
-//! Guarantees that the revision before a burst has the last value of each key in it, except in a
-//! marked namespace or definition. For that, the deletion of a later value begins the next burst.
+//! - A burst has the deletions in one namespace. For other keys, it has those below one first
+//!   segment, such as `/config/`. It ends when the deletions pause.
+//! - The burst of a marked namespace or CustomResourceDefinition lasts until that object is gone.
+//! - Changes without a time show no pause. There, a burst of other keys ends when a key below its
+//!   segment is put.
+//!
+//! The revision before a burst has the last value of each key in the burst. To guarantee this, the
+//! deletion of a value that was written later begins the next burst. The exception is the burst of
+//! a marked namespace or definition.
 
 #[cfg(test)]
 mod tests;
@@ -19,18 +25,21 @@ use crate::change::{Change, When};
 use crate::metadata::{self, Unreadable};
 use crate::object_key::{ObjectKey, Roots};
 
-/// A longer pause ends a burst. The time of a change is exact within three seconds.
+/// A longer pause ends a burst. The recorded time of a change is accurate to three seconds.
 const MAX_PAUSE_MS: i64 = 10_000;
-/// Where deletions never pause, the next burst begins after this time.
+/// The maximum duration of a burst. Where deletions never pause, the next burst begins after this
+/// time.
 pub const MAX_BURST_MS: i64 = 300_000;
-/// With more bursts at a time, all of them end.
+/// If more bursts than this would be open at once, all of them are ended.
 const MAX_OPEN_BURSTS: usize = 10_000;
-/// If more keys are put and not deleted, all bursts end, and these puts are forgotten.
+/// The maximum number of keys whose last put is remembered. Beyond it, all open bursts are ended,
+/// and the puts are forgotten.
 const MAX_PUTS: usize = 900_000;
-/// The memory for the keys of marked objects, and what each needs besides its key.
+/// The maximum memory for the keys of marked objects.
 const MAX_MARK_BYTES: usize = 256 << 20;
+/// The memory that a marked object needs besides its key.
 const BYTES_PER_MARK: usize = 512;
-/// With more unreadable resources, all of them count as unreadable.
+/// Once this many resources are unreadable, all resources count as unreadable.
 const MAX_UNREADABLE_RESOURCES: usize = 10_000;
 
 /// The deletions that the user asks for.
@@ -44,11 +53,11 @@ pub struct Filter {
     pub limit: usize,
 }
 
-/// The newest items, oldest first.
+/// The newest items of a result, oldest first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed<T> {
     pub items: Vec<T>,
-    /// The number of earlier ones that exceed the limit.
+    /// The number of earlier items that were left out because of the limit.
     pub omitted: u64,
 }
 
@@ -56,9 +65,11 @@ pub struct Listed<T> {
 #[error("too many objects are marked for deletion at once to follow them all")]
 pub struct TooManyMarks;
 
-/// The root of an object or the first segment of another key, and what is deleted there.
+/// What the deletions of one burst have in common. The bytes are the root of an object's key (the
+/// `--etcd-prefix` of its API server), or the first segment of another key.
 type Scope = (Vec<u8>, Subject);
 
+/// Collects the bursts from a sequence of changes.
 #[derive(Debug, Default)]
 pub struct Deletions {
     filter: Filter,
@@ -67,13 +78,15 @@ pub struct Deletions {
     mark_bytes: usize,
     /// The resources of which a value could not be decoded.
     unreadable: HashMap<String, Unreadable>,
-    /// The bursts that end with a pause.
+    /// The bursts that have not ended yet, and that a pause will end.
     open: BTreeMap<Scope, OpenBurst>,
-    /// The revision of the last put of each key, by the hash of the key. Marks do not count.
+    /// The revision of the last put of each key, by the hash of the key. A put that marks an object
+    /// does not count.
     puts: HashMap<u64, i64>,
-    /// The bursts of marked namespaces and definitions.
+    /// The bursts of the namespaces and definitions that are marked and still exist.
     terminating: BTreeMap<Scope, Burst>,
-    /// By their first revision, and the order in which they have ended.
+    /// The bursts that have ended, sorted by their first revision and then by the order in which
+    /// they have ended.
     ended: BTreeMap<(i64, u64), Burst>,
     omitted: u64,
 }
@@ -89,7 +102,7 @@ impl Deletions {
     /// Adds the next change, in the order of revisions.
     ///
     /// # Errors
-    /// The marks need too much memory.
+    /// The marked objects need too much memory.
     pub fn add(&mut self, change: &Change<'_>, roots: &Roots) -> Result<(), TooManyMarks> {
         match roots.parse(change.key) {
             Some(key) if key.is_expiring() => {}
@@ -100,13 +113,15 @@ impl Deletions {
         Ok(())
     }
 
-    /// Ends the bursts that a pause would end, because the time until the next change is unknown.
+    /// Ends all bursts that a pause would end. The caller uses this if the time until the next
+    /// change is unknown.
     pub fn pause(&mut self) {
         for burst in std::mem::take(&mut self.open).into_values() {
             self.end(burst.finish());
         }
     }
 
+    /// Ends all bursts, and returns the newest ones.
     pub fn finish(mut self) -> Listed<Burst> {
         self.pause();
         for burst in std::mem::take(&mut self.terminating).into_values() {
@@ -118,6 +133,7 @@ impl Deletions {
         }
     }
 
+    /// Adds a change of a key that is not an object of Kubernetes.
     fn add_key(&mut self, change: &Change<'_>) {
         let scope = || (first_segment(change.key).to_vec(), Subject::Keys);
         if change.is_deletion() {
@@ -142,6 +158,8 @@ impl Deletions {
         self.puts.insert(hash, change.revision);
     }
 
+    /// Adds a change of an object of Kubernetes. A marked object is counted at its first mark, and
+    /// not again when it is deleted.
     fn add_object(&mut self, change: &Change<'_>, key: &ObjectKey<'_>) -> Result<(), TooManyMarks> {
         let marked_creation = self.marks.get(change.key).copied();
         if change.is_deletion() {
@@ -158,14 +176,17 @@ impl Deletions {
                 if self.unreadable.len() < MAX_UNREADABLE_RESOURCES {
                     self.unreadable.insert(key.resource(), unreadable);
                 }
+                // If the value cannot be decoded, the object keeps the state that it had.
                 marked_creation == Some(change.create_revision)
             }
         };
+
         if is_marked && marked_creation == Some(change.create_revision) {
             return Ok(());
         }
 
-        // The deletion of an earlier object with this key can be missing.
+        // A mark that is still recorded here is outdated. It can belong to an earlier object with
+        // this key, whose deletion is missing from the changes.
         if marked_creation.is_some() {
             self.remove_mark(change, key);
         }
@@ -193,6 +214,7 @@ impl Deletions {
         Ok(())
     }
 
+    /// Forgets the mark of an object. If that is a namespace or a definition, its burst ends.
     fn remove_mark(&mut self, change: &Change<'_>, key: &ObjectKey<'_>) {
         self.marks.remove(change.key);
         self.mark_bytes -= change.key.len() + BYTES_PER_MARK;
@@ -207,6 +229,7 @@ impl Deletions {
         }
     }
 
+    /// Counts the mark or deletion of an object in the burst to which it belongs.
     fn count_object(&mut self, change: &Change<'_>, key: &ObjectKey<'_>) {
         let namespace = if key.is_namespace() {
             Some(key.name)
@@ -223,6 +246,8 @@ impl Deletions {
             unreadable.get_or_insert(Unreadable::UnknownFormat);
         }
 
+        // The object belongs to the burst of a marked namespace or definition if it is that object,
+        // or is deleted together with it. If there are several such bursts, the earliest counts.
         let root = key.root.as_bytes();
         let owners = [
             scope_of_contents(key),
@@ -249,10 +274,13 @@ impl Deletions {
         change.key.starts_with(&self.filter.prefix) && (wanted.is_none() || wanted == namespace)
     }
 
-    /// Returns the part of a burst that counts a mark or a deletion.
+    /// Returns the burst in which a mark or a deletion is to be counted, which is the last revision
+    /// of the scope's open burst. If the change cannot belong to the earlier revisions of that
+    /// burst, they are ended first.
     fn open_burst(&mut self, scope: Scope, change: &Change<'_>) -> &mut Burst {
         let hash = self.puts.hasher().hash_one(change.key);
         let last_put = self.puts.remove(&hash);
+
         let is_over = |burst: &mut Burst| {
             !burst.ended.is_near(change.time, MAX_PAUSE_MS)
                 || !burst.began.is_near(change.time, MAX_BURST_MS)
@@ -273,6 +301,8 @@ impl Deletions {
         &mut open.last
     }
 
+    /// Adds a burst to the result, unless it is empty or too old. Drops the oldest burst beyond the
+    /// limit.
     fn end(&mut self, burst: Burst) {
         let since_ms = self.filter.since_ms;
         if burst.keys == 0 || since_ms.is_some_and(|since| burst.ended.is_before(since)) {
@@ -288,7 +318,8 @@ impl Deletions {
     }
 }
 
-/// Returns the scope of the objects that Kubernetes deletes together with this one.
+/// Returns the scope of the objects that Kubernetes deletes together with this one, if it is a
+/// namespace or a definition.
 fn scope_of_contents(key: &ObjectKey<'_>) -> Option<Scope> {
     let subject = if key.is_namespace() {
         Subject::Namespace(key.name.to_owned())
@@ -300,7 +331,8 @@ fn scope_of_contents(key: &ObjectKey<'_>) -> Option<Scope> {
     Some((key.root.as_bytes().to_vec(), subject))
 }
 
-/// Returns a key up to its first slash, except a leading one; nothing if it has none.
+/// Returns a key up to and including its first slash, not counting a leading one. The result is
+/// empty if there is no such slash.
 fn first_segment(key: &[u8]) -> &[u8] {
     let length = key.iter().skip(1).position(|byte| *byte == b'/');
     length.map_or(&[], |length| &key[..length + 2])

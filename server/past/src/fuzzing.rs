@@ -1,4 +1,5 @@
-//! The decoder of Kubernetes' metadata, for mutated input.
+//! Registers the decoder of Kubernetes' metadata for fuzzing, which mutates the example values and
+//! passes them to the decoder.
 
 use metastore_fuzzing::Decoder;
 

@@ -1,11 +1,12 @@
-//! Reads the past of a store from its changes: the [`Versions`] of a key, and the bursts of
-//! [`Deletions`], each with the revision to go back to. Does no I/O.
+//! Analyses the changes of a store for `metastore history`. It finds the [`Versions`] of one key,
+//! or groups [`Deletions`] into bursts. Each result names the revision that a user has to restore
+//! to undo it. This crate does no I/O.
 //!
-//! Kubernetes begins a deletion by marking the object with a `deletionTimestamp`, so the revision
-//! to go back to is the one before that mark. Only the `metadata` of a value is decoded.
+//! Kubernetes begins a deletion by *marking* the object with a `deletionTimestamp`, so the revision
+//! to restore is the one before that mark. Only the `metadata` of a value is decoded.
 //!
-//! Guarantees that a value in an unknown format is reported as such, and that the memory does not
-//! grow with the number of changes.
+//! A value in an unknown format is reported as such. The memory does not grow with the number of
+//! changes.
 
 mod burst;
 mod change;

@@ -1,5 +1,8 @@
-//! Decodes the metadata of an object in the formats in which kube-apiserver stores it. The rest of
-//! the object is skipped, because only an API server of the right version can read it.
+//! Decodes the kind of an object of Kubernetes, and whether the object is *marked* for deletion
+//! with a `deletionTimestamp`. `metastore history` needs the mark to tell when a deletion began.
+//!
+//! kube-apiserver stores objects as protobuf, JSON or CBOR, and may encrypt them. The rest of an
+//! object is skipped, because only an API server of the right version can read it.
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -25,7 +28,7 @@ pub enum Unreadable {
     UnknownFormat,
 }
 
-/// Returns whether a value begins as only those of Kubernetes do.
+/// Returns whether a value has a prefix that only Kubernetes uses.
 pub(crate) fn has_own_prefix(value: &[u8]) -> bool {
     value.starts_with(PROTOBUF_PREFIX) || value.starts_with(ENCRYPTED_PREFIX)
 }
@@ -46,12 +49,14 @@ pub(crate) fn decode(value: &[u8]) -> Result<Metadata, Unreadable> {
     metadata.ok_or(Unreadable::UnknownFormat)
 }
 
-/// `runtime.Unknown` of Kubernetes' apimachinery.
+/// The wrapper of each object in protobuf: `runtime.Unknown` of Kubernetes' apimachinery. This and
+/// the following messages declare only the fields that are needed.
 #[derive(prost::Message)]
 struct Envelope {
     #[prost(message, optional, tag = "1")]
     type_meta: Option<TypeMeta>,
-    /// Declared as bytes there. Only an object in another encoding is no message.
+    /// Kubernetes declares this field as bytes. They are a message unless the object has another
+    /// encoding, which the next two fields then name.
     #[prost(message, optional, tag = "2")]
     raw: Option<Object>,
     #[prost(string, tag = "3")]
@@ -109,7 +114,7 @@ fn decode_json(bytes: &[u8]) -> Option<Metadata> {
     })
 }
 
-/// An object without a mark and one with it, in each format.
+/// For each format, an object without a mark and an object with one.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) const EXAMPLES: [[&[u8]; 2]; 3] = [
     [

@@ -1,5 +1,9 @@
-//! The keys of kube-apiserver: `<root>/<resource>/[<namespace>/]<name>`. The root is its
-//! `--etcd-prefix`, and the resource of an extension has its API group before it.
+//! Recognises and parses the keys of kube-apiserver, so that `metastore history` can group
+//! deletions by namespace and resource.
+//!
+//! A key has the form `<root>/<resource>/[<namespace>/]<name>`. The *root* is the `--etcd-prefix`
+//! of the API server, usually `/registry`. The resource of an extension is preceded by its API
+//! group.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +26,8 @@ pub fn is_of_kubernetes(key: &[u8], value: &[u8]) -> bool {
 pub struct Roots(BTreeSet<Vec<u8>>);
 
 impl Roots {
-    /// Adds a root if this is the namespace `kube-system` below it.
+    /// Adds a root if the key and the value are those of the namespace `kube-system` below that
+    /// root.
     pub fn learn(&mut self, key: &[u8], value: &[u8]) {
         let Some(root) = key.strip_suffix(SYSTEM_NAMESPACE) else {
             return;
@@ -37,7 +42,8 @@ impl Roots {
         }
     }
 
-    /// Returns none for a key that is no object of Kubernetes.
+    /// Splits a key below the longest known root. Returns `None` for a key that is not an object of
+    /// Kubernetes.
     pub(crate) fn parse<'k>(&self, key: &'k [u8]) -> Option<ObjectKey<'k>> {
         if self.0.is_empty() {
             return None;
@@ -47,12 +53,15 @@ impl Roots {
         let end = ends.find(|end| self.0.contains(&key[..*end]))?;
 
         let (first, rest) = text[end + 1..].split_once('/')?;
+        // An API group has a dot. Services are stored below `services/specs`, as if they had a
+        // group.
         let (group, plural, rest) = if first.contains('.') || first == "services" {
             let (second, rest) = rest.split_once('/')?;
             (Some(first), second, rest)
         } else {
             (None, first, rest)
         };
+
         let (namespace, name) = match rest.split_once('/') {
             Some((namespace, name)) => (Some(namespace), name),
             None => (None, rest),
@@ -67,6 +76,7 @@ impl Roots {
     }
 }
 
+/// The parts of the key of an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ObjectKey<'k> {
     pub(crate) root: &'k str,
@@ -77,8 +87,8 @@ pub(crate) struct ObjectKey<'k> {
 }
 
 impl ObjectKey<'_> {
-    /// Returns the name of the resource for kubectl. That of a custom one is the name of its
-    /// definition.
+    /// Returns the name that kubectl uses for the resource, which differs from the key for a few
+    /// old resources. For a custom resource, it is the name of its definition.
     pub(crate) fn resource(&self) -> String {
         match (self.group, self.plural) {
             (Some("services"), "specs") => "services".to_owned(),
@@ -98,8 +108,8 @@ impl ObjectKey<'_> {
         self.group == Some("apiextensions.k8s.io") && self.plural == "customresourcedefinitions"
     }
 
-    /// Returns whether objects of this resource have a lease, so that they are deleted all the
-    /// time.
+    /// Returns whether the objects of this resource have a lease. They are deleted all the time, so
+    /// their deletions are not reported.
     pub(crate) fn is_expiring(&self) -> bool {
         self.group.is_none()
             && matches!(self.plural, "events" | "masterleases" | "peerserverleases")

@@ -1,4 +1,5 @@
-//! Collects the newest versions of one key.
+//! Collects the newest versions of one key, for `metastore history`. The command passes each
+//! change of the store to [`Versions::add`], and prints the result.
 
 use std::collections::VecDeque;
 
@@ -7,7 +8,7 @@ use crate::deletions::Listed;
 use crate::metadata::{self, Unreadable};
 use crate::object_key::Roots;
 
-/// Older versions are left out if the values of the newer ones have this size.
+/// The maximum total size of the values that are kept. Older versions are left out beyond it.
 const MAX_VALUE_BYTES: usize = 64 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,11 +27,13 @@ pub struct Version {
     pub event: Event,
     pub lease: i64,
     pub value_bytes: usize,
-    /// None for a deletion, and unless values are kept.
+    /// The value, if [`Versions::keep_values`] was called and this is not a deletion.
     pub value: Option<Vec<u8>>,
-    /// Why an object may have a mark that is not shown. For a deletion, that is the previous value.
+    /// Why the object may have a `deletionTimestamp` that is not shown. For a deletion, this
+    /// describes the previous value.
     pub unreadable: Option<Unreadable>,
-    /// The last revision before this change, or before the first mark if it belongs to a deletion.
+    /// The revision to restore to undo this change. For an object with a `deletionTimestamp`, it is
+    /// the revision before that was first set.
     pub revision_before: i64,
 }
 
@@ -40,18 +43,21 @@ pub struct Versions {
     since_ms: Option<i64>,
     limit: usize,
     keeps_values: bool,
-    /// The revision that has created the current version.
+    /// The `create_revision` of the last put. It changes when the key is created again.
     create_revision: i64,
-    /// The revision of its first mark.
+    /// The revision at which the current object first had a `deletionTimestamp`.
     marked: Option<i64>,
+    /// Why the last value could not be decoded.
     unreadable: Option<Unreadable>,
     newest: VecDeque<Version>,
+    /// The total size of the values in `newest`.
     value_bytes: usize,
     omitted: u64,
 }
 
 impl Versions {
-    /// Keeps up to `limit` versions that are not older than a Unix time in milliseconds.
+    /// Keeps up to `limit` versions of the key that are not older than `since_ms`, a Unix time in
+    /// milliseconds.
     pub fn new(key: &[u8], since_ms: Option<i64>, limit: usize) -> Self {
         Self {
             key: key.to_vec(),
@@ -100,6 +106,7 @@ impl Versions {
         }
     }
 
+    /// Updates `marked` and `unreadable` from the value of a put.
     fn read_mark(&mut self, change: &Change<'_>, roots: &Roots) {
         if change.create_revision != self.create_revision {
             self.create_revision = change.create_revision;
@@ -120,6 +127,7 @@ impl Versions {
         }
     }
 
+    /// Adds a version unless it is too old, and drops the oldest ones beyond the limits.
     fn push(&mut self, version: Version) {
         if self
             .since_ms
@@ -127,12 +135,13 @@ impl Versions {
         {
             return;
         }
+
         let kept_bytes = |version: &Version| version.value.as_ref().map_or(0, Vec::len);
         self.value_bytes += kept_bytes(&version);
         self.newest.push_back(version);
 
         while self.newest.len() > self.limit
-            || self.newest.len() > 1 && self.value_bytes > MAX_VALUE_BYTES
+            || (self.newest.len() > 1 && self.value_bytes > MAX_VALUE_BYTES)
         {
             self.value_bytes -= self.newest.pop_front().map_or(0, |old| kept_bytes(&old));
             self.omitted += 1;

@@ -1,4 +1,6 @@
-//! Finds the kind and the mark of an object in CBOR. Kubernetes writes all strings as bytes.
+//! Finds the kind of an object of Kubernetes that is stored as CBOR, and whether the object is
+//! marked with a `deletionTimestamp`. The parent module calls it for a value with the prefix of
+//! CBOR.
 
 use cbor4ii::core::dec::{Decode, IgnoredAny, Read, if_major};
 use cbor4ii::core::major;
@@ -7,6 +9,7 @@ use cbor4ii::core::utils::SliceReader;
 
 use super::Metadata;
 
+/// Returns `None` unless the bytes are a map of known length with `kind` and `metadata`.
 pub(super) fn decode(bytes: &[u8]) -> Option<Metadata> {
     let reader = &mut SliceReader::new(bytes);
     let mut kind = None;
@@ -30,11 +33,14 @@ fn read_mark(reader: &mut SliceReader<'_>) -> Option<bool> {
     for _ in 0..Map::len(reader).ok()?? {
         let name = read_string(reader)?;
         let value = Option::<IgnoredAny>::decode(reader).ok()?;
-        is_marked |= name == b"deletionTimestamp" && value.is_some();
+        if name == b"deletionTimestamp" && value.is_some() {
+            is_marked = true;
+        }
     }
     Some(is_marked)
 }
 
+/// Reads a text string or a byte string. Kubernetes writes all strings as bytes.
 fn read_string<'b>(reader: &mut SliceReader<'b>) -> Option<&'b [u8]> {
     let first = *reader.fill(1).ok()?.as_ref().first()?;
     if if_major(first) == major::STRING {
