@@ -1,4 +1,8 @@
-//! Approves a supervised rollout that waits before it updates the last member.
+//! `kubectl metastore approve`: approves a supervised rollout, which waits before it updates the
+//! last member.
+//!
+//! The approval is an annotation of the MetaStoreCluster, and names the pod template that it is
+//! meant for. The command then prints the progress until all members run that template.
 
 use anyhow::{Context as _, ensure};
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -31,13 +35,15 @@ pub(crate) async fn approve(
         progress.is_some_and(asks_for_approval),
         "{name} does not wait for approval: {message}"
     );
+
     let template = pending_template(kubernetes, name).await?;
     let rollout = cluster
         .status
         .as_ref()
         .and_then(|status| status.rollout.clone());
     let approval = approval(&rollout.unwrap_or_default(), &template);
-    // An operator of an earlier version reads only the former name.
+
+    // An operator of an earlier version reads only the former name of the annotation.
     let annotations = json!({
         APPROVE_ROLLOUT.name: approval,
         APPROVE_ROLLOUT.former_name: approval,
@@ -49,6 +55,7 @@ pub(crate) async fn approve(
         .await;
     result.map_err(api_error_message)?;
     print_line(&format!("metastorecluster/{name} annotated"))?;
+
     if cluster_args.no_wait {
         return Ok(());
     }
@@ -73,38 +80,46 @@ fn asks_for_approval(condition: &Condition) -> bool {
     condition.reason == Reason::WaitingForApproval.name()
 }
 
-/// Returns whether all members run the approved template: it is then recorded as the last one that
-/// all members ran.
+/// Returns whether all members run the approved template. The status then records it as the last
+/// template that all members ran.
 fn is_rolled_out(cluster: &MetaStoreCluster) -> bool {
     let rollout = cluster.status.iter().flat_map(|status| &status.rollout);
     let mut last = rollout.flat_map(|rollout| &rollout.template);
     let approved = APPROVE_ROLLOUT.value(cluster.annotations());
-    // A number follows if the same change was approved before.
+    // The approval is the short hash of the template. A dash and a number follow it if the same
+    // change was approved before.
     let approved = approved.and_then(|approved| approved.split('-').next());
     last.any(|last| approved == Some(short_template_hash(last)))
 }
 
-/// Progress of an approved rollout.
+/// The progress of a cluster is that of its approved rollout.
 impl TrackedObject for MetaStoreCluster {
     fn progress(&self) -> Progress {
-        // Other pending changes, such as a volume that cannot be expanded, do not belong to this
-        // rollout.
+        // This is checked before the condition `Progressing`, which also reports other pending
+        // changes, such as a volume that cannot be expanded.
         if is_rolled_out(self) {
             return Progress {
                 succeeded: Some(true),
                 messages: vec!["all members run the change".into()],
             };
         }
+
         // The condition still waits for approval until the operator has read the annotation.
         let progress = find_condition(self, ConditionType::Progressing)
             .filter(|condition| !asks_for_approval(condition));
         let Some(progress) = progress else {
             return Progress::default();
         };
-        let has_failed = progress.reason == Reason::RolloutFailed.name();
-        let is_reconciled = progress.reason == Reason::AsWanted.name();
+
+        let succeeded = if progress.reason == Reason::RolloutFailed.name() {
+            Some(false)
+        } else if progress.reason == Reason::AsWanted.name() {
+            Some(true)
+        } else {
+            None
+        };
         Progress {
-            succeeded: (has_failed || is_reconciled).then_some(!has_failed),
+            succeeded,
             messages: vec![progress.message.clone()],
         }
     }

@@ -1,4 +1,5 @@
-//! The command line.
+//! The command line of `kubectl metastore`, which `main` parses. The module of each subcommand
+//! defines its arguments. The doc comments of these types are the text of `--help`.
 
 use crate::backup::BackupArgs;
 use crate::common_arguments::{ClusterArgs, KubeArgs};

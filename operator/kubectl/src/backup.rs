@@ -1,4 +1,5 @@
-//! Creates a backup on request.
+//! `kubectl metastore backup`: creates a MetaStoreBackup, and prints its progress while the
+//! operator takes the backup.
 
 use anyhow::bail;
 use kube::api::ListParams;
@@ -41,7 +42,9 @@ pub(crate) async fn create_backup(
     args: &BackupArgs,
 ) -> anyhow::Result<()> {
     let name = &args.cluster_args.cluster;
+    // Fail at once if the cluster does not exist.
     kubernetes.cluster(name).await?;
+
     let destination = match &args.to {
         Some(url) => destination_from_url(url, &args.bucket)?,
         None => {
@@ -50,6 +53,7 @@ pub(crate) async fn create_backup(
             default_destination(name, &schedules.map_err(api_error_message)?.items)?
         }
     };
+
     let spec = MetaStoreBackupSpec {
         cluster_name: name.clone(),
         destination,
@@ -61,6 +65,7 @@ pub(crate) async fn create_backup(
     create_and_follow(kubernetes, &backup, &args.cluster_args).await
 }
 
+/// Returns the destination of the cluster's backup schedules, if they all have the same one.
 fn default_destination(
     cluster: &str,
     schedules: &[MetaStoreBackupSchedule],
@@ -88,6 +93,7 @@ impl TrackedObject for MetaStoreBackup {
             let revision = status.revision.unwrap_or_default();
             format!("{location}: revision {revision}")
         });
+
         let mut conditions = status.conditions;
         conditions.retain(|condition| !ConditionType::is_summary(&condition.type_));
         let messages = conditions.into_iter().map(|condition| condition.message);

@@ -1,4 +1,5 @@
-//! The arguments that several commands have.
+//! The arguments that several subcommands of `kubectl metastore` have. The doc comments of the
+//! fields are the text of `--help`.
 
 use std::path::PathBuf;
 

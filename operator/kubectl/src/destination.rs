@@ -1,4 +1,5 @@
-//! Locations of backups as URLs, in the same form as in the status of a MetaStoreBackup.
+//! Parses the URL of a location of backups, for the subcommands `backup` and `restore`. The URLs
+//! have the same form as those in the status of a MetaStoreBackup.
 
 use anyhow::{Context as _, bail, ensure};
 use metastore_crd::{AzureContainer, ClaimDirectory, Destination, GoogleBucket, ObjectStore};
@@ -27,11 +28,14 @@ pub(crate) struct BucketArgs {
     virtual_hosted_style: bool,
 }
 
+/// Returns the destination that a URL names. `bucket` has the flags for what a URL cannot say, such
+/// as the credentials.
 pub(crate) fn destination_from_url(url: &str, bucket: &BucketArgs) -> anyhow::Result<Destination> {
     let invalid_url =
         || format!("{url} is no URL such as s3://bucket/directory or claim://name/directory");
     let (scheme, rest) = url.split_once("://").with_context(invalid_url)?;
     let (first, path) = split_path(rest);
+
     let credentials = || {
         let secret = bucket.secret.clone();
         let account = bucket.service_account.clone();
@@ -41,6 +45,7 @@ pub(crate) fn destination_from_url(url: &str, bucket: &BucketArgs) -> anyhow::Re
         );
         Ok((secret, account))
     };
+
     let mut destination = Destination::default();
     match scheme {
         "s3" => {

@@ -1,5 +1,7 @@
-//! Finds the pods in which `kubectl exec` works. The pod of a dead node still seems to run, so only
-//! an attempt shows that.
+//! Finds the pods in which `kubectl exec` works, before the subcommand `top` uses one of them.
+//!
+//! The pod of a dead node still seems to run. So only a probe, which runs a harmless command in the
+//! pod, shows whether it can be used.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -14,9 +16,10 @@ use tokio::time::{Instant, timeout_at};
 use crate::common_arguments::KubeArgs;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time that the other probes have left after one has succeeded.
+/// How long the other probes may still take after one has succeeded.
 const GRACE_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Returns a kubectl command with the same kubeconfig, context and namespace as this plugin.
 pub(crate) fn kubectl(target: &KubeArgs, namespace: &str) -> Command {
     let mut kubectl = Command::new("kubectl");
     kubectl.args(["--namespace", namespace]);
@@ -29,7 +32,7 @@ pub(crate) fn kubectl(target: &KubeArgs, namespace: &str) -> Command {
     kubectl
 }
 
-/// Runs a command without effect in the pod of a member. The error is that of kubectl.
+/// Runs a command without effect in the pod of a member. The error has the message of kubectl.
 pub(crate) async fn probe(mut kubectl: Command, pod: String) -> anyhow::Result<()> {
     kubectl
         .args(["exec", &pod, "--container", MEMBER_CONTAINER])
@@ -52,6 +55,7 @@ pub(crate) async fn run_probes(
     let mut running: FuturesUnordered<_> = numbered.collect();
     let mut results = Vec::new();
     results.resize_with(running.len(), || Err(anyhow!("no response")));
+
     let mut deadline = Instant::now() + PROBE_TIMEOUT;
     while let Ok(Some((index, result))) = timeout_at(deadline, running.next()).await {
         if result.is_ok() {

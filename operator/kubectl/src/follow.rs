@@ -1,4 +1,5 @@
-//! Prints the progress of a requested operation.
+//! Prints the progress of an operation that a subcommand has requested from the operator. It polls
+//! the status of the object that represents the operation, until that status has a result.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -16,18 +17,19 @@ use crate::kubernetes::{KubeClient, api_error_message};
 use crate::print_line;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Time after which a running operator has updated the status.
+/// A running operator updates the status within this time. After it, the user gets a warning.
 const NO_STATUS_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// What the status of an object says about its operation.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
-    /// Its result, if it has finished.
+    /// Whether the operation has succeeded, or `None` until it has finished.
     pub(crate) succeeded: Option<bool>,
-    /// Messages of its conditions.
+    /// The lines for the user. Each is printed only once.
     pub(crate) messages: Vec<String>,
 }
 
-/// An object that requests an operation.
+/// An object that requests an operation, and reports the progress in its status.
 pub(crate) trait TrackedObject:
     Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned
 {
@@ -48,6 +50,7 @@ where
     let created = objects.create(&PostParams::default(), object).await;
     let name = created.map_err(api_error_message)?.name_any();
     print_line(&format!("{}/{name} created", K::kind(&()).to_lowercase()))?;
+
     if cluster_args.no_wait {
         return Ok(());
     }
@@ -62,7 +65,7 @@ pub(crate) async fn follow<K: TrackedObject>(
     follow_with(kubernetes, name, K::progress).await
 }
 
-/// Like [`follow`], for another operation that the object reports.
+/// Does the same as [`follow`], but the caller says how the progress is read from the object.
 pub(crate) async fn follow_with<K: TrackedObject>(
     kubernetes: &KubeClient,
     name: &str,
@@ -72,18 +75,21 @@ pub(crate) async fn follow_with<K: TrackedObject>(
     let started = Instant::now();
     let mut printed = Vec::new();
     let mut has_warned = false;
+
     loop {
         let Progress {
             succeeded,
             messages,
         } = progress(&objects.get(name).await.map_err(api_error_message)?);
         ensure!(succeeded != Some(false), "{}", messages.join("; "));
+
         for message in messages {
             if !printed.contains(&message) {
                 print_line(&message)?;
                 printed.push(message);
             }
         }
+
         if succeeded.is_some() {
             return Ok(());
         }

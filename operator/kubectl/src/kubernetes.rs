@@ -1,4 +1,5 @@
-//! Client for the Kubernetes cluster and namespace of the user.
+//! The client with which all subcommands reach Kubernetes. It uses the kubeconfig, the context and
+//! the namespace that the user has selected.
 
 use anyhow::{Context as _, anyhow};
 use kube::config::{KubeConfigOptions, Kubeconfig};
@@ -27,6 +28,7 @@ impl KubeClient {
             None if options.context.is_some() => Config::from_kubeconfig(&options).await?,
             None => Config::infer().await?,
         };
+
         let namespace = target.namespace.clone();
         Ok(Self {
             namespace: namespace.unwrap_or_else(|| config.default_namespace.clone()),
@@ -49,7 +51,7 @@ impl KubeClient {
         Api::all(self.client.clone())
     }
 
-    /// Returns a cluster; an error if it does not exist.
+    /// Returns the MetaStoreCluster with this name, or an error if it does not exist.
     pub(crate) async fn cluster(&self, name: &str) -> anyhow::Result<MetaStoreCluster> {
         let result = self.api::<MetaStoreCluster>().get(name).await;
         result
@@ -58,10 +60,11 @@ impl KubeClient {
     }
 }
 
-/// Returns only the message of an API server's error.
+/// Turns an error of the API server into one that has only its message, which is what the user
+/// needs.
 pub(crate) fn api_error_message(error: kube::Error) -> anyhow::Error {
     match error {
-        // Not only the object but also its kind is unknown.
+        // The API server sends this text if it does not even know the kind of the object.
         kube::Error::Api(status) if status.message == "404 page not found" => {
             anyhow!("the custom resources of MetaStore do not exist: install the operator")
         }

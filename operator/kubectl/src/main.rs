@@ -1,9 +1,9 @@
-//! `kubectl metastore`: common operations on clusters of MetaStore.
+//! `kubectl metastore`: a plugin of kubectl for common operations on clusters of MetaStore.
 //!
-//! Every change is an object or annotation for the operator. The plugin writes it and prints the
-//! progress. It therefore has the permissions of its user, and interrupting it does not stop the
-//! operation. It does not connect to members: `top` runs in the pod of one. Only `undelete` works
-//! without the operator, on any Kubernetes.
+//! The plugin requests each change from the operator, by writing an object or an annotation, and
+//! then prints the progress. So it needs only the permissions of its user, and interrupting it does
+//! not stop the operation. It does not connect to members: `top` runs in the pod of a member. Only
+//! `undelete` works without the operator, on any Kubernetes.
 
 mod approve;
 mod arguments;
@@ -50,6 +50,7 @@ async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     if !matches!(arguments.command, PluginCommand::Undelete(_)) {
         operator::warn_if_not_running(&kubernetes).await;
     }
+
     match &arguments.command {
         PluginCommand::Status(args) => status::print_status(&kubernetes, args).await,
         PluginCommand::Top(args) => top::run_top(&kubernetes, &arguments.target, args).await,
@@ -63,7 +64,7 @@ async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     }
 }
 
-/// Prints one or more lines.
+/// Prints one or more lines. Unlike `println!`, it returns an error instead of panicking.
 fn print_line(text: &str) -> io::Result<()> {
     writeln!(io::stdout(), "{text}")
 }

@@ -1,4 +1,5 @@
-//! Warns if no operator runs: the status of a cluster is then outdated, and no request is executed.
+//! Warns the user of a subcommand if no operator seems to run. The status of a cluster is then
+//! outdated, and no request is executed.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
@@ -9,8 +10,8 @@ use crate::kubernetes::KubeClient;
 
 const OPERATOR_LABEL: &str = "app.kubernetes.io/name=metastore-operator";
 
-/// Prints a warning if no pod of an operator is running. Most users may not list the pods of all
-/// namespaces; for them only [`warn_if_unobserved`] applies.
+/// Prints a warning if no pod of an operator is running and ready. Most users may not list the pods
+/// of all namespaces, and can only get the warning of [`warn_if_unobserved`].
 pub(crate) async fn warn_if_not_running(kubernetes: &KubeClient) {
     let parameters = ListParams::default()
         .labels(OPERATOR_LABEL)

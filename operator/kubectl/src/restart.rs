@@ -1,4 +1,7 @@
-//! Requests a restart of all members, in the same way as `kubectl rollout restart`.
+//! `kubectl metastore restart`: requests a restart of all members, and prints its progress.
+//!
+//! Like `kubectl rollout restart`, it writes the time into an annotation of the StatefulSet's pod
+//! template. The operator then restarts the members one at a time.
 
 use anyhow::{Context as _, ensure};
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -26,6 +29,7 @@ pub(crate) async fn restart(
     let former = restart_status(&cluster).with_context(|| {
         format!("no operator that supports restarts has reconciled {name}: start or upgrade it")
     })?;
+
     let annotations = json!({ RESTART_ANNOTATION: Timestamp::now().to_string() });
     let patch = json!({ "spec": { "template": { "metadata": { "annotations": annotations } } } });
     let sets = kubernetes.api::<StatefulSet>();
@@ -34,6 +38,7 @@ pub(crate) async fn restart(
         .await;
     result.map_err(api_error_message)?;
     print_line(&format!("statefulset/{name} annotated"))?;
+
     if cluster_args.no_wait {
         return Ok(());
     }
@@ -44,12 +49,14 @@ fn restart_status(cluster: &MetaStoreCluster) -> Option<&RestartStatus> {
     cluster.status.as_ref()?.rollout.as_ref()?.restart.as_ref()
 }
 
-/// Returns the progress of the request after `former`, or of a later one that replaces it.
+/// Returns the progress of the requested restart, or of a later one that replaces it. `former` is
+/// the status from before the request; while the status still shows that, there is no progress.
 fn progress(cluster: &MetaStoreCluster, former: &RestartStatus) -> Progress {
     let restart = restart_status(cluster).filter(|restart| restart.request != former.request);
     let (Some(restart), Some(status)) = (restart, &cluster.status) else {
         return Progress::default();
     };
+
     let all_ready = format!("{0}/{0}", cluster.spec.replicas);
     if restart.pods.is_empty() && status.ready == Some(all_ready) {
         return Progress {
@@ -57,6 +64,7 @@ fn progress(cluster: &MetaStoreCluster, former: &RestartStatus) -> Progress {
             messages: vec!["all members have restarted".into()],
         };
     }
+
     let progressing = ConditionType::Progressing.find_in(&status.conditions);
     Progress {
         succeeded: None,

@@ -1,4 +1,7 @@
-//! Prints the status of clusters.
+//! `kubectl metastore status`: prints what the operator has written into the status of clusters.
+//!
+//! The output is a `page` for each cluster, an `overview` of all namespaces with one line for each
+//! cluster, or JSON.
 
 mod format;
 mod overview;
@@ -37,6 +40,7 @@ pub(crate) async fn print_status(kubernetes: &KubeClient, args: &StatusArgs) -> 
     };
     sort(&mut clusters);
     clusters.iter().for_each(warn_if_unobserved);
+
     if args.output == "json" {
         let all: Value = clusters.iter().map(to_json).collect();
         let value = if args.cluster.is_some() {
@@ -46,6 +50,7 @@ pub(crate) async fn print_status(kubernetes: &KubeClient, args: &StatusArgs) -> 
         };
         return Ok(print_line(&format!("{value:#}"))?);
     }
+
     if args.all_namespaces && !clusters.is_empty() {
         return Ok(print_line(format_overview(&clusters).trim_end())?);
     }
@@ -75,7 +80,8 @@ async fn list_clusters(
     Ok(clusters)
 }
 
-/// Sorts clusters and their members by name. An ordinal has one digit.
+/// Sorts clusters and their members by name. That puts the members in the order of their ordinals,
+/// because an ordinal has only one digit.
 fn sort(clusters: &mut [MetaStoreCluster]) {
     clusters.sort_by_key(|cluster| (cluster.namespace(), cluster.name_any()));
     for status in clusters.iter_mut().flat_map(|cluster| &mut cluster.status) {
@@ -83,6 +89,7 @@ fn sort(clusters: &mut [MetaStoreCluster]) {
     }
 }
 
+/// Returns the fields of a cluster's status, together with its name and namespace.
 fn to_json(cluster: &MetaStoreCluster) -> Value {
     let mut value = json!(cluster.status);
     value["name"] = json!(cluster.name_any());

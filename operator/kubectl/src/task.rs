@@ -1,4 +1,5 @@
-//! One-time operations, which a MetaStoreTask requests.
+//! The subcommands for one-time operations, such as `defrag` and `restore`. Each translates its
+//! arguments into a MetaStoreTask, creates it, and prints the progress while the operator runs it.
 
 use anyhow::{Context as _, anyhow, ensure};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -108,6 +109,7 @@ pub(crate) async fn run_task(kubernetes: &KubeClient, task: &TaskCommand) -> any
     let spec = task.spec(&cluster.uid().unwrap_or_default())?;
     let object = MetaStoreTask::new(&new_name(&spec.cluster_name), spec);
     create_and_follow(kubernetes, &object, task.cluster_args()).await?;
+
     if let TaskCommand::Recover { yes: false, .. } = task {
         print_line(
             "dry run, nothing was changed; repeat the command with --yes to recover the cluster",
@@ -116,7 +118,8 @@ pub(crate) async fn run_task(kubernetes: &KubeClient, task: &TaskCommand) -> any
     Ok(())
 }
 
-/// Returns a unique name for an object. A retry after a lost response creates no second object.
+/// Returns a unique name for a new object. The name is chosen here and not by the API server, so
+/// that a retry after a lost response creates no second object.
 pub(crate) fn new_name(cluster: &str) -> String {
     format!(
         "{cluster}-{}",
@@ -137,11 +140,13 @@ impl TaskCommand {
         }
     }
 
-    /// Returns the spec of the MetaStoreTask; `uid` is the cluster's.
+    /// Returns the spec of the MetaStoreTask. `uid` is the UID of the cluster, which a task that
+    /// can lose data must repeat as a confirmation.
     fn spec(&self, uid: &str) -> anyhow::Result<MetaStoreTaskSpec> {
         let cluster = &self.cluster_args().cluster;
         let confirm = uid.to_owned();
         let mut spec = empty_spec(cluster)?;
+
         match self {
             Self::Defrag { members, .. } => {
                 let ordinals = members.iter().map(|member| ordinal(cluster, member));
@@ -189,6 +194,7 @@ impl TaskCommand {
                     "this replaces all data of {cluster} with {backup}, and the cluster is unavailable meanwhile; \
                      repeat the command with --yes to continue"
                 );
+
                 let source = BackupSource {
                     newest: (*newest || before.is_some()).then(|| NewestBackup {
                         cluster_name: cluster.clone(),
@@ -235,6 +241,7 @@ fn source(backup: &str, bucket: &BucketArgs) -> anyhow::Result<BackupSource> {
             ..defaults()?
         });
     }
+
     let Destination {
         s3,
         gcs,
@@ -260,8 +267,8 @@ fn ordinal(cluster: &str, member: &str) -> anyhow::Result<i32> {
     })
 }
 
-/// Parses a time, or a duration before now. Prints how it has understood the text, unless that has
-/// a date and an offset.
+/// Parses a time, or a duration before now. It prints how it has understood the text, unless the
+/// text has a date and an offset and so is unambiguous.
 fn parse_time(text: &str) -> anyhow::Result<Time> {
     if let Ok(time) = text.parse::<Timestamp>() {
         return Ok(Time(time));
@@ -285,6 +292,7 @@ fn parse_recovery_target(text: &str) -> anyhow::Result<RecoveryTarget> {
             revision: Some(revision),
         });
     }
+
     let time = parse_time(text);
     let time =
         time.map_err(|error| anyhow!("neither `all`, nor a revision, nor a time: {error}"))?;
@@ -302,11 +310,13 @@ impl TrackedObject for MetaStoreTask {
         let has_succeeded = conditions
             .iter()
             .all(|condition| condition.status == "True");
+
         let recovery = status
             .recovery
             .as_ref()
             .map(recovery_summary)
             .unwrap_or_default();
+
         let messages = conditions.into_iter().map(|condition| condition.message);
         Progress {
             succeeded: status.finished_at.map(|_| has_succeeded),
@@ -317,23 +327,25 @@ impl TrackedObject for MetaStoreTask {
 
 /// Returns what the cluster will be recovered from, and what it may lose.
 fn recovery_summary(recovery: &RecoveryStatus) -> Vec<String> {
-    let survivor = &recovery.survivor;
+    let mut lines = Vec::new();
+    if let Some(revision) = recovery.revision {
+        let survivor = &recovery.survivor;
+        lines.push(format!("{survivor} has revision {revision}"));
+    }
+    if let Some(entries) = recovery.behind
+        && entries > 0
+    {
+        lines.push(format!("another member has {entries} more log entries"));
+    }
+    if let Some(time) = &recovery.quorum_lost_at {
+        lines.push(format!("there has been no quorum since {}", time.0));
+    }
+
     let retained = recovery.kept_claims.join(", ");
-    let revision = recovery
-        .revision
-        .map(|revision| format!("{survivor} has revision {revision}"));
-    let missing_entries = recovery.behind.filter(|entries| *entries > 0);
-    let missing_entries =
-        missing_entries.map(|entries| format!("another member has {entries} more log entries"));
-    let quorum_lost_at = recovery.quorum_lost_at.as_ref();
-    let quorum_lost_at =
-        quorum_lost_at.map(|time| format!("there has been no quorum since {}", time.0));
-    let retained =
-        (!retained.is_empty()).then(|| format!("data of other members are retained: {retained}"));
-    [revision, missing_entries, quorum_lost_at, retained]
-        .into_iter()
-        .flatten()
-        .collect()
+    if !retained.is_empty() {
+        lines.push(format!("data of other members are retained: {retained}"));
+    }
+    lines
 }
 
 #[cfg(test)]

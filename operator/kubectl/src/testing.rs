@@ -1,4 +1,4 @@
-//! Fixtures of the unit tests.
+//! Builds custom resources and conditions from JSON, for the unit tests of this crate.
 
 use kube::Resource;
 use metastore_crd::MetaStoreCluster;

@@ -1,7 +1,7 @@
-//! Runs `metastore top` in the pod of a member, with `kubectl exec`.
+//! `kubectl metastore top`: runs `metastore top` in the pod of a member, with `kubectl exec`.
 //!
-//! The command authenticates with the members' own certificate. It gets no password, because the
-//! API server writes the arguments of `exec` to its audit log.
+//! `metastore top` authenticates with the members' own certificate. It gets no password, because
+//! the API server writes the arguments of `exec` to its audit log.
 
 use std::io::{self, IsTerminal as _};
 
@@ -15,9 +15,10 @@ use crate::common_arguments::KubeArgs;
 use crate::exec::{kubectl, probe, run_probes};
 use crate::kubernetes::{KubeClient, api_error_message};
 
-/// Exit code of a command that the user has ended with Ctrl-C.
+/// The exit code of a command that the user has ended with Ctrl-C.
 const INTERRUPTED: i32 = 130;
-/// Flags of a member, and the flags of `metastore top` for the same files.
+/// Each pair has the flag with which a member names a file for TLS, and the flag with which
+/// `metastore top` names the same file.
 const TLS_FLAGS: [(&str, &str); 3] = [
     ("--trusted-ca-file=", "--cacert="),
     ("--cert-file=", "--cert="),
@@ -69,12 +70,14 @@ pub(crate) async fn run_top(
     let is_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
     let kubectl = || kubectl(target, &kubernetes.namespace);
     let members = responding_members(members, kubectl).await?;
+
     let mut kubectl = kubectl();
     kubectl.args(exec_arguments(args, &members, is_terminal)?);
     let status = kubectl.status().await.context("failed to start kubectl")?;
     if status.success() || status.code() == Some(INTERRUPTED) {
         return Ok(());
     }
+
     let pod = members[0].pod.name_any();
     let mut message = format!("`metastore top` failed in the pod {pod} with the error above");
     if cluster.spec.auth.enabled {
@@ -88,14 +91,15 @@ pub(crate) async fn run_top(
     bail!(message)
 }
 
-/// Returns the members in whose pods commands can run, and warns of the others. Each of them would
-/// delay every update.
+/// Returns the members in whose pods commands can run, and warns about the others. Those are left
+/// out because each would delay every update of `metastore top`.
 async fn responding_members(
     members: Vec<RunningMember>,
     kubectl: impl Fn() -> Command,
 ) -> anyhow::Result<Vec<RunningMember>> {
     let pods = members.iter().map(|member| member.pod.name_any());
     let results = run_probes(pods.map(|pod| probe(kubectl(), pod))).await;
+
     let mut responding = Vec::new();
     let mut failures = Vec::new();
     for (member, result) in members.into_iter().zip(results) {
@@ -108,6 +112,7 @@ async fn responding_members(
         let node = node.unwrap_or_default();
         failures.push(format!("{name} on the node {node}: {error:#}"));
     }
+
     if responding.is_empty() && !failures.is_empty() {
         bail!("`kubectl exec` reaches no member:\n{}", failures.join("\n"));
     }
@@ -117,7 +122,8 @@ async fn responding_members(
     Ok(responding)
 }
 
-/// Returns those of the members at these URLs, separated by commas, that run.
+/// Returns the members whose containers run. `endpoints` has the URLs of all members, separated by
+/// commas.
 async fn running_members(
     kubernetes: &KubeClient,
     endpoints: &str,
@@ -133,11 +139,13 @@ async fn running_members(
     Ok(members)
 }
 
+/// Returns the first label of the host in a member's URL, which is the name of its pod.
 fn pod_name(url: &str) -> Option<&str> {
     url.split_once("://")?.1.split('.').next()
 }
 
-/// A member without a quorum is not ready, but it responds.
+/// Returns whether the member's container has started. The pod need not be ready: a member without
+/// a quorum is not ready, but it responds.
 fn is_running(pod: &Pod) -> bool {
     let statuses = pod
         .status
@@ -150,8 +158,8 @@ fn is_running(pod: &Pod) -> bool {
         && member.is_some_and(|member| member.started == Some(true))
 }
 
-/// Returns the arguments of kubectl. All members are endpoints, because each counts its own clients
-/// and watchers.
+/// Returns the arguments of kubectl that run `metastore top` in the pod of the first member. All
+/// members are passed as endpoints, because each counts only its own clients and watchers.
 fn exec_arguments(
     args: &TopArgs,
     members: &[RunningMember],
@@ -164,15 +172,18 @@ fn exec_arguments(
         first.pod.name_any(),
         format!("--container={MEMBER_CONTAINER}"),
     ];
+
     if is_terminal && !args.once && args.output == "table" {
         all.extend(["--stdin", "--tty"].map(String::from));
     }
     all.extend(["--", "metastore", "top", "-w", &args.output].map(String::from));
+
     let urls: Vec<_> = members.iter().map(|member| member.url.as_str()).collect();
     all.push(format!("--endpoints={}", urls.join(",")));
     if first.url.starts_with("https://") {
         all.extend(tls_arguments(&first.pod));
     }
+
     all.extend(args.depth.map(|depth| format!("--depth={depth}")));
     all.extend(args.keys.map(|keys| format!("--keys={keys}")));
     all.extend(
@@ -184,8 +195,8 @@ fn exec_arguments(
     Ok(all)
 }
 
-/// Returns the flags for the files that the member uses. They differ while the issuer of the
-/// certificates changes.
+/// Returns the flags for the TLS files that the member uses. They are read from its pod, because
+/// the paths differ while the issuer of the certificates changes.
 fn tls_arguments(pod: &Pod) -> impl Iterator<Item = String> {
     let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
     let member = containers.find(|container| container.name == MEMBER_CONTAINER);

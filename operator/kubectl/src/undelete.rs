@@ -1,8 +1,13 @@
-//! Creates the deleted objects of a namespace again, from an API server that serves the past.
-//!
-//! All writes go through the live API server. Nothing is deleted or replaced, and the only objects
-//! that change are unfinished copies of this command and released volumes
+//! `kubectl metastore undelete`: creates the deleted objects of a namespace again
 //! (docs/decisions/0098-undelete-through-the-api.md).
+//!
+//! The command talks to two API servers: the *live* one, and a second one that serves *the past*
+//! from a backup of the same Kubernetes. It reads both (`survey`), decides what happens to each
+//! object (`plan`), writes if the user has passed `--yes` (`apply`), and prints a `report`.
+//!
+//! All writes go through the live API server. Nothing is deleted or replaced. The only existing
+//! objects that change are released volumes, and copies that this command has created and not yet
+//! finished.
 
 mod apply;
 mod content;
@@ -65,6 +70,8 @@ pub(crate) async fn undelete(
         description: "the live cluster".to_owned(),
     };
     let past_server = connect_to_past(target, &args.from_context, namespace).await?;
+
+    // The order matters: `check_identities` needs the past to be read after the live cluster.
     let live_identity = live_server.identify().await?;
     let past_identity = past_server.identify().await?;
     check_identities(&past_identity, &live_identity)?;
@@ -94,6 +101,7 @@ pub(crate) async fn undelete(
     } else {
         print_line(&report.to_text())?;
     }
+
     ensure!(
         !args.yes || report.is_complete(),
         "some objects of {namespace} have not returned"

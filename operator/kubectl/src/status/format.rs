@@ -1,4 +1,4 @@
-//! Tables, sizes and durations in the style of kubectl.
+//! Formats tables, sizes and durations for `kubectl metastore status`, in the style of kubectl.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -32,13 +32,14 @@ pub(super) fn age(time: Option<&Time>, now: Timestamp) -> String {
     }
 }
 
-/// Returns rows with aligned columns.
+/// Returns the rows as lines of text with aligned columns.
 pub(super) fn table(rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let rows: Vec<_> = rows.into_iter().collect();
     let width = |column: usize| {
         let fields = rows.iter().filter_map(|row| row.get(column));
         fields.map(|field| field.chars().count()).max().unwrap_or(0)
     };
+
     let mut text = String::new();
     for row in &rows {
         let fields = row.iter().enumerate();
@@ -51,6 +52,7 @@ pub(super) fn table(rows: impl IntoIterator<Item = Vec<String>>) -> String {
     text
 }
 
+/// Returns the first row of a table, with the names of its columns.
 pub(super) fn head(names: &[&str]) -> Vec<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }

@@ -1,4 +1,5 @@
-//! The table with one line for each cluster.
+//! Formats the table of `kubectl metastore status --all-namespaces`, which has one line for each
+//! cluster.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt as _;
@@ -43,7 +44,8 @@ fn row(cluster: &MetaStoreCluster) -> Vec<String> {
     fields.map(or_dash).to_vec()
 }
 
-/// Returns the reasons of the conditions that report a problem and have no column.
+/// Returns the column `PROBLEMS`: the reasons of the conditions that report a problem and have no
+/// column of their own.
 fn problems(conditions: &[Condition]) -> Option<String> {
     let faults = [
         ConditionType::QuorumLost,

@@ -1,4 +1,5 @@
-//! The page of one cluster: a summary, its members and its conditions.
+//! Formats the page that `kubectl metastore status` prints for one cluster. It has three tables: a
+//! summary, the members and the conditions.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -42,6 +43,7 @@ fn summary_table(
         ("endpoints", status.endpoints),
     ];
 
+    // These rows appear only if they have a value.
     let alarm = status
         .conditions
         .iter()
@@ -63,8 +65,9 @@ fn summary_table(
     table(rows.map(|(name, value)| vec![name.to_owned(), or_dash(value)]))
 }
 
-/// Returns the state of all certificates. It has no time of expiry while they are renewed
-/// automatically, because that of the operator never has more than a day left.
+/// Returns one line about the state of all certificates. It names the next expiry only if the user
+/// provides the certificates. Where they are renewed automatically that time would mislead, because
+/// the operator's own certificate never has more than a day left.
 fn certificate_summary(cluster: &MetaStoreCluster, now: Timestamp) -> Option<String> {
     let status = cluster.status.as_ref()?;
     let certificates = &status.certificates;
@@ -98,8 +101,8 @@ fn certificate_summary(cluster: &MetaStoreCluster, now: Timestamp) -> Option<Str
     Some(valid)
 }
 
-/// Returns whether the condition `CertificatesReady` reports something that a user has to do. It
-/// remains true as long as the members can work.
+/// Returns whether the condition `CertificatesReady` reports something that a user has to do. Its
+/// status alone does not show that, because it remains true as long as the members can work.
 pub(super) fn needs_attention(certificates: &Condition) -> bool {
     let warnings = [
         Reason::CertificateEnding,
@@ -136,7 +139,8 @@ fn member_table(status: &MetaStoreClusterStatus, now: Timestamp) -> String {
         "NODE",
         "ZONE",
     ];
-    // Without a quorum, the status has no role for a member that runs, either.
+    // A member without a role is usually unreachable. But without a quorum, the status has no role
+    // for any member, even for one that runs.
     let has_quorum = status.members.iter().any(|member| member.role.is_some());
     let no_role = if has_quorum { "unreachable" } else { "unknown" };
 
@@ -154,12 +158,13 @@ fn condition_table(
 ) -> String {
     let mut rows = vec![head(&["CONDITION", "STATUS", "SINCE", "REASON", "MESSAGE"])];
     for condition in conditions {
-        // This sentence adds nothing to its reason.
+        // This message adds nothing to the reason in the same row.
         let message = if condition.message == Reason::AsWanted.sentence() {
             String::new()
         } else {
             printed.add(&condition.type_, &condition.message)
         };
+
         rows.push(vec![
             condition.type_.clone(),
             condition.status.clone(),

@@ -1,5 +1,8 @@
-//! Prints each long sentence once. The operator appends the same cause to several conditions,
-//! after a semicolon, because other tools show only one of them.
+//! Shortens the messages on the status page of a cluster, so that each long clause is printed only
+//! once.
+//!
+//! The operator appends the same cause to the messages of several conditions, after a semicolon,
+//! because other tools show only one condition. The page shows all of them.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +15,8 @@ const SEPARATOR: &str = "; ";
 pub(super) struct PrintedMessages(BTreeMap<String, String>);
 
 impl PrintedMessages {
-    /// Records the message of a row. Returns it with references in place of what earlier rows say.
+    /// Records the message of a row, and returns the text to print. If the message repeats a long
+    /// clause, all clauses that earlier rows have are replaced by a reference to those rows.
     pub(super) fn add(&mut self, row: &str, message: &str) -> String {
         let mut new = Vec::new();
         let mut references = Vec::new();

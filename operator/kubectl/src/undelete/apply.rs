@@ -1,5 +1,8 @@
-//! Carries out the plan. Each stage is planned anew from the answers so far, so that an object that
-//! was refused, or that another client has created meanwhile, holds back what depends on it.
+//! Carries out the plan of `undelete --yes`: it creates the objects stage by stage, and then gives
+//! them their owners back.
+//!
+//! The plan is computed again before each stage, from the responses so far. So an object that was
+//! refused, or that another client has created meanwhile, holds back the objects that depend on it.
 
 use std::collections::BTreeSet;
 
@@ -12,11 +15,12 @@ use super::server::{Objects, Part};
 use super::state::{Live, Past};
 use super::volume::{Volume, find_volume, release_patch, volume_id};
 
-/// A patch fails if the object has changed, and controllers write the status of a new one often.
+/// How often a patch is tried. It fails if the object has changed since it was read, and
+/// controllers often write the status of a new object.
 const MAX_PATCH_ATTEMPTS: usize = 20;
 const PROGRESS_INTERVAL_OBJECTS: usize = 200;
 
-/// Returns the objects that it has written, and leaves the resulting state in `live`.
+/// Returns the objects that were written, and leaves the resulting state in `live`.
 pub(super) async fn apply(
     server: &impl Objects,
     past: &Past,
@@ -35,7 +39,8 @@ pub(super) async fn apply(
         }
     }
 
-    // Owners come first, so that they no longer copy their mark to their dependents.
+    // Finish the copies in reverse order, so that owners come first. An unfinished owner could copy
+    // its mark, which is an annotation, to its dependents again.
     let steps = plan(past, writer.live, options).steps;
     for step in steps.iter().rev() {
         if step.action == Action::Finish {
@@ -45,6 +50,7 @@ pub(super) async fn apply(
     Ok(writer.written)
 }
 
+/// Sends the writes, and records each response in `live`.
 struct Writer<'a, S> {
     server: &'a S,
     live: &'a mut Live,
@@ -52,6 +58,8 @@ struct Writer<'a, S> {
 }
 
 impl<S: Objects> Writer<'_, S> {
+    /// Creates the object of a step if it is missing, and gives a custom resource its status. For a
+    /// claim, it first reserves the old volume.
     async fn restore(&mut self, step: &Step<'_>, options: &Options) -> anyhow::Result<()> {
         if !step.is_returning() {
             return Ok(());
@@ -63,7 +71,8 @@ impl<S: Objects> Writer<'_, S> {
             self.create(step, options).await?;
         }
 
-        // An operator should see the status as early as possible.
+        // The status is written at once, so that the resource's operator sees it as early as
+        // possible.
         let status = |live: &Live| status_patch(step.past, live.objects.get(step.id)?);
         let refusal = self.patch(&step.past.kind, step.id, Part::Status, status);
         if let Some(message) = refusal.await? {
@@ -75,7 +84,8 @@ impl<S: Objects> Writer<'_, S> {
         Ok(())
     }
 
-    /// Returns whether the volume now waits for the claim.
+    /// Reserves a released volume for the claim of this step. Returns whether the volume now waits
+    /// for that claim.
     async fn reserve_volume(&mut self, step: &Step<'_>) -> anyhow::Result<bool> {
         let claim = &step.past.object;
         let Some(id) = volume_id(claim) else {
@@ -108,7 +118,8 @@ impl<S: Objects> Writer<'_, S> {
             Err(status) => status,
         };
 
-        // Kubernetes creates the default account itself, and operators create what they miss.
+        // The object may have appeared meanwhile: Kubernetes creates the default service account
+        // itself, and operators create the objects that they miss.
         if status.is_already_exists() {
             self.refresh(kind, step.id).await?;
         }
@@ -118,6 +129,7 @@ impl<S: Objects> Writer<'_, S> {
         Ok(())
     }
 
+    /// Gives a copy its owners and removes its mark, if all its owners exist.
     async fn finish(&mut self, step: &Step<'_>) -> anyhow::Result<()> {
         let past = &step.past.object;
         let patch = |live: &Live| final_patch(past, live.objects.get(step.id)?, live);
@@ -128,8 +140,8 @@ impl<S: Objects> Writer<'_, S> {
         Ok(())
     }
 
-    /// Sends the patch that `decide` returns, and asks it again if the object has changed. Returns
-    /// the message of a refusal.
+    /// Sends the patch that `decide` returns, if any. If the object has changed meanwhile, it reads
+    /// the object and calls `decide` again. Returns the message if the patch is refused.
     async fn patch(
         &mut self,
         kind: &Kind,

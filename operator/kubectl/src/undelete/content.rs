@@ -1,8 +1,10 @@
-//! The content of an object: what its copy has, and how two objects differ.
+//! Builds the copy that `undelete` creates for a past object, and the patches that complete this
+//! copy. It also tells in which fields a live object differs from the past one.
 //!
-//! A copy is created without owners, because the garbage collector deletes an object whose owner
-//! has another UID. Until it has them again, an annotation marks it as an unfinished copy. No
-//! object without this mark is ever patched.
+//! A copy is created without owners. Its owners get new UIDs, and the garbage collector deletes an
+//! object whose owner has another UID than the reference says. Until the copy has its owners again,
+//! an annotation, the *mark*, shows that it is unfinished. The patches of this module are made only
+//! for objects with that mark.
 
 use std::collections::BTreeSet;
 
@@ -15,15 +17,17 @@ use super::kind::{ObjectId, Origin};
 use super::state::{Live, PastObject, is_being_deleted};
 
 pub(super) const FIELD_MANAGER: &str = "kubectl-metastore-undelete";
-/// The past UID follows in the name of the annotation. As its value it would be overwritten,
-/// because a Deployment copies its annotations to its ReplicaSet.
+/// The name of the mark is this prefix, followed by the UID of the past object. The UID cannot be
+/// the value: a Deployment copies its annotations to its ReplicaSet, and would overwrite it there.
 const MARK_PREFIX: &str = "undelete.metastore.io/";
-/// Annotations that describe the old object. With the first two, a new claim would count as lost.
+/// Annotations that are true only for the old object. With the first two, Kubernetes would consider
+/// a new claim lost.
 const OUTDATED_ANNOTATIONS: [&str; 3] = [
     "pv.kubernetes.io/bind-completed",
     "pv.kubernetes.io/bound-by-controller",
     "kubernetes.io/service-account.uid",
 ];
+/// Annotations that say where and by what the old volume of a claim was provisioned.
 const PROVISIONING_ANNOTATIONS: [&str; 3] = [
     "volume.kubernetes.io/selected-node",
     "volume.kubernetes.io/storage-provisioner",
@@ -40,8 +44,9 @@ pub(super) fn marked_copy(past: &PastObject) -> DynamicObject {
     copy.annotations_mut()
         .insert(mark(&past.object), "unfinished".to_owned());
 
-    // Kubernetes computes the status of its own kinds. With its old one, a CronJob would catch up
-    // on a schedule that may have run between the past and the deletion.
+    // Only a custom resource keeps its status, because Kubernetes computes that of its own kinds.
+    // With its old status, a CronJob would catch up on a schedule that may have run between the
+    // past and the deletion.
     if past.kind.origin != Origin::BuiltIn
         && let Some(status) = past.object.data.get("status")
     {
@@ -50,7 +55,8 @@ pub(super) fn marked_copy(past: &PastObject) -> DynamicObject {
     copy
 }
 
-/// Returns what users have written, without what belongs to this one incarnation of the object.
+/// Returns what users have written into an object. It leaves out what belongs only to this
+/// instance, such as its UID, its owners and its status.
 fn content(object: &DynamicObject) -> DynamicObject {
     let mut annotations = object.annotations().clone();
     annotations.retain(|name, _| {
@@ -79,14 +85,15 @@ fn content(object: &DynamicObject) -> DynamicObject {
     }
 }
 
-/// Lets a claim get a new volume.
+/// Removes the old volume from the copy of a claim, so that the claim gets a new one.
 pub(super) fn remove_volume(claim: &mut DynamicObject) {
     remove_fields(&mut claim.data["spec"], &["volumeName"]);
     let annotations = claim.annotations_mut();
     annotations.retain(|name, _| !PROVISIONING_ANNOTATIONS.contains(&name.as_str()));
 }
 
-/// Lets a Service get new addresses and node ports. A headless one stays headless.
+/// Removes the addresses and node ports from the copy of a Service, so that it gets new ones. A
+/// headless Service stays headless.
 pub(super) fn remove_addresses(service: &mut DynamicObject) {
     let spec = &mut service.data["spec"];
     if spec["clusterIP"] != "None" {
@@ -143,17 +150,20 @@ pub(super) fn is_unfinished_copy(past: &DynamicObject, live: &DynamicObject) -> 
     live.annotations().contains_key(&mark(past)) && !is_being_deleted(live)
 }
 
-/// Returns an owner that the copy has to wait for. Pods and Jobs never return.
+/// Returns a missing owner that the copy has to wait for. A pod or a Job does not count, because
+/// `undelete` never creates those.
 pub(super) fn missing_owner(past: &DynamicObject, live: &Live) -> Option<ObjectId> {
     let mut owners = past.owner_references().iter().map(ObjectId::of_owner);
     owners.find(|id| !id.is_pod_or_job() && live.objects.get(id).is_none_or(is_being_deleted))
 }
 
-/// Returns the patch that gives the copy of a custom resource its status, unless it has got one.
+/// Returns the patch that gives the copy of a custom resource its past status. There is no patch if
+/// the status was written with the object, or if any client has written it since.
 pub(super) fn status_patch(past: &PastObject, copy: &DynamicObject) -> Option<Value> {
     let with_subresource = Origin::Custom {
         has_status_subresource: true,
     };
+
     let mut writers = copy.managed_fields().iter();
     if past.kind.origin != with_subresource
         || !is_unfinished_copy(&past.object, copy)
@@ -161,6 +171,7 @@ pub(super) fn status_patch(past: &PastObject, copy: &DynamicObject) -> Option<Va
     {
         return None;
     }
+
     let status = past.object.data.get("status")?;
     Some(json!({ "metadata": { "resourceVersion": copy.resource_version() }, "status": status }))
 }
@@ -199,8 +210,9 @@ pub(super) fn final_patch(
     } }))
 }
 
-/// Returns the past managers in place of this command, and those that have written since. Otherwise
-/// the next server-side apply of Helm or Flux would conflict with this command.
+/// Returns the field managers for a finished copy: those of the past object instead of this
+/// command, and those that have written since the copy was created. Otherwise the next server-side
+/// apply of Helm or Flux would conflict with this command.
 fn field_managers<'a>(
     past: &'a DynamicObject,
     copy: &'a DynamicObject,
@@ -208,6 +220,7 @@ fn field_managers<'a>(
     let later = copy.managed_fields().iter();
     let later = later.filter(|entry| entry.manager.as_deref() != Some(FIELD_MANAGER));
     let mut entries: Vec<_> = later.collect();
+
     for entry in past.managed_fields() {
         let has_written_since = entries.iter().any(|later| {
             later.manager == entry.manager

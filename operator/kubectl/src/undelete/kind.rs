@@ -1,4 +1,5 @@
-//! The kinds of objects: which of them return, and in what order.
+//! What `undelete` knows about the kinds of Kubernetes: which kinds it creates again, and in what
+//! order. It also has the types that name an object, in the plan and in `--only` and `--skip`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -21,21 +22,25 @@ pub(super) enum Scope {
     Namespace,
 }
 
+/// Whether Kubernetes or a CustomResourceDefinition defines a kind.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Origin {
     BuiltIn,
     Custom { has_status_subresource: bool },
 }
 
-/// Objects are created in this order.
+/// The groups in which objects are created, in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
     Namespace,
-    /// Kubernetes deletes the Secret of a token whose account does not exist.
+    /// Service accounts come before Secrets, because Kubernetes deletes the Secret of a token whose
+    /// account does not exist.
     Accounts,
+    /// Secrets, ConfigMaps and claims.
     Data,
     Others,
-    /// A quota comes after the data, which may be older than the quota and exceed it.
+    /// Quotas, limit ranges and network policies. A quota comes after the data, which may be older
+    /// than the quota and exceed it.
     Policies,
     Workloads,
     CustomResources,
@@ -57,8 +62,9 @@ impl Stage {
         self >= Self::Workloads
     }
 
-    /// Returns whether nothing may run without the objects of this stage. An operator would replace
-    /// a missing password with a new one, and a pod would run without its network policy.
+    /// Returns whether nothing may run without the objects of this stage. For example, an operator
+    /// would replace a missing password with a new one, and a pod would run without its network
+    /// policy.
     pub(super) fn is_prerequisite(self) -> bool {
         self != Self::Others && !self.can_run()
     }
@@ -89,6 +95,7 @@ impl Kind {
         )
     }
 
+    /// Returns the API group and the name of the kind. The core group is the empty string.
     pub(super) fn key(&self) -> (&str, &str) {
         (&self.resource.group, &self.resource.kind)
     }
@@ -117,7 +124,7 @@ impl Kind {
         }
     }
 
-    /// Returns why no object of this kind is created.
+    /// Returns why `undelete` creates no object of this kind, or `None` if it does create them.
     pub(super) fn skip_reason(&self) -> Option<&'static str> {
         match self.key() {
             ("", "Pod" | "Endpoints")
@@ -141,7 +148,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// An object of the namespace, or one without a namespace.
+/// Identifies an object in the namespace that is being restored, or an object without a namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ObjectId {
     pub(super) group: String,
@@ -180,7 +187,7 @@ impl fmt::Display for ObjectId {
     }
 }
 
-/// `KIND` or `KIND/NAME`, as kubectl accepts them.
+/// The value of `--only` or `--skip`: `KIND` or `KIND/NAME`, as kubectl accepts them.
 #[derive(Clone, Debug)]
 pub(super) struct Selector {
     pub(super) kind: String,

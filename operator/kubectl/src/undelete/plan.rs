@@ -1,5 +1,8 @@
-//! Decides what happens to each past object. The plan depends only on the two states and the flags,
-//! so a run that was interrupted needs no record of its own.
+//! Decides what `undelete` does with each object of the past: create it, keep the live one, skip
+//! it, or hold it back. This module does no I/O.
+//!
+//! The plan depends only on the past, the live cluster and the flags. So a run that was interrupted
+//! needs no record of its own, and the next run continues it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,7 +15,7 @@ use super::kind::{Kind, ObjectId, Origin, Scope, Selector, Stage};
 use super::state::{Live, Past, PastObject, is_being_deleted};
 use super::volume::{Volume, find_volume, items, uses_claim};
 
-/// Owners can form a cycle. Real chains have three or four links.
+/// The limit for following owners, which can form a cycle. Real chains have three or four links.
 const MAX_OWNER_DEPTH: usize = 16;
 
 #[derive(clap::Args, Default)]
@@ -32,10 +35,11 @@ pub(super) struct Options {
 }
 
 impl Options {
+    /// Returns whether `--only` and `--skip` allow this object. They always allow the namespace.
     fn selects(&self, kind: &Kind, name: &str) -> bool {
         let matches = |selector: &Selector| selector.matches(kind, name);
         let is_wanted = self.only.is_empty() || self.only.iter().any(matches);
-        kind.stage() == Stage::Namespace || is_wanted && !self.skip.iter().any(matches)
+        kind.stage() == Stage::Namespace || (is_wanted && !self.skip.iter().any(matches))
     }
 
     /// Returns whether the user has asked for exactly this object.
@@ -44,8 +48,8 @@ impl Options {
         only.any(|selector| selector.name.is_some() && selector.matches(kind, name))
     }
 
-    /// Returns the names that `--only` has for a kind, unless it has none or selects the whole
-    /// kind.
+    /// Returns the names that `--only` lists for a kind. Returns `None` if it lists none, or
+    /// selects the whole kind.
     pub(super) fn selected_names(&self, kind: &Kind) -> Option<Vec<&str>> {
         let only = self.only.iter();
         let only = only.filter(|selector| selector.matches_kind(kind));
@@ -65,22 +69,24 @@ impl Options {
 #[derive(Debug, PartialEq)]
 pub(super) enum Action {
     Create,
-    /// This command has created the object, but has not given it its owners yet.
+    /// This command has created the object, but has not given the object its owners yet.
     Finish,
     /// The object exists, and is left alone.
     Keep,
     /// The object is not meant to return, for this reason.
     Skip(String),
-    /// The object could be created, but that is not safe yet.
+    /// The object could be created, but that is not safe yet, for this reason.
     Hold(String),
     /// The live cluster does not accept the object.
     Refused(String),
 }
 
+/// What happens to one object of the past.
 pub(super) struct Step<'a> {
     pub(super) id: &'a ObjectId,
     pub(super) past: &'a PastObject,
     pub(super) action: Action,
+    /// What has become of the object's volume, if the object is a claim.
     pub(super) volume: Volume,
 }
 
@@ -97,6 +103,7 @@ impl Step<'_> {
         copy
     }
 
+    /// Returns whether the object exists already, or will be created.
     pub(super) fn is_returning(&self) -> bool {
         matches!(self.action, Action::Create | Action::Finish | Action::Keep)
     }
@@ -116,7 +123,7 @@ impl Step<'_> {
 pub(super) struct Plan<'a> {
     /// One step for each past object, in the order of creation.
     pub(super) steps: Vec<Step<'a>>,
-    /// The selected kinds that the past cannot list, with its message.
+    /// The selected kinds that the API server of the past cannot list, each with its error message.
     pub(super) unreadable: Vec<&'a (Kind, String)>,
 }
 
@@ -135,7 +142,9 @@ pub(super) fn plan<'a>(past: &'a Past, live: &Live, options: &Options) -> Plan<'
         step.action = decide(&step, past, live, options);
         steps.push(step);
     }
-    // A controller that finds its dependents does not create new ones, such as another password.
+
+    // Within a stage, dependents come before their owners. A controller that finds its dependents
+    // does not create new ones, such as a Secret with another password.
     steps.sort_by_cached_key(|step| (step.past.kind.stage(), Reverse(depth(step.past, past))));
 
     let unreadable = past.unreadable.iter();
@@ -144,6 +153,7 @@ pub(super) fn plan<'a>(past: &'a Past, live: &Live, options: &Options) -> Plan<'
         steps,
         unreadable: unreadable.collect(),
     };
+
     hold_for_prerequisites(&mut plan);
     if !options.allow_empty_volumes {
         hold_for_volumes(&mut plan, live);
@@ -173,10 +183,12 @@ fn decide(step: &Step<'_>, past: &Past, live: &Live, options: &Options) -> Actio
         None => {}
     }
 
-    // The Deployment may have a newer template by now, and this would start pods of the old one.
+    // Skip a ReplicaSet whose Deployment exists. The Deployment may have a newer template by now,
+    // and the ReplicaSet would start pods of the old one.
     if deployment_of(step).is_some_and(|deployment| live.objects.contains_key(&deployment)) {
         return Action::Skip("its Deployment exists, and has its own".to_owned());
     }
+
     if step.past.kind.origin != Origin::BuiltIn && !options.names(&step.past.kind, &step.id.name) {
         let remedy = "to create it anyway, name it with --only";
         if is_like_a_job(&step.past.object) {
@@ -188,6 +200,7 @@ fn decide(step: &Step<'_>, past: &Past, live: &Live, options: &Options) -> Actio
             return Action::Hold(format!("its operator could run {job} again; {remedy}"));
         }
     }
+
     match &step.volume {
         Volume::Busy => Action::Refused("its volume is not released yet".to_owned()),
         Volume::Lost(reason) if !options.allow_empty_volumes => Action::Hold(reason.clone()),
@@ -195,6 +208,7 @@ fn decide(step: &Step<'_>, past: &Past, live: &Live, options: &Options) -> Actio
     }
 }
 
+/// Returns why an object is never created, whatever the flags say.
 fn skip_reason(step: &Step<'_>, past: &Past) -> Option<&'static str> {
     let object = &step.past.object;
     if is_made_by_hand(step, past) {
@@ -203,6 +217,7 @@ fn skip_reason(step: &Step<'_>, past: &Past) -> Option<&'static str> {
     if let Some(reason) = step.past.kind.skip_reason() {
         return Some(reason);
     }
+
     if step.id.key() == ("", "ConfigMap") && step.id.name == "kube-root-ca.crt" {
         return Some("its controller creates a new one");
     }
@@ -215,7 +230,8 @@ fn skip_reason(step: &Step<'_>, past: &Past) -> Option<&'static str> {
     None
 }
 
-/// Returns whether this is a pod without an owner, or has addresses that no selector has found.
+/// Returns whether a user has made an object that a controller usually makes: a pod or an
+/// EndpointSlice without an owner, or Endpoints whose Service is missing or has no selector.
 fn is_made_by_hand(step: &Step<'_>, past: &Past) -> bool {
     match step.id.key() {
         ("", "Pod") | ("discovery.k8s.io", "EndpointSlice") => {
@@ -238,8 +254,8 @@ fn belongs_to_pods_or_jobs(object: &DynamicObject) -> bool {
     !owners.is_empty() && ids.all(|id| id.is_pod_or_job())
 }
 
-/// Returns whether a custom resource reports an end, as workflows, backups and tasks do. Its
-/// operator could start it before its status is back.
+/// Returns whether the status of a custom resource reports an end, as those of workflows, backups
+/// and tasks do. Its operator could run such a resource again before its status is back.
 fn is_like_a_job(object: &DynamicObject) -> bool {
     let status = &object.data["status"];
     let end_times = [
@@ -266,6 +282,7 @@ fn job_of<'a>(owner: &ObjectId, past: &'a Past) -> Option<&'a ObjectId> {
     job.map(|(id, _)| id)
 }
 
+/// Returns the Deployment that owned the object of a step, if that object is a ReplicaSet.
 fn deployment_of(step: &Step<'_>) -> Option<ObjectId> {
     if step.id.key() != ("apps", "ReplicaSet") {
         return None;
@@ -291,6 +308,8 @@ fn depth(object: &PastObject, past: &Past) -> usize {
     MAX_OWNER_DEPTH
 }
 
+/// Holds back all objects that can start pods if a prerequisite, such as a Secret, is refused or
+/// unreadable. If the namespace itself is refused, all objects are held back.
 fn hold_for_prerequisites(plan: &mut Plan<'_>) {
     let refused = plan.steps.iter().filter_map(|step| {
         let is_refused = matches!(step.action, Action::Refused(_));
@@ -311,6 +330,7 @@ fn hold_for_prerequisites(plan: &mut Plan<'_>) {
     }
 }
 
+/// Holds back the workloads and custom resources that could start without the data of a claim.
 fn hold_for_volumes(plan: &mut Plan<'_>, live: &Live) {
     let steps = plan.steps.iter();
     let missing = steps.filter(|step| step.is_missing_its_data(live));
@@ -325,7 +345,8 @@ fn hold_for_volumes(plan: &mut Plan<'_>, live: &Live) {
                 .iter()
                 .find(|claim| uses_claim(&step.past.object, claim))
                 .map(|claim| format!("it would start without the data of the claim {claim}")),
-            // Many operators find their claims by name or label, so no reference shows the use.
+            // Any custom resource may use the claim. Many operators find their claims by name or
+            // label, so no reference shows the use.
             Stage::CustomResources => claims.first().map(|claim| {
                 format!("its operator could start without the data of the claim {claim}")
             }),
@@ -337,10 +358,12 @@ fn hold_for_volumes(plan: &mut Plan<'_>, live: &Live) {
     }
 }
 
-/// A ReplicaSet starts pods by itself, so it returns only together with its Deployment.
+/// Lets a ReplicaSet be created only together with its Deployment, because it would start pods by
+/// itself.
 fn hold_replica_sets(plan: &mut Plan<'_>) {
     let steps = plan.steps.iter().enumerate();
     let positions: BTreeMap<_, _> = steps.map(|(index, step)| (step.id, index)).collect();
+
     for index in 0..plan.steps.len() {
         let step = &plan.steps[index];
         if step.action != Action::Create {
@@ -349,6 +372,7 @@ fn hold_replica_sets(plan: &mut Plan<'_>) {
         let Some(id) = deployment_of(step) else {
             continue;
         };
+
         let deployment = positions.get(&id).map(|position| &plan.steps[*position]);
         plan.steps[index].action = match deployment.map(|deployment| &deployment.action) {
             Some(Action::Create) => Action::Create,

@@ -1,4 +1,5 @@
-//! Describes a plan, or what a run has achieved, as text and as JSON. It has no values of objects.
+//! The output of `undelete`, as text and as JSON: the plan, or with `--yes` what the run has
+//! achieved. It names objects and fields, but never shows their values.
 
 use std::collections::BTreeSet;
 
@@ -17,6 +18,8 @@ const CANNOT_RETURN: [&str; 4] = [
     "changes after this past, objects without a namespace, and kinds that are in another store",
 ];
 
+/// What the report says about one object. The order matters: it is that of the output, and all
+/// outcomes from `Held` on make a run incomplete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Outcome {
@@ -91,7 +94,9 @@ impl Report {
             object: kind.to_string(),
             reason: message.clone(),
         }));
-        // The writes stay in their order, and what needs attention comes last.
+
+        // All outcomes up to `Finish` are writes. They get the same key, and so stay in the order
+        // of the plan. What needs attention comes last.
         objects.sort_by_key(|entry| entry.action.max(Outcome::Finish));
 
         let mut cannot_return = CANNOT_RETURN.map(str::to_owned).to_vec();
@@ -120,7 +125,8 @@ impl Report {
         );
         let mut lines = vec![title, String::new()];
 
-        // A namespace can have thousands of events. JSON has their names.
+        // Events are only counted, because a namespace can have thousands. The JSON output has
+        // their names.
         let entries = self.objects.iter();
         let (events, entries): (Vec<_>, Vec<_>) =
             entries.partition(|entry| entry.object.starts_with("event/"));
@@ -158,6 +164,7 @@ impl Report {
         counts.collect::<Vec<_>>().join(", ")
     }
 
+    /// Returns what the user can do next.
     fn advice(&self) -> Vec<&'static str> {
         let mut advice = Vec::new();
         if self.count(Outcome::Differs) > 0 {
@@ -173,6 +180,7 @@ impl Report {
         if entries.any(|entry| entry.reason.contains("already allocated")) {
             advice.push("Free the address or port that is taken, or add --new-addresses.");
         }
+
         if self.count(Outcome::Refused) + self.count(Outcome::Unreadable) > 0 {
             advice.push(
                 "Remove the cause of what is refused or unreadable, or leave it out with --skip. \
@@ -185,6 +193,7 @@ impl Report {
                  with --only KIND/NAME.",
             );
         }
+
         if !self.applied {
             advice.push("Nothing was changed. Add --yes to carry out this plan.");
         }
@@ -210,6 +219,7 @@ fn describe(step: &Step<'_>, run: &Run<'_>) -> Entry {
     }
 }
 
+/// Returns the outcome and the remarks for an object that exists in the live cluster.
 fn describe_existing(step: &Step<'_>, run: &Run<'_>) -> (Outcome, String) {
     let past = &step.past.object;
     let live = run.live.objects.get(step.id);
@@ -237,10 +247,12 @@ fn describe_existing(step: &Step<'_>, run: &Run<'_>) -> (Outcome, String) {
     (outcome, remarks.join("; "))
 }
 
+/// Returns the entry for the old volume of a claim, if it is or will be bound to that claim again.
 fn describe_volume(step: &Step<'_>, run: &Run<'_>) -> Option<Entry> {
     if step.volume == Volume::None {
         return None;
     }
+
     let id = volume_id(&step.past.object)?;
     let action = if run.has_written(&id) {
         Outcome::Bound
@@ -256,7 +268,8 @@ fn describe_volume(step: &Step<'_>, run: &Run<'_>) -> Option<Entry> {
     })
 }
 
-/// Names of roles and messages of webhooks can have any character, which must not reach a terminal.
+/// Escapes control characters, which must not reach a terminal. The names of roles and the messages
+/// of webhooks can have any character.
 fn escape_controls(line: &str) -> String {
     let mut escaped = String::new();
     for character in line.chars() {

@@ -1,4 +1,5 @@
-//! The requests to an API server. There is none that deletes or replaces an object.
+//! The requests that `undelete` sends to an API server, either the live one or that of the past.
+//! None of them deletes or replaces an object.
 
 use std::time::Duration;
 
@@ -13,20 +14,23 @@ use super::content::FIELD_MANAGER;
 use super::kind::{Kind, Scope};
 use super::state::Identity;
 
-/// An API server gives up on a request after a minute. The client retries some for much longer.
+/// An API server gives up on a request after a minute. This timeout is needed because the client
+/// retries some requests for much longer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(70);
 const PAGE_SIZE: u32 = 100;
 
-/// What the API server has answered. Without an answer the run ends, because nothing is known.
+/// The response of the API server: a value, or its refusal. A request that gets no response is an
+/// outer error instead, which ends the run, because its effect is unknown.
 pub(super) type Answer<T> = Result<T, Box<Status>>;
 
+/// The part of an object to which a patch is sent.
 #[derive(Clone, Copy)]
 pub(super) enum Part {
     Object,
     Status,
 }
 
-/// The requests of a run that carries out a plan.
+/// The requests that `apply` needs to carry out a plan. Tests implement them without an API server.
 pub(super) trait Objects {
     async fn get(&self, kind: &Kind, name: &str) -> anyhow::Result<Option<DynamicObject>>;
 
@@ -46,6 +50,7 @@ pub(super) trait Objects {
     ) -> anyhow::Result<Answer<DynamicObject>>;
 }
 
+/// One API server, and the namespace that is being restored.
 pub(super) struct Server {
     pub(super) client: Client,
     pub(super) namespace: String,
@@ -54,6 +59,7 @@ pub(super) struct Server {
 }
 
 impl Server {
+    /// Returns which Kubernetes this server belongs to, and the current revision of its store.
     pub(super) async fn identify(&self) -> anyhow::Result<Identity> {
         let system = self.get(&Kind::namespace(), "kube-system").await?;
         let cluster = system.and_then(|namespace| namespace.uid());

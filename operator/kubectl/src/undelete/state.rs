@@ -1,4 +1,8 @@
-//! What the two API servers have answered.
+//! What `undelete` has read from its two API servers: the namespace in the [`Past`], and what the
+//! [`Live`] cluster has of it. The plan is computed from these two states.
+//!
+//! The checks here end the command before it writes anything, for example if the user has named the
+//! wrong context.
 
 use std::collections::BTreeMap;
 
@@ -13,9 +17,10 @@ use super::kind::{Kind, ObjectId, Selector};
 pub(super) struct Past {
     /// The namespace itself and its objects.
     pub(super) objects: BTreeMap<ObjectId, PastObject>,
-    /// The kinds whose list has failed, with the message of the API server.
+    /// The kinds that could not be listed, each with the message of the API server.
     pub(super) unreadable: Vec<(Kind, String)>,
-    /// The API groups that another server serves, from its own data.
+    /// The aggregated API groups. Another server serves them from its own data, so the backup does
+    /// not have their objects.
     pub(super) aggregated_groups: Vec<String>,
 }
 
@@ -25,7 +30,8 @@ pub(super) struct PastObject {
 }
 
 impl Past {
-    /// Fails if the selector matches nothing, so that a typing error skips no object silently.
+    /// Fails if a selector of `--only` or `--skip` matches nothing, so that a typing error does not
+    /// go unnoticed.
     pub(super) fn check_selector(&self, selector: &Selector) -> anyhow::Result<()> {
         let mut objects = self.objects.iter();
         let mut unreadable = self.unreadable.iter();
@@ -45,9 +51,10 @@ impl Past {
 /// What the live cluster has of a [`Past`].
 #[derive(Default)]
 pub(super) struct Live {
-    /// The objects with the names of past ones, their owners, and the volumes of past claims.
+    /// The live objects that have the names of past ones, the owners of past objects, and the
+    /// volumes of past claims.
     pub(super) objects: BTreeMap<ObjectId, DynamicObject>,
-    /// The objects that the API server does not accept, with its message.
+    /// The objects that the API server does not accept, each with its message.
     pub(super) refusals: BTreeMap<ObjectId, String>,
 }
 
@@ -60,8 +67,9 @@ pub(super) struct Identity {
 
 /// Fails unless `past` is an earlier state of `live`.
 ///
-/// `past` must have been read after `live`. Revisions never decrease, so a lower one then proves
-/// that it comes from another store, whatever the addresses of the API servers are.
+/// `past` must have been read after `live`. The revision of a store never decreases, so a lower
+/// revision then proves that `past` comes from another store, whatever the addresses of the API
+/// servers are.
 pub(super) fn check_identities(past: &Identity, live: &Identity) -> anyhow::Result<()> {
     ensure!(
         past.cluster == live.cluster,
@@ -80,7 +88,8 @@ pub(super) fn check_identities(past: &Identity, live: &Identity) -> anyhow::Resu
     Ok(())
 }
 
-/// Fails if the namespace cannot return now, or from this past.
+/// Fails if the namespace cannot be restored, because it is being deleted in this past or in the
+/// live cluster.
 pub(super) fn check_namespace(
     past: &DynamicObject,
     live: Option<&DynamicObject>,

@@ -1,4 +1,5 @@
-//! Reads a namespace from the past, and what the live cluster has of it. It writes nothing.
+//! The first step of `undelete`: reads all objects of a namespace from the API server of the past,
+//! and finds out which of them the live cluster has. It writes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,8 @@ use super::server::{Answer, Objects as _, Server};
 use super::state::{Live, Past, PastObject, check_namespace};
 use super::volume::{items, volume_id};
 
-/// The served versions of each kind, the best one first, by group and kind.
+/// The versions in which each kind is served, the best one first. The key is the API group and the
+/// name of the kind.
 type Kinds = BTreeMap<(String, String), Vec<Kind>>;
 
 pub(super) struct Survey<'a> {
@@ -63,19 +65,20 @@ impl<'a> Survey<'a> {
         Ok(())
     }
 
-    /// Returns the kinds that are in the store of the past.
+    /// Returns the kinds whose objects are in the store of the past.
     async fn discover(&mut self) -> anyhow::Result<Kinds> {
         let server = self.past_server;
         let cluster_kind =
             |group, kind, plural| Kind::built_in(group, kind, plural, Scope::Cluster);
 
-        // The API server of the past would forward these requests to a live server.
+        // Aggregated groups are left out, because the API server of the past would forward their
+        // requests to a live server.
         let services = cluster_kind("apiregistration.k8s.io/v1", "APIService", "apiservices");
         let aggregated = server.list(&services, aggregated_group).await?;
         let aggregated = BTreeSet::from_iter(server.require(aggregated)?);
 
-        // Discovery can lack custom resources just after a start, so they come from their
-        // definitions.
+        // Custom kinds are read from their definitions, because discovery can lack them just after
+        // the API server has started.
         let definitions = cluster_kind(
             "apiextensions.k8s.io/v1",
             "CustomResourceDefinition",
@@ -84,15 +87,17 @@ impl<'a> Survey<'a> {
         let custom = server.list(&definitions, |crd| Some(custom_kinds(&crd)));
         let mut found = server.require(custom.await?)?.concat();
 
+        // The built-in kinds come from discovery.
         let mut group_versions = vec!["v1".to_owned()];
         for group in server.groups().await?.groups {
             let is_custom = found.iter().any(|kind| kind.resource.group == group.name);
-            // This group has the events of the core group once more.
+            // The group `events.k8s.io` only repeats the events of the core group.
             if !is_custom && !aggregated.contains(&group.name) && group.name != "events.k8s.io" {
                 let versions = group.versions.into_iter();
                 group_versions.extend(versions.map(|version| version.group_version));
             }
         }
+
         for group_version in group_versions {
             for resource in server.resources(&group_version).await?.resources {
                 let allows = |verb: &str| resource.verbs.iter().any(|allowed| allowed == verb);
@@ -131,6 +136,7 @@ impl<'a> Survey<'a> {
                     continue;
                 }
             };
+
             if kind.skip_reason().is_some() || past.is_empty() {
                 self.add(kind, past, Ok(Vec::new()));
                 return Ok(());
@@ -146,6 +152,7 @@ impl<'a> Survey<'a> {
             only_in_the_past.get_or_insert((kind, past, live));
         }
 
+        // No version can be listed by both servers.
         let kind = &versions[0];
         let message = past_error.unwrap_or_default();
         match only_in_the_past {
@@ -159,9 +166,10 @@ impl<'a> Survey<'a> {
     }
 
     /// Lists a kind in the past. One unreadable object fails the whole list, and the API cannot
-    /// list names alone. The objects that `--only` names are then read one by one.
+    /// list only the names. In that case, the objects that `--only` names are read one by one.
     async fn read_past_objects(&self, kind: &Kind) -> anyhow::Result<Answer<Vec<DynamicObject>>> {
         let is_skipped = kind.skip_reason().is_some();
+        // Only the metadata is kept of an object that will not be created.
         let extract = |mut object: DynamicObject| {
             if is_skipped {
                 object.data = Value::Null;
@@ -172,7 +180,8 @@ impl<'a> Survey<'a> {
         let list = self.past_server.list(kind, extract).await?;
 
         match self.options.selected_names(kind) {
-            // A workload would not wait for the claims that are not named.
+            // Claims are never read one by one, because a workload would not wait for the claims
+            // that are not named.
             Some(names) if list.is_err() && !kind.id("").is_claim() => {
                 self.past_server.get_each(kind, &names).await
             }
@@ -180,6 +189,8 @@ impl<'a> Survey<'a> {
         }
     }
 
+    /// Records the past and the live objects of a kind. If the live cluster could not list the
+    /// kind, all its past objects count as refused.
     fn add(&mut self, kind: &Kind, past: Vec<DynamicObject>, live: Answer<Vec<DynamicObject>>) {
         let mut refusal = None;
         match live {
@@ -210,7 +221,8 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// Reads the live objects without a namespace that past objects refer to.
+    /// Reads the live objects without a namespace to which past objects refer: the volumes of
+    /// claims, and owners.
     async fn read_volumes_and_owners(&mut self, kinds: &Kinds) -> anyhow::Result<()> {
         let mut ids = BTreeSet::new();
         for (id, past) in &self.past.objects {
@@ -237,6 +249,7 @@ impl<'a> Survey<'a> {
     }
 }
 
+/// Returns the API group of an APIService, if another server serves that group.
 fn aggregated_group(service: DynamicObject) -> Option<String> {
     let spec = &service.data["spec"];
     if spec["service"].is_null() {
@@ -245,8 +258,8 @@ fn aggregated_group(service: DynamicObject) -> Option<String> {
     spec["group"].as_str().map(str::to_owned)
 }
 
-/// Returns the served versions of a definition. The stored one is first: it needs no conversion
-/// webhook, which may have been deleted, too.
+/// Returns one kind for each served version of a CustomResourceDefinition. The stored version is
+/// first, because it needs no conversion webhook, which may have been deleted, too.
 fn custom_kinds(definition: &DynamicObject) -> Vec<Kind> {
     let spec = &definition.data["spec"];
     let names = &spec["names"];

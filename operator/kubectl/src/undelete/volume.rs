@@ -1,4 +1,5 @@
-//! What has become of the volume of a claim, and which workloads use a claim.
+//! Finds out what has become of the volume of a deleted claim, and which workloads use a claim. The
+//! plan of `undelete` needs both, so that no workload starts without its data.
 
 use kube::ResourceExt as _;
 use kube::core::DynamicObject;
@@ -7,17 +8,19 @@ use serde_json::{Value, json};
 use super::kind::{Kind, ObjectId};
 use super::state::{Live, is_being_deleted};
 
+/// What has become of the volume to which a claim was bound in the past.
 #[derive(Debug, PartialEq)]
 pub(super) enum Volume {
-    /// The claim had none, so it has no data to lose.
+    /// The claim had no volume, so it has no data to lose.
     None,
-    /// It is bound to the live claim, or reserved for a claim of this name.
+    /// The volume is bound to the live claim, or reserved for a claim of this name.
     Kept,
-    /// It is retained, and its `claimRef` has the UID of a deleted claim.
+    /// The volume is retained, and its `claimRef` has the UID of a deleted claim. A new claim can
+    /// use it after [`release_patch`].
     Released,
-    /// It is retained, but Kubernetes has not released it yet.
+    /// The volume is retained, but Kubernetes has not released it yet.
     Busy,
-    /// The claim cannot get it back, for this reason.
+    /// The claim cannot get the volume back, for this reason.
     Lost(String),
 }
 
@@ -27,6 +30,7 @@ pub(super) fn volume_id(claim: &DynamicObject) -> Option<ObjectId> {
     Some(Kind::volume().id(name))
 }
 
+/// Returns the state of the volume of the past claim `claim`, whose id is `id`.
 pub(super) fn find_volume(id: &ObjectId, claim: &DynamicObject, live: &Live) -> Volume {
     let Some(volume_id) = volume_id(claim) else {
         return Volume::None;
@@ -40,6 +44,7 @@ pub(super) fn find_volume(id: &ObjectId, claim: &DynamicObject, live: &Live) -> 
     if reference["name"] != id.name || reference["namespace"] != json!(claim.namespace()) {
         return lost("is no longer reserved for it");
     }
+
     let live_claim = live.objects.get(id);
     if let Some(live_claim) = live_claim {
         if reference["uid"].is_string() && reference["uid"] == json!(live_claim.uid()) {
@@ -73,7 +78,8 @@ pub(super) fn release_patch(volume: &DynamicObject) -> Value {
     })
 }
 
-/// Returns whether the pods of a built-in workload mount this claim, also after it is scaled up.
+/// Returns whether the pods of a built-in workload mount this claim, or would mount it after the
+/// workload is scaled up.
 pub(super) fn uses_claim(workload: &DynamicObject, claim: &str) -> bool {
     let spec = &workload.data["spec"];
     let templates = [&spec["template"], &spec["jobTemplate"]["spec"]["template"]];
@@ -84,6 +90,7 @@ pub(super) fn uses_claim(workload: &DynamicObject, claim: &str) -> bool {
         return true;
     }
 
+    // A StatefulSet names its claims `<template>-<StatefulSet>-<ordinal>`.
     items(&spec["volumeClaimTemplates"]).any(|template| {
         let template = template["metadata"]["name"].as_str().unwrap_or_default();
         let ordinal = claim.strip_prefix(&format!("{template}-{}-", workload.name_any()));
@@ -91,7 +98,7 @@ pub(super) fn uses_claim(workload: &DynamicObject, claim: &str) -> bool {
     })
 }
 
-/// Returns the items of an array, and none for any other value.
+/// Returns the items of a JSON array. Any other value has no items.
 pub(super) fn items(array: &Value) -> impl Iterator<Item = &Value> {
     array.as_array().into_iter().flatten()
 }
