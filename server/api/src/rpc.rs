@@ -1,6 +1,9 @@
-//! The RPCs on the client port. The methods and their dispatch are generated from the rows of one
-//! table, so a method cannot exist without a handler, a permission, a rule for learners, an effect
-//! and a list of JSON paths.
+//! The gRPC methods on the client port, and the properties of each. The interceptor and the JSON
+//! gateway find the [`Method`] of a request by its path, and its properties decide whether the call
+//! is accepted.
+//!
+//! The methods and their dispatch are generated from the rows of one table. So a method cannot
+//! exist without a handler, a permission, a rule for learners, an effect and a list of JSON paths.
 
 mod table;
 
@@ -13,15 +16,15 @@ pub(crate) use table::with_rpcs;
 /// `api/v3rpc/auth.go`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Permission {
-    /// Users with the role root. Is checked before the handler runs.
+    /// Only users with the role root may call the method. This is checked before the handler runs.
     Root,
-    /// Every authenticated user. Is checked before the handler runs.
+    /// Every authenticated user may call the method. This is checked before the handler runs.
     AnyUser,
     /// Nothing is checked before the handler runs, because the permission depends on the request,
-    /// or because etcd reports other errors first. The handler must check it, or propose a command,
-    /// which the state machine checks.
+    /// or because etcd reports other errors first. The handler must check the permission itself, or
+    /// propose a command, whose permission the state machine checks.
     ByHandler,
-    /// Clients without credentials, too.
+    /// Every client may call the method, even without credentials.
     Public,
 }
 
@@ -30,7 +33,7 @@ pub(crate) enum Permission {
 pub(crate) enum OnLearner {
     Rejected,
     Served,
-    /// The handler decides by the request.
+    /// The handler decides, depending on the request.
     ByHandler,
 }
 
@@ -39,7 +42,8 @@ pub(crate) enum OnLearner {
 pub(crate) enum Effect {
     Read,
     Write,
-    /// The handler must call `read_only::check_write` for a request that changes something.
+    /// The effect depends on the request. The handler must call `read_only::check_write` for a
+    /// request that changes something.
     ByRequest,
 }
 
@@ -55,7 +59,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// Returns the value of the label.
+    /// Returns the value of the label `grpc_type`.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Unary => "unary",
@@ -65,6 +69,7 @@ impl Kind {
     }
 }
 
+/// Generates [`Method`] and the list of services from the rows of the table.
 macro_rules! methods {
     ($($service:literal $field:ident {
         $($variant:ident $name:literal $kind:ident $handler:ident $(($inline:ident))? $permission:ident $on_learner:ident $effect:ident [$($path:literal),*];)*
@@ -107,8 +112,8 @@ macro_rules! methods {
                 match self { $($(Self::$variant => &[$($path),*],)*)* }
             }
 
-            /// Returns the method of a path such as `/etcdserverpb.KV/Put`. An unknown one gets
-            /// grpc-go's error.
+            /// Returns the method of a path such as `/etcdserverpb.KV/Put`. An unknown path fails
+            /// with grpc-go's error.
             pub(crate) fn find(path: &str) -> Result<Self, RpcError> {
                 match path {
                     $($(concat!("/", $service, "/", $name) => Ok(Self::$variant),)*)*
@@ -123,6 +128,7 @@ macro_rules! methods {
 
 with_rpcs!(methods);
 
+/// Creates grpc-go's error for a path that names no method.
 #[cold]
 fn unknown(path: &str) -> RpcError {
     let text = match path

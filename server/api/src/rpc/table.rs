@@ -1,18 +1,25 @@
-//! The table of all RPCs on the client port. It imports nothing, because a cluster test includes
-//! this file to walk its rows.
+//! The table of all RPCs on the client port. The module `rpc` generates the enum `Method` from it,
+//! and the module `services` generates the code that calls the handlers.
+//!
+//! This file imports nothing, because a cluster test includes it to walk its rows.
 
-/// Passes the table to the macro `$generate`. A service has its full name, and its field in
-/// `Services`. A row has:
+/// Passes the table to the macro `$generate`.
 ///
-/// 1. the variant of `Method`;
-/// 2. the name in the path, and 3. the `Kind`. With the service, these are the labels of the
-///    metrics `grpc_server_*`;
-/// 4. the handler, a function of the service. With `(inline)` its future is not boxed, which makes
-///    that of every call larger;
-/// 5. the `Permission`;
-/// 6. the rule for learners, `OnLearner`;
-/// 7. whether it changes the store, `Effect`;
-/// 8. the paths of the JSON gateway below `/v3/` (`google.api.http` in etcd's `rpc.proto`,
+/// Each service begins with its full name and the name of its field in `Services`. Each of its
+/// methods has a row with these columns:
+///
+/// 1. The variant of `Method`.
+/// 2. The name of the method in the path of a gRPC request.
+/// 3. The `Kind`, which says who sends a stream. The service, the name and the kind are the labels
+///    of the metrics `grpc_server_*`.
+/// 4. The handler, which is a function of the service. With `(inline)` the future of the handler
+///    is not boxed. That saves an allocation, but makes the future of every unary call larger.
+/// 5. The `Permission` that the caller needs while authentication is enabled. With `ByHandler`,
+///    the handler or the state machine checks it.
+/// 6. What a learner does with a call (`OnLearner`).
+/// 7. Whether a call changes the store or the cluster (`Effect`). A read-only member rejects the
+///    calls that do.
+/// 8. The paths of the JSON gateway below `/v3/` (`google.api.http` in etcd's `rpc.proto`,
 ///    `v3lock.proto` and `v3election.proto`).
 macro_rules! with_rpcs {
     ($generate:ident) => {
