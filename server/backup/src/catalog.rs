@@ -20,7 +20,7 @@ use crate::histories::{Segment, find_chains};
 use crate::hold::Hold;
 pub use crate::layout::Backup;
 use crate::layout::{self, Name};
-use crate::retention::marks::Mark;
+use crate::usage::Mark;
 
 /// The maximum number of windows of each history that an error message lists.
 const MAX_NAMED_WINDOWS: usize = 10;

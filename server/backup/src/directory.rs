@@ -20,8 +20,7 @@ use rustix::io::Errno;
 use crate::disk::release_space;
 use crate::hold::DeletionLock;
 use crate::layout::{self, Backup, Name};
-use crate::retention::Usage;
-use crate::retention::marks::Mark;
+use crate::usage::{Mark, Usage};
 
 const PRIVATE_DIR_MODE: u32 = 0o700;
 const MARKS: [Mark; 2] = [Mark::Lost, Mark::Replaced];

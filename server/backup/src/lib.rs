@@ -31,6 +31,7 @@ mod retention;
 mod snapshot;
 mod source;
 mod task;
+mod usage;
 mod verifier;
 mod worker;
 mod writer;

@@ -20,9 +20,10 @@ use crate::layout::{Backup, Name};
 use crate::retention::ages::Ages;
 use crate::retention::fallbacks::spare_fallbacks;
 use crate::retention::free_space::FreeSpace;
-use crate::retention::marks::{self, Mark};
+use crate::retention::marks;
 use crate::retention::{Candidate, Decision, LastCopy, Situation};
 use crate::source::Position;
+use crate::usage::Mark;
 
 /// How long the pruner waits until the store has applied all that is committed. After a timeout, it
 /// tries again in the next step of the writer.

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::layout::Name;
-use marks::Mark;
+use crate::usage::Usage;
 
 /// The maximum time between two snapshots.
 const MAX_INTERVAL: Duration = Duration::from_secs(24 * 3600);
@@ -57,22 +57,6 @@ pub struct Limits {
     pub max_bytes: u64,
     /// The disk space that the backups leave free. By default it depends on the size of the disk.
     pub reserve_bytes: Option<u64>,
-}
-
-/// What is known about the files of one backup.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Usage {
-    /// The last revision of the backup.
-    pub(crate) revision: i64,
-    pub(crate) snapshot_bytes: u64,
-    pub(crate) changes_bytes: u64,
-    pub(crate) mark: Option<Mark>,
-}
-
-impl Usage {
-    pub(crate) fn bytes(&self) -> u64 {
-        self.snapshot_bytes + self.changes_bytes
-    }
 }
 
 /// The file system that has the backups.

@@ -6,22 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use super::Usage;
 use crate::layout::Name;
+use crate::usage::{Mark, Usage};
 
 /// No cluster writes this many revisions while a member is down. So a jump of this size shows that
 /// a restore or recovery has raised the revision.
 pub(crate) const MIN_RAISED_REVISIONS: i64 = 500_000_000;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mark {
-    /// The member has lost changes that this backup has. No later revision proves that the member
-    /// has got them back, so only an administrator removes this mark.
-    Lost,
-    /// A restore or recovery has replaced the member's data since this backup, and has raised the
-    /// revision.
-    Replaced,
-}
 
 /// The state of the member after it has applied all that is committed.
 #[derive(Debug, Clone, Copy)]
