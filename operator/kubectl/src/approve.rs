@@ -19,7 +19,7 @@ use serde_json::json;
 use crate::common_arguments::ClusterArgs;
 use crate::follow::{Progress, TrackedObject, follow};
 use crate::kubernetes::{KubeClient, api_error_message};
-use crate::print_line;
+use crate::output::print_line;
 
 pub(crate) async fn approve(
     kubernetes: &KubeClient,

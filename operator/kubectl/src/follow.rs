@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::common_arguments::ClusterArgs;
 use crate::kubernetes::{KubeClient, api_error_message};
-use crate::print_line;
+use crate::output::print_line;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A running operator updates the status within this time. After it, the user gets a warning.

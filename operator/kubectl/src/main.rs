@@ -14,6 +14,7 @@ mod exec;
 mod follow;
 mod kubernetes;
 mod operator;
+mod output;
 mod restart;
 mod status;
 mod task;
@@ -26,7 +27,6 @@ mod help_snapshot;
 #[cfg(test)]
 mod testing;
 
-use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::Parser as _;
@@ -62,9 +62,4 @@ async fn run(arguments: &Arguments) -> anyhow::Result<()> {
             undelete::undelete(&kubernetes, &arguments.target, args).await
         }
     }
-}
-
-/// Prints one or more lines. Unlike `println!`, it returns an error instead of panicking.
-fn print_line(text: &str) -> io::Result<()> {
-    writeln!(io::stdout(), "{text}")
 }

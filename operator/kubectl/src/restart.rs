@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::common_arguments::ClusterArgs;
 use crate::follow::{Progress, follow_with};
 use crate::kubernetes::{KubeClient, api_error_message};
-use crate::print_line;
+use crate::output::print_line;
 
 pub(crate) async fn restart(
     kubernetes: &KubeClient,

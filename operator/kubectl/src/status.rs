@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::kubernetes::{KubeClient, api_error_message};
 use crate::operator::warn_if_unobserved;
-use crate::print_line;
+use crate::output::print_line;
 use overview::format_overview;
 use page::format_cluster;
 

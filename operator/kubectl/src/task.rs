@@ -18,7 +18,7 @@ use crate::common_arguments::ClusterArgs;
 use crate::destination::{BucketArgs, destination_from_url};
 use crate::follow::{Progress, TrackedObject, create_and_follow};
 use crate::kubernetes::KubeClient;
-use crate::print_line;
+use crate::output::print_line;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum TaskCommand {

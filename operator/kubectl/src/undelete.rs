@@ -26,7 +26,7 @@ use anyhow::{Context as _, ensure};
 
 use crate::common_arguments::KubeArgs;
 use crate::kubernetes::KubeClient;
-use crate::print_line;
+use crate::output::print_line;
 use plan::{Options, plan};
 use report::{Report, Run};
 use server::Server;
