@@ -57,15 +57,17 @@ impl Archiver {
         backup: &Backup,
         start: Start,
     ) -> io::Result<Self> {
-        // `exit` tells the archiver that the process stops. Usually that is `finish`. But a process
-        // that stops may take one last snapshot after `finish` was cancelled, and the archiver of
-        // that snapshot must run until `stop`.
+        // `exit` is the token that tells the archiver that the process stops. Usually it is
+        // `context.finish`, which is cancelled when the process begins to stop. But such a process
+        // may still take one last snapshot. The archiver of that snapshot must run until
+        // `context.stop`, which is cancelled a moment later.
         let exit = if context.finish.is_cancelled() {
             &context.stop
         } else {
             &context.finish
         };
 
+        // The directory of a new backup has a temporary name until the backup is complete.
         let path = match start {
             Start::After(_) => backup.partial_changes(),
             Start::Resume => backup.changes.clone(),

@@ -54,7 +54,8 @@ impl Verified {
 /// The backup from which a target is restored.
 pub struct Selected {
     pub backup: Backup,
-    /// The target, with the number that its history has within this backup.
+    /// The target for a restore of this backup alone. Its `history` counts only the branches of
+    /// this backup, not the histories of the directory.
     pub target: Target,
     /// The number of the target's history among those of the directory, counted from 1.
     pub history: usize,
@@ -68,8 +69,9 @@ pub struct Selected {
 pub enum Since {
     /// Unix time in milliseconds.
     Time(i64),
-    /// The beginning of the target's backup, or of the backup before it if the target is within the
-    /// first hour of its own. So the cost does not grow with the number of backups.
+    /// The beginning of the backup that has the target. If the target is within the first hour of
+    /// that backup, it is the beginning of the backup before it. So at most two backups are
+    /// replayed, however many there are.
     Recently,
 }
 
@@ -88,7 +90,8 @@ impl Since {
             Self::Recently => {
                 let recent = end_ms.and_then(|end| last_begun_by(end.saturating_sub(RECENT_MS)));
                 let second_to_last = begins_ms.len().checked_sub(2);
-                // At most two backups are read. `None` is less than any position.
+                // The result is never before the second to last backup, so that at most two are
+                // read. `None` is less than any position.
                 recent.max(second_to_last)
             }
         }
@@ -210,7 +213,8 @@ impl Catalog {
         let histories = find_histories(&backups);
         let last = select_or_explain(&backups, &histories, target)?;
 
-        // Find the first part to read, among the parts of the history up to the target.
+        // A part is what one backup has of one history. Find the first part to read, among the
+        // parts of the target's history up to the one that has the target.
         let parts = &histories[last.history - 1].parts;
         let end = parts.iter().position(|it| it.archive == last.part.archive);
         let parts = &parts[..=end.unwrap_or_default()];
@@ -237,7 +241,8 @@ impl Catalog {
         // Refuse the selection if damage could hide some of the wanted changes.
         let latest = &backups[last.part.archive].backup;
         for (position, other) in backups.iter().enumerate() {
-            // If a backup has no intact file, only its name shows where it belongs.
+            // A backup without an intact file belongs to no history. It may be needed unless its
+            // name shows that it comes after the target's backup, or before the first one to read.
             let may_be_needed = other.coverage.branches.is_empty()
                 && !is_older(latest, &other.backup)
                 && earliest.is_none_or(|earliest| !is_older(&other.backup, earliest));
@@ -263,7 +268,8 @@ impl Catalog {
         Ok((start, selected))
     }
 
-    /// Holds the oldest backups, because a member deletes those first.
+    /// Holds the oldest backups, because a member deletes those first. A backup that cannot be held
+    /// is skipped.
     fn hold_oldest(&self) -> Vec<Hold> {
         let oldest = self.backups.iter().take(MAX_HOLDS);
         oldest
@@ -308,7 +314,9 @@ fn select_or_explain<'b>(
 /// Returns the histories in the order in which they end. `Part::archive` is a position in
 /// `backups`.
 pub fn find_histories(backups: &[Verified]) -> Vec<History<'_>> {
-    // Each branch of each backup is one part and one segment, at the same position.
+    // Each branch of each backup is described twice, at the same position of both lists: as a
+    // `Segment`, from which `find_chains` decides what continues what, and as a `Part` for the
+    // result.
     let mut parts = Vec::new();
     let mut segments = Vec::new();
     for (archive, verified) in backups.iter().enumerate() {

@@ -229,7 +229,8 @@ impl Source for Cluster {
         })
     }
 
-    /// The cluster counts as having a leader as long as its refreshes succeed.
+    /// The cluster counts as having a leader as long as its refreshes succeed. One of their
+    /// requests goes through the log, and so needs a leader.
     fn has_leader(&self) -> bool {
         self.report().is_some()
     }
@@ -251,8 +252,9 @@ impl Source for Cluster {
         self.report().is_none_or(|report| report.damage.is_some())
     }
 
-    /// An archiver may always try, because it first compares the hash of the backup with that of
-    /// the cluster. The hash also shows whether a cluster with another id has the data.
+    /// An archiver may try to resume any backup, because it first compares the hash of the backup
+    /// with that of the cluster. That is useful even if the cluster has a new id: the hash shows
+    /// whether it still has the backup's data.
     fn can_resume(&self, _: Name) -> bool {
         true
     }
@@ -265,6 +267,8 @@ impl Source for Cluster {
             return Err(reason.context(Origin::Source));
         }
 
+        // The users that were read so far may be older than those in this snapshot. Compared with
+        // it, they would look like a change.
         self.state.lock().users = None;
         let connection = self.connection();
         let runtime = self.runtime.clone();
@@ -335,7 +339,8 @@ fn check_version(version: &str) -> anyhow::Result<()> {
     )
 }
 
-/// Returns the first of the errors in a status that casts doubt on the data.
+/// Returns the first of the errors in a status that casts doubt on the data. That is any error
+/// except a full store and a missing leader.
 fn find_damage(errors: Vec<String>) -> Option<String> {
     let is_harmless = |error: &str| error.contains("NOSPACE") || error.contains("no leader");
     errors.into_iter().find(|error| !is_harmless(error))

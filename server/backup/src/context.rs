@@ -65,7 +65,7 @@ impl Context {
         &*self.setup.source
     }
 
-    /// Runs a future, unless the process stops first.
+    /// Runs a future to its end. Fails if `stop` is cancelled first.
     pub(crate) fn run_until_stopped<T>(
         &self,
         future: impl Future<Output = T>,
@@ -74,7 +74,8 @@ impl Context {
         result.with_context(|| self.describe_stop())
     }
 
-    /// Returns `Break` if the process stops. Functions that read whole files call this regularly.
+    /// Returns `Break` once `stop` is cancelled. Functions that read whole files call this
+    /// regularly.
     pub(crate) fn continue_unless_stopped(&self) -> ControlFlow<()> {
         if self.stop.is_cancelled() {
             return ControlFlow::Break(());

@@ -1,8 +1,8 @@
 //! Creates, lists, marks and deletes the backups in a directory, for the thread that writes them.
 //!
 //! A lock ensures that only one process at a time writes to the directory. That process deletes
-//! only files with a [`Name`] of the kind that it gives itself, and leaves the backups of other
-//! programs alone.
+//! only files whose names have the form of a [`Name`], which it gives to its own backups. It leaves
+//! the backups of other programs alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, TryLockError};
@@ -50,6 +50,7 @@ impl BackupDirectory {
     }
 
     /// Locks an existing directory, and deletes what a crash has left of unfinished backups.
+    /// `backups` stays empty until the first `refresh`.
     pub(crate) fn open(path: &Path) -> anyhow::Result<Self> {
         let mut options = File::options();
         options.write(true).create(true).truncate(false).mode(0o600);
@@ -196,7 +197,7 @@ impl BackupDirectory {
         DeletionLock::try_acquire(&self.backup(name).snapshot).is_none()
     }
 
-    /// Deletes backups, except those that a command has just begun to read.
+    /// Deletes backups. One that a command has meanwhile begun to read is skipped.
     pub(crate) fn delete(&mut self, names: &[Name]) -> io::Result<()> {
         for name in names {
             let backup = self.backup(*name);
@@ -249,8 +250,9 @@ impl BackupDirectory {
     }
 }
 
-/// Deletes a backup that has only a partial snapshot. That file is what identifies an unfinished
-/// backup after a crash, so it is deleted last.
+/// Deletes the partial snapshot of a backup, and also its changes unless a complete snapshot
+/// exists. The partial snapshot is what identifies an unfinished backup after a crash, so it is
+/// deleted last.
 pub(crate) fn delete_unfinished(backup: &Backup) -> io::Result<()> {
     for changes in [&backup.partial_changes(), &backup.changes] {
         if changes.exists() && !backup.snapshot.exists() {

@@ -19,8 +19,9 @@ pub(crate) struct FileSystem {
 
 impl FileSystem {
     pub(crate) fn of(backups: &Path, member: Option<&Location>) -> Self {
-        // A store that is reached through the network may be on another machine. Its disk counts as
-        // not shared, so that no backup is deleted to keep its writes going.
+        // There is no `member` if the store is reached through the network, and so may be on
+        // another machine. The disk then counts as not shared, so that no backup is deleted to make
+        // room for the store's writes.
         let Some(member) = member else {
             return Self { is_shared: false };
         };

@@ -68,6 +68,8 @@ pub(crate) fn list(directory: &Path) -> io::Result<Vec<Backup>> {
     for name in names {
         let mut snapshots = SNAPSHOT_SUFFIXES.iter().map(|end| format!("{name}{end}"));
         let snapshot = snapshots.find(|file| files.contains(file));
+        // A backup is listed if it has both halves. One with a member's name is also listed with
+        // only one half, unless a partial snapshot shows that it is being created or deleted.
         let is_whole = snapshot.is_some() && files.contains(&format!("{name}{CHANGES_SUFFIX}"));
         let is_finished =
             Name::of_file(name).is_some() && !files.contains(&format!("{name}.db.part"));

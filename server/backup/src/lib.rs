@@ -12,7 +12,7 @@
 //! - [`catalog`] reads a directory for a restore, and a [`Hold`] keeps a backup meanwhile.
 //!
 //! A file that has its final name is complete and never changes. Only the threads of this crate
-//! wait for the directory, so a directory that hangs delays no request.
+//! access the directory, so a file system that hangs there delays no request of a client.
 
 mod archiver;
 pub mod catalog;

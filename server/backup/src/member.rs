@@ -50,6 +50,7 @@ impl Source for Member {
         }
     }
 
+    /// Does nothing, because the other methods read the member's current state directly.
     fn refresh(&self, _: Refresh) -> LocalBoxFuture<'_, ()> {
         Box::pin(async {})
     }
@@ -125,6 +126,7 @@ impl Source for Member {
 /// Sends a snapshot of everything that the member has applied, followed by its checksum.
 fn send_snapshot(node: &Node, sender: PartSender) -> anyhow::Result<()> {
     let state = node.store().snapshot()?;
+    // The revision is read after the snapshot was taken, so it is at least that of the snapshot.
     let max_revision = Some(node.store().revision());
     let export = Export::new(state, &|| !sender.cancel.is_cancelled())?;
     sender.send(Part::Start {
@@ -204,8 +206,9 @@ impl ChangeSource for MemberChanges {
         Ok(MemberWatch { stream, next_read })
     }
 
-    /// Waits for a quorum instead of failing. After an error the archiver would end its watch,
-    /// which would leave a gap in the confirmed times.
+    /// Returns the compact revision and the newest revision, after a read barrier. Without a quorum
+    /// it waits instead of failing, because after an error the archiver would end its watch, which
+    /// would leave a gap in the confirmed times. It fails only once the archiver was told to stop.
     async fn revision_range(&self, _: i64) -> anyhow::Result<(i64, i64)> {
         let barrier = async {
             while self.node.read_barrier().await.is_err() {

@@ -38,7 +38,8 @@ pub(crate) struct Pruner<'c> {
     file_system: FileSystem,
     ages: Ages,
     free_space: FreeSpace,
-    /// Whether the backups were compared with each other since the directory was opened.
+    /// Whether the backups were compared with each other since the directory was opened. That finds
+    /// losses of data which earlier releases did not mark.
     is_searched: bool,
     /// Whether the store was compared with the backups since the directory was opened.
     is_compared: bool,
@@ -68,8 +69,11 @@ impl<'c> Pruner<'c> {
         }
     }
 
-    /// Decides how to keep the limits while changes are archived. If the decision has an obstacle,
-    /// the caller must end its archiver before it calls [`Self::carry_out`].
+    /// Decides how to keep the limits while changes are archived. Before its first decisions, it
+    /// also marks the backups that the store does not continue.
+    ///
+    /// If the decision has an obstacle, which is a limit that allows no further changes, the caller
+    /// must end its archiver before it calls [`Self::carry_out`].
     pub(crate) fn plan_for_changes(
         &mut self,
         directory: &mut BackupDirectory,
@@ -131,8 +135,8 @@ impl<'c> Pruner<'c> {
     }
 
     /// Compares the store with its backups, and marks those that it does not continue. `position`
-    /// must have been read after the last revisions of the backups, or the store would seem to have
-    /// lost changes.
+    /// must have been read after the last revisions of the backups were, because otherwise a backup
+    /// could be ahead of it, and the store would seem to have lost changes.
     pub(crate) fn check_for_loss(&mut self, directory: &mut BackupDirectory, position: Position) {
         let store = self.context.source().terms().store;
         let member = marks::Member {
@@ -184,7 +188,8 @@ impl<'c> Pruner<'c> {
         }
 
         let position = async { tokio::time::timeout(APPLY_TIMEOUT, source.read_position()).await };
-        // The three results fail if the process stops, at the timeout, and if the store fails.
+        // The outer result is an error if the process stops, the middle one at the timeout, and the
+        // inner one if the store fails.
         match self.context.run_until_stopped(position) {
             Ok(Ok(Ok(position))) => Some(position),
             _ => None,
@@ -231,7 +236,8 @@ impl<'c> Pruner<'c> {
         Ok(rule(&situation))
     }
 
-    /// Returns the situation, as far as it shows without opening a backup.
+    /// Returns the situation, as far as it shows without opening a backup. It also records the
+    /// current time and free space, from which later calls compute ages and lasting shortages.
     fn observe(
         &mut self,
         directory: &BackupDirectory,
@@ -243,7 +249,9 @@ impl<'c> Pruner<'c> {
         let ages = self.ages.observe(&names, now, unix_time);
 
         // A member without a quorum marks no backup, because it may only be behind. Until it can
-        // tell, an older backup with a higher revision than the member's is kept like a lost one.
+        // tell, the last backup with a higher revision than the member's is kept like a lost one.
+        // If that is the newest backup, it counts as `Unconfirmed` instead, unless the store is
+        // known to continue it.
         let revision = self.context.source().revision();
         let beyond_member =
             revision.and_then(|revision| marks::last_beyond(&directory.backups, revision));

@@ -32,8 +32,8 @@ const MIN_DEFAULT_RESERVE_BYTES: u64 = 512 << 20;
 /// During a recent shortage, changes may use this much of the reserve. The member's own log and
 /// tables cause such shortages all the time, and each pause of the archiver would leave a gap.
 const MAX_OVERDRAFT_BYTES: u64 = 192 << 20;
-/// An overdraft leaves at least this share of the disk free, which is just above the kubelet's
-/// threshold.
+/// An overdraft leaves at least this share of the disk free, which is just above the share at which
+/// the kubelet evicts pods.
 const MIN_OVERDRAWN_PERMILLE: u64 = 155;
 /// Deletions aim at a headroom above the reserve, so that archiving does not have to pause. The
 /// headroom is the size of the backups divided by this number.
@@ -106,7 +106,7 @@ pub(crate) enum LastCopy {
 pub(crate) struct Candidate {
     pub(crate) name: Name,
     pub(crate) usage: Usage,
-    /// The backup has begun at least this long ago.
+    /// A lower bound for the time since the backup began.
     pub(crate) age: Duration,
     pub(crate) last_copy: Option<LastCopy>,
     /// Whether a command is reading the backup.
@@ -124,7 +124,8 @@ impl Candidate {
 pub(crate) enum Obstacle {
     #[error("the backups need more space than --backup-max-bytes allows")]
     Size,
-    /// The disk has no space above the reserve, whose size in bytes this is.
+    /// The disk has no free space beyond the reserve. The value is the size of the reserve in
+    /// bytes.
     #[error(
         "backups leave {} MiB of their disk free, and it has no more space; free some, or lower \
          --backup-reserve-bytes",
@@ -202,7 +203,8 @@ impl Situation {
 
     /// Decides how to make room for a snapshot of this size. The newest backup stays until the
     /// snapshot is complete, even if both together exceed the limit of size. If the snapshot cannot
-    /// be written, only expired backups are deleted.
+    /// be written, because it is larger than half that limit or the disk has no room for it, only
+    /// expired backups are deleted.
     pub(crate) fn make_room_for_snapshot(&self, bytes: u64) -> Decision {
         let expired = self.select_expired();
         if bytes > self.limits.max_bytes / 2 {
@@ -236,8 +238,9 @@ impl Situation {
             || self.unix_time.abs_diff(newest.name.unix_time) >= interval.as_secs()
     }
 
-    /// Returns the backups whose successor is old enough to cover the whole retention period. So
-    /// the last backup before an outage is kept for that period after the outage.
+    /// Returns the backups that have expired. A backup expires not by its own age, but when its
+    /// successor is old enough to cover the whole retention period. So the last backup before an
+    /// outage is kept for that period after the outage.
     fn expired(&self) -> impl Iterator<Item = &Candidate> {
         let pairs = self.backups.windows(2);
         let old = pairs.filter(|pair| pair[1].age >= self.limits.retention);
@@ -264,9 +267,9 @@ impl Situation {
         }
     }
 
-    /// Selects older backups to keep the reserve free. It acts only if the lasting free space is
-    /// less than `wanted_bytes` above the reserve, and only if the deletions make room for
-    /// `added_bytes`.
+    /// Selects older backups to keep the reserve free after `added_bytes` are written. It selects
+    /// none during a recent shortage, none if the lasting free space exceeds the reserve by at
+    /// least `wanted_bytes`, and none if even all available backups would not free enough.
     fn select_for_reserve(&self, selection: &mut Selection, added_bytes: u64, wanted_bytes: u64) {
         let reserve = self.reserve();
         if self.is_recent_shortage() {
@@ -391,6 +394,9 @@ impl Situation {
             None => return None,
         };
 
+        // A last copy is reported only if it stays where another backup in its place would be
+        // deleted. The newest backup is deleted only for the member's writes, and a replaced one is
+        // spared only from deletions for disk space.
         let is_in_the_way = match last_copy {
             LastCopy::Unconfirmed => self.are_writes_in_danger(self.free_bytes_after(selection)),
             LastCopy::Replaced => lacks_space,
@@ -407,6 +413,8 @@ impl Situation {
         Some(Exception::LastCopy(last_copy))
     }
 
+    /// Returns whether the member is about to reject writes if the disk of the backups has this
+    /// much free space.
     fn are_writes_in_danger(&self, free_bytes: u64) -> bool {
         self.disk.is_shared && free_bytes < CRITICAL_FREE_BYTES
     }

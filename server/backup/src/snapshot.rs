@@ -2,7 +2,7 @@
 //! which writes them to the directory.
 //!
 //! The store has to retain old data as long as a snapshot is being read. So the reading thread
-//! gives up if the writer hangs in the directory.
+//! gives up if the writer takes no more parts, as when the file system of the backups hangs.
 
 use std::io::{self, BufWriter, Write};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};

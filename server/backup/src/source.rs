@@ -60,8 +60,8 @@ pub(crate) enum Refresh {
 /// Where the changes of a backup begin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Start {
-    /// The backup is new. Its changes begin after this revision of the last [`Position`], and its
-    /// snapshot is taken afterwards.
+    /// The backup is new. Its changes begin after this revision, which is the
+    /// `min_snapshot_revision` of the last [`Position`]. Its snapshot is taken afterwards.
     After(i64),
     /// The backup exists. Its changes continue after its last file.
     Resume,
@@ -74,9 +74,10 @@ pub(crate) struct ArchiveRequest {
     pub(crate) backup: Backup,
     pub(crate) archive: ArchiveDirectory,
     pub(crate) start: Start,
-    /// Cancelled when this archive is to end.
+    /// Cancelled when this archive is to end, for any reason.
     pub(crate) stop: CancellationToken,
-    /// Cancelled if the archive is to end because the process stops.
+    /// Cancelled when the process stops, which also cancels `stop`. It interrupts long work, such
+    /// as the computation of a hash.
     pub(crate) exit: CancellationToken,
 }
 
@@ -110,23 +111,24 @@ pub(crate) trait Source: Send + Sync {
     /// Returns whether [`Self::read_position`] is likely to succeed.
     fn has_leader(&self) -> bool;
 
-    /// Returns the revision of the store, if it is known at this very moment.
+    /// Returns the current revision of the store, or `None` if that would need a request.
     fn revision(&self) -> Option<i64>;
 
     /// Returns the approximate size of a snapshot.
     fn snapshot_bytes(&self) -> u64;
 
-    /// Returns the state of the users, or `None` unless it is known for a time after the last
-    /// snapshot began.
+    /// Returns the state of the users. Returns `None` if it has not been read since the last
+    /// snapshot began, or if the last attempt to read it has failed.
     fn users(&self) -> Option<Users>;
 
     /// Returns whether the store's data may be damaged, so that a backup may be its last good copy.
     fn may_be_damaged(&self) -> bool;
 
-    /// Returns whether an archiver may try to continue a backup of an earlier process.
+    /// Returns whether an archiver may try to resume an existing backup, such as one that was
+    /// written before a restart.
     fn can_resume(&self, name: Name) -> bool;
 
-    /// Starts to read a snapshot of the history of the last [`Position`].
+    /// Starts to read a snapshot. It belongs to the same history as the last [`Position`].
     fn read_snapshot(&self) -> anyhow::Result<SnapshotReader>;
 
     /// Returns the function that the thread of a new archiver runs.

@@ -43,6 +43,7 @@ pub struct Backups {
     finish: CancellationToken,
     /// Tells the thread, by being dropped, to give up a last snapshot.
     stop: DropGuard,
+    /// The last moment at which an archiver reported progress.
     last_active: Arc<Mutex<Instant>>,
     /// Resolves when the thread has ended.
     ended: oneshot::Receiver<()>,

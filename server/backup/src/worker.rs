@@ -44,8 +44,8 @@ fn use_directory(
 
     match *device {
         None => BackupDirectory::create(path).context("create the directory")?,
-        // The directory is not created again: it may have been unmounted, or deleted together with
-        // the member's files.
+        // This process has used the directory before, and does not create it again: it may have
+        // been unmounted, or deleted together with the member's files.
         Some(device) => BackupDirectory::check_mounted(path, device)?,
     }
     let directory = BackupDirectory::open(path)?;
@@ -53,7 +53,8 @@ fn use_directory(
     let previous_device = device.replace(directory.device()?);
     let resumption = match previous_device {
         None => Resumption::Allowed,
-        // Some files of the newest backup may have been written to the directory that has vanished.
+        // Some files of the newest backup may have been written to the directory that has vanished,
+        // and be missing in this one. So a new backup begins.
         Some(_) => Resumption::Forbidden,
     };
     let mut writer = BackupWriter::new(context, directory, resumption);

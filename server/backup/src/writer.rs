@@ -56,7 +56,8 @@ pub(crate) enum Resumption {
 struct Current {
     name: Name,
     archiver: Archiver,
-    /// The state of the users in the backup's snapshot.
+    /// The state of the users in the backup's snapshot: whether authentication is enabled, and the
+    /// revision of users and roles.
     users: Users,
 }
 
@@ -89,7 +90,8 @@ impl Current {
         };
         let age = Duration::from_secs(unix_time().abs_diff(self.name.unix_time));
 
-        // A member that has just started may be behind its backup, and have older users.
+        // Until the archiver has been up to date once, the member may be behind its backup, as
+        // after a start. Its users are then older than those in the snapshot, which is no change.
         if self.archiver.progress().up_to_date.is_none() {
             return false;
         }
@@ -166,7 +168,7 @@ impl<'c> BackupWriter<'c> {
         let source = self.context.source();
         let refreshed = source.refresh(Refresh::Now);
         // If the process stops before the refresh ends, the users stay unknown, which is checked
-        // below.
+        // below. The usual case follows: the archive is complete, and no snapshot is needed.
         let _ = self.context.run_until_stopped(refreshed);
 
         if let Some(current) = &mut self.current
@@ -261,7 +263,8 @@ impl<'c> BackupWriter<'c> {
         if !self.context.source().can_resume(name) || self.resumption == Resumption::Forbidden {
             return Ok(());
         }
-        // There is only one attempt. If it fails, the next step begins a new backup.
+        // There is only one attempt. If it fails, the next step begins a new backup. `maintain`
+        // allows another attempt after it has paused the archiver for lack of space.
         self.resumption = Resumption::Forbidden;
 
         let backup = self.directory.backup(name);
@@ -341,8 +344,9 @@ impl<'c> BackupWriter<'c> {
     /// Writes the snapshot of a new backup and the changes up to it, and gives both their final
     /// names. Returns the archiver, which continues to run.
     ///
-    /// The archive begins before the snapshot, after the revision `after`. Otherwise a compaction
-    /// could pass the snapshot's revision while the snapshot is written.
+    /// The archiver is started before the snapshot, with the changes that follow the revision
+    /// `after`. Otherwise the store could compact the changes after the snapshot while the snapshot
+    /// is written, and they would be lost to the archive.
     fn write_backup(&mut self, name: Name, file: File, after: i64) -> anyhow::Result<Archiver> {
         let backup = self.directory.backup(name);
         let archiver = Archiver::start(self.context, name, &backup, Start::After(after))?;
@@ -356,8 +360,8 @@ impl<'c> BackupWriter<'c> {
         loop {
             let has_ended = archiver.has_ended();
             // The backup is incomplete without a first file of changes. The progress alone does not
-            // show that file, because an archiver reports the revision after which it begins at
-            // once.
+            // show that this file exists, because an archiver can report the revision `after`
+            // before it has written anything.
             if archiver.progress().revision >= revision && archiver.archive.last_revision()? > 0 {
                 break;
             }

@@ -8,7 +8,8 @@ use metastore_fuzzing::{Decoder, file};
 use crate::page::{HEADER_BYTES, META_BYTES, PAGE_BYTES, fnv1a};
 use crate::{Database, Error, Writer};
 
-/// Reads all entries of all buckets.
+/// The fuzz target, which reads all entries of all buckets. It reads each input twice: as it is,
+/// and with corrected checksums.
 pub const DATABASE: Decoder = Decoder {
     name: "bbolt",
     generate,

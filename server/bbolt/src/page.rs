@@ -10,7 +10,8 @@ pub(crate) const HEADER_BYTES: usize = 16;
 /// The size of an element, which describes one entry of a leaf or of a branch. The entry's key and
 /// value are stored after all elements of the page, and are not included.
 pub(crate) const ELEMENT_BYTES: usize = 16;
-/// The size of the value that describes a bucket: its root page (8) and its sequence (8).
+/// The size of the value that describes a bucket: its root page (8), and its sequence (8), which is
+/// a counter that bbolt keeps for each bucket.
 pub(crate) const BUCKET_BYTES: usize = 16;
 /// The size of a meta page's content, which follows the header.
 pub(crate) const META_BYTES: usize = 64;

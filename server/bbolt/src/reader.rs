@@ -337,6 +337,7 @@ impl Page {
 
     /// Returns the ID of the child page at position `at` of this branch page.
     fn child(&self, at: usize) -> Result<u64, Error> {
+        // A branch element has the position of its key (4), the key's length (4), and the page ID.
         let child = u64_at(&self.bytes, HEADER_BYTES + at * ELEMENT_BYTES + 8);
         child.ok_or(corrupt(self.id, "its elements exceed its size"))
     }

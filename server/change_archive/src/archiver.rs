@@ -31,7 +31,9 @@ use crate::timestamp::unix_millis;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a new watch may take to repeat the last archived revision.
 const WATCH_START_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout for the progress notification of a new watch, which may have nothing to report.
+/// How long the archiver waits for a new watch to repeat the last archived revision, if the watch
+/// may have nothing to report. It is also the age up to which a probe shows that the cluster
+/// responds.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// When the pending changes reach this size, they are written without waiting for the interval.
@@ -94,8 +96,8 @@ pub enum LossKind {
 }
 
 impl LossKind {
-    /// Classifies the case that the cluster reports another last change for `revision` than the
-    /// archive has. That proves nothing if a compaction may have removed the true last change.
+    /// Classifies the case that the last change of `revision` in the cluster differs from that in
+    /// the archive. That proves nothing if a compaction may have removed the true last change.
     fn of_other_change(revision: i64, compact_revision: i64) -> Self {
         if revision > compact_revision {
             return Self::Diverged;
@@ -117,6 +119,7 @@ pub async fn archive_changes<S: ChangeSource>(
     every: Duration,
     observe: &mut ProgressCallback<'_>,
 ) -> anyhow::Result<()> {
+    // Resume after the existing files, unless there are none or they end before `after`.
     let mut start = ArchiveEnd::default();
     start.file.revision = after.max(FIRST_REVISION);
     let end = archive
@@ -152,6 +155,7 @@ pub async fn archive_changes<S: ChangeSource>(
 
 struct ChangeArchiver<'k> {
     writer: FileWriter<'k>,
+    /// The longest time between receiving a change and writing it.
     every: Duration,
     recorder: Recorder,
     last_hashed: Option<Instant>,
@@ -166,9 +170,9 @@ impl ChangeArchiver<'_> {
     ) -> anyhow::Result<()> {
         self.flush(observe)?;
 
-        // `reported` is the cluster's revision at the last probe. `expected` is the value that it
-        // had when the previous file was written; the archive counts as up to date once it has that
-        // revision.
+        // `reported` is the cluster's revision at the last probe. `expected` is the value that
+        // `reported` had when the previous file was written; the archive counts as up to date once
+        // it has that revision.
         let (mut watch, mut expected) = self.resume_watch(source).await?;
         let mut reported = expected;
 
@@ -357,6 +361,9 @@ impl ChangeArchiver<'_> {
         // with the one in the archive.
         let mut watch = source.watch(archived).await?;
 
+        // `start` is the last change of that revision, with the later changes of the same response.
+        // The watch must deliver it if the archive knows that change, or if the revision is not
+        // compacted. The revision of an empty store has no change.
         let start = if end.newest.is_some() || archived > probe.compact_revision.max(FIRST_REVISION)
         {
             Some(timeout(WATCH_START_TIMEOUT, read_up_to(archived, &mut watch)).await??)
@@ -379,6 +386,7 @@ impl ChangeArchiver<'_> {
         }
 
         self.recorder.begin_watch(newest, probe);
+        // If the repeated change has not arrived, a new watch begins directly after its revision.
         match remaining {
             Some(remaining) => self.recorder.add_changes(remaining, now()),
             None => watch = source.watch(archived + 1).await?,
@@ -387,8 +395,9 @@ impl ChangeArchiver<'_> {
     }
 
     /// Returns a future for the next hash of all keys; its result is none if the member returns no
-    /// hash. The first hash is that of the revision where the archiver starts, so that a restore
-    /// can compare it whatever its target is. Later ones are those of the newest revision.
+    /// hash. The first hash is requested at once, for the revision where the archiver starts, so
+    /// that a restore can compare it whatever its target is. If that fails, and once an hour
+    /// afterwards, the hash of the newest revision is requested.
     fn next_hash<'s, S: ChangeSource>(
         &self,
         source: &'s S,
@@ -400,8 +409,9 @@ impl ChangeArchiver<'_> {
             if let Some(at) = last_hashed {
                 sleep(HASH_INTERVAL.saturating_sub(at.elapsed())).await;
             } else if let Ok(hash) = source.hash_kv(start).await
-                // A hash with an older compact revision was computed by a compaction, from records
-                // that a snapshot may lack.
+                // A member may return the hash that an earlier compaction has stored. That hash has
+                // an older compact revision, and covers records that a snapshot may lack, so it is
+                // not used.
                 && hash.compact_revision.max(0) >= compacted
             {
                 return Some(hash);
@@ -410,7 +420,8 @@ impl ChangeArchiver<'_> {
         }
     }
 
-    /// Writes the complete transactions that a watch has returned before it ended.
+    /// Writes the complete transactions that a watch has returned before it ended, and discards an
+    /// incomplete one. This is unrelated to a flush of the engine.
     fn flush(&mut self, observe: &mut ProgressCallback<'_>) -> anyhow::Result<()> {
         let previous = self.recorder.end().file;
         self.recorder.end_watch();

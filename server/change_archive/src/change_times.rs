@@ -24,6 +24,7 @@ impl ChangeTimes {
         let (ReachedTime::At(time_ms) | ReachedTime::Before(time_ms)) = time else {
             return;
         };
+        // The first element stands for all revisions of the snapshot.
         if self.runs.is_empty() {
             self.runs.push((snapshot, ReachedTime::Before(time_ms)));
         }
@@ -34,7 +35,8 @@ impl ChangeTimes {
         if revision <= *last {
             return;
         }
-        // A revision in the same second as the previous one extends that element.
+        // A revision in the same second as the previous one extends that element, if both times are
+        // exact or both are upper bounds. The element for the snapshot is never extended.
         match (*last_time, time) {
             (ReachedTime::At(one), ReachedTime::At(other)) if one / 1000 == other / 1000 => {
                 *last = revision;

@@ -2,9 +2,9 @@
 //! `snapshot status` prints the result, and a restore selects its files from it.
 //!
 //! The files form a tree (see `lineage`), whose leaves are the files that nothing continues. Each
-//! leaf ends a history of its own, with one exception. It belongs to the history of another leaf if
-//! that one has all of its changes, and has no further change from a time at which this leaf's
-//! archiver still saw none. That is the case if two archivers have watched the same cluster.
+//! leaf ends a history of its own, except if two archivers have watched the same cluster. So a leaf
+//! A belongs to the history of a leaf B if B has all changes of A, and B has no further change from
+//! a time at which the archiver of A still saw none.
 
 use std::cmp::Reverse;
 use std::iter::successors;
@@ -96,12 +96,13 @@ enum Relation {
     OtherChanges,
 }
 
+/// The files of an archive, as the tree in which each file is a child of the one it continues.
 struct Tree<'f> {
     snapshot: i64,
     files: &'f [File],
     /// For each file, the position of the leaf that is reached by always following the original
-    /// child. Of several files that continue a file, the original child is one that stays in the
-    /// same observation, and otherwise the one that was written first.
+    /// child. Of several files that continue a file, the original child is the one in the same
+    /// observation as that file. If there is none, it is the one that was written first.
     leaves: Vec<usize>,
 }
 
@@ -219,12 +220,15 @@ impl<'f> Tree<'f> {
     /// Compares the leaves at two positions, of which `other` has at least the revision of `leaf`.
     fn compare(&self, leaf: usize, other: usize) -> Relation {
         let leaf = &self.files[leaf];
+        // A leaf that ends before the snapshot has no change in which it could differ.
         if leaf.end.revision < self.snapshot {
             return Relation::SameHistory;
         }
 
-        // Search the ancestors of `other` for the end of `leaf`, and for the time of a file with
-        // changes after that end.
+        // Search the ancestors of `other`, from the newest. `has_changes` says whether they have
+        // the changes of `leaf`, which an equal revision with an equal checksum shows.
+        // `next_change_ms` is the time of the last change in the first file that goes beyond
+        // `leaf`.
         let mut has_changes = leaf.end.revision == self.snapshot;
         let mut next_change_ms = None;
         for position in successors(Some(other), |position| self.files[*position].parent) {
@@ -254,7 +258,7 @@ impl<'f> Tree<'f> {
         // two have watched different histories.
         let mut last_possible_ms = next_change_ms;
         if leaf.timeline.observed_since_ms <= next_change_ms {
-            // Two archivers that run at the same time have two clocks.
+            // The two archivers ran at the same time, and their clocks may differ a little.
             last_possible_ms = next_change_ms.saturating_add(PRECISION_MS);
         }
         if leaf.timeline.probed_ms > last_possible_ms {
@@ -264,8 +268,9 @@ impl<'f> Tree<'f> {
     }
 
     /// Returns whether the branch of `other` forks off from the observation in which `leaf` ends.
-    /// Then another archiver has only taken over, and `leaf` has not returned to older files,
-    /// whatever the clocks say.
+    /// Then a second archiver has only taken over from that of `leaf`. The archiver of `leaf` has
+    /// not started again from older files, as it would after a rollback, so the times of the two
+    /// are not compared.
     fn is_relieved_by(&self, leaf: &File, other: usize) -> bool {
         let since_ms = leaf.timeline.observed_since_ms;
         let positions = successors(Some(other), |position| self.files[*position].parent);

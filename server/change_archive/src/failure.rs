@@ -1,8 +1,10 @@
-//! Tells the failures of the store that is copied from those of the files that are written.
+//! Tells the failures of the store that is copied from those of the files that are written. The
+//! archiver and the automatic backups retry after both kinds, but log and count them differently.
 
 use std::fmt;
 
-/// Where a failure lies. An error has it as its context.
+/// Where a failure lies. The code that fails adds it to its `anyhow` error as context. It is
+/// unrelated to the origin of a history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
     Source,

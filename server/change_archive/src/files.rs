@@ -21,8 +21,8 @@ use crate::timestamp::unix_time;
 
 const COMPLETE_SUFFIX: &str = ".changes";
 const PARTIAL_EXTENSION: &str = "part";
-/// A file starts with the length of its first piece. No piece is so long that its length starts
-/// with these bytes.
+/// The first bytes of a compressed file. An uncompressed file starts with the length of its first
+/// piece, and no piece is so long that its length starts with these bytes.
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// The name of a file. Names sort in the order of the changes.
@@ -60,7 +60,8 @@ impl fmt::Display for FileName {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct ArchiveEnd {
     pub(crate) file: FileName,
-    /// The last change, if it is known. It identifies the cluster's history.
+    /// The last change, if it is known. A resuming archiver compares it with the cluster's change
+    /// at that revision, to check that the history is the same.
     pub(crate) newest: Option<Event>,
 }
 
@@ -132,6 +133,8 @@ impl ArchiveDirectory {
         let open = || FileReader::new(File::open(&path)?, Some(file));
         let mut reader = open().with_context(advice)?;
 
+        // The last change is in this file's pieces. A file without changes repeats the last change
+        // before it in `piece.newest`.
         let mut newest = None;
         while let Some(piece) = reader.read().with_context(advice)? {
             if let Some(event) = events(&piece).last() {
@@ -201,7 +204,8 @@ impl<'d> FileWriter<'d> {
         Ok(())
     }
 
-    /// Writes and syncs pieces, and then calls `complete` with the final path.
+    /// Writes and syncs pieces to the unfinished file, which it creates if there is none. Then it
+    /// calls `complete` with the path that the file gets when it is finished.
     fn write(
         &mut self,
         name: FileName,
@@ -259,7 +263,8 @@ fn create_private(path: &Path) -> io::Result<File> {
     options.open(path)
 }
 
-/// Returns the disk space of a file, or its length if the file system compresses it.
+/// Returns the disk space of a file, but at least its length, which is larger if the file system
+/// compresses the file.
 pub fn disk_bytes(file: &fs::Metadata) -> u64 {
     file.len().max(file.blocks() * 512)
 }
@@ -387,7 +392,8 @@ impl Iterator for Pieces<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let piece = self.read().transpose()?;
-        // An error names its file, unless the user has named that file.
+        // An error is prefixed with the name of its file, unless the user has named that single
+        // file instead of a directory.
         let Some((Some(_), path)) = self.archive.files.get(self.position) else {
             return Some(piece);
         };

@@ -15,8 +15,8 @@ use crate::selection::Target;
 /// Applies the changes in a file to an empty engine.
 pub const ARCHIVE: Decoder = Decoder {
     name: "change-archive",
-    // The first input has the format of earlier versions. It has no checksums, which would reject
-    // nearly every mutation.
+    // The first input has the format of earlier versions, which has no checksums. In the current
+    // format, the checksums reject nearly every mutation before it is decoded.
     generate: || {
         let mut file = pieces();
         file[2].is_last = true;

@@ -45,8 +45,9 @@ fn read_changes(
     progress: ProgressCallback<'_>,
     visit: &mut RecordVisitor<'_>,
 ) -> anyhow::Result<()> {
-    // `last` is the position of the last visited change, and `complete` the newest revision whose
-    // transaction has ended.
+    // The position of a change is its revision (`main`) and its number within that revision
+    // (`sub`). `last` is the position of the last visited change, and `complete` the newest
+    // revision whose transaction has ended.
     let mut last = Revision::start_of(after);
     let mut complete = after;
 

@@ -5,6 +5,8 @@
 //! are the changes that are also in the snapshot, the changes in duplicate files, and the change
 //! before each file, which the file repeats. At the end, a hash that a member has computed covers
 //! all other records.
+//!
+//! The position of a record is its revision (`main`) and its number within that revision (`sub`).
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -75,7 +77,7 @@ impl<'e> HistoryCheck<'e> {
                 ControlFlow::Continue(())
             })?;
 
-        // No compaction removes the newest put, so the snapshot must have its record.
+        // No compaction removes a put at the newest revision, so the snapshot must have its record.
         let is_live = main == self.snapshot && event.r#type() == EventType::Put;
         ensure!(stored.is_some() || !is_live, self.mismatch(main));
         self.compare(event, stored)
@@ -120,7 +122,8 @@ impl<'e> HistoryCheck<'e> {
         Ok(())
     }
 
-    /// Compares a change with its record. The record may only be missing if it can be compacted.
+    /// Compares a change with its record. The record may only be missing if the snapshot's
+    /// compaction can have removed it.
     fn compare(&mut self, event: &Event, stored: Option<Vec<u8>>) -> anyhow::Result<()> {
         let main = revision(event);
         let is_same = match &stored {
@@ -150,11 +153,14 @@ impl<'e> HistoryCheck<'e> {
     /// which it has the records. Returns the revision of that hash; none if there is no such hash.
     pub(crate) fn finish(&self, newest: i64) -> anyhow::Result<Option<i64>> {
         // A member whose revision is past the snapshot has also applied the snapshot's compaction.
+        // A hash that shows otherwise is from another history.
         let lacks_compaction = self.hashes.iter().any(|hash| {
             hash.hash_revision > self.snapshot && hash.compact_revision.max(0) < self.compacted
         });
         ensure!(!lacks_compaction, self.mismatch(self.compacted));
 
+        // The engine has the records for a hash if it has reached the hash's revision, and if the
+        // snapshot was not compacted further than the member that has computed the hash.
         let comparable = self.hashes.iter().filter(|hash| {
             (1..=newest).contains(&hash.hash_revision)
                 && (self.compacted..=hash.hash_revision).contains(&hash.compact_revision)

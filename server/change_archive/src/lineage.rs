@@ -2,8 +2,8 @@
 //! derives the histories of the archive from the result.
 //!
 //! The files form a tree. Two files have the same parent if two archivers ran at the same time.
-//! They also do if a machine has returned from an image, and a copy of the archive has the files
-//! from both before and after that.
+//! They also do if a machine was reset to a disk image, and a copy of the archive has the files
+//! from both before and after the reset.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ use prost::Message;
 use crate::pieces::{FileCounter, events, is_legacy, next_revision, revision};
 use crate::timeline::{Span, Timeline};
 
-/// Identifies the changes from the snapshot up to a revision. Two files with an equal mark have the
-/// same history up to that revision.
+/// A revision, with the checksum of all changes from the snapshot up to it. Two files with an equal
+/// mark have the same history up to that revision. It is unrelated to the mark of a backup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) revision: i64,
@@ -42,7 +42,8 @@ pub(crate) struct File {
     pub(crate) marks: Vec<Mark>,
     /// The checksum of the last change so far, if that is known.
     last_change: Option<u32>,
-    /// The state of the timeline at the end of the file.
+    /// The state at the end of the file of the timeline, which decides from the pieces which times
+    /// are confirmed.
     pub(crate) timeline: Timeline,
     /// The times that the file confirms.
     pub(crate) spans: Vec<Span>,
@@ -130,8 +131,9 @@ impl Lineage {
             return Ok(self.files.len().checked_sub(1));
         }
 
-        // The candidates end at the right revision, and with the change that the piece repeats, as
-        // far as both are known. The latest candidate comes first.
+        // The first piece of a file repeats the last change before that file in `newest`. The
+        // candidates end at the right revision, and with that change, as far as both changes are
+        // known. The latest candidate comes first.
         let claimed = piece.newest.as_ref().map(checksum);
         let positions = self.by_revision.get(&previous).map_or(&[][..], |all| all);
         let candidates = positions.iter().rev().copied().filter(|position| {
@@ -156,6 +158,8 @@ impl Lineage {
             return Ok(Some(parent));
         }
 
+        // No candidate was written before this file. If files end at the right revision, but all
+        // with another change, this file is from another history.
         let any = candidates.clone().next();
         ensure!(
             any.is_some() || positions.is_empty(),
@@ -165,7 +169,9 @@ impl Lineage {
             return Ok(None);
         }
 
-        // The parent is missing, but another archiver may have written the same changes.
+        // The parent is missing, but another archiver may have written the same changes. So any
+        // candidate is accepted, and otherwise a file that has the revision `previous` in its
+        // middle.
         let has_previous =
             |file: &File| file.previous_revision < previous && previous < file.end.revision;
         match any.or_else(|| self.files.iter().rposition(has_previous)) {

@@ -17,13 +17,13 @@ use metastore_transport::remote::MAX_MESSAGE_BYTES;
 use prost::Message;
 use prost::encoding::{WireType, decode_key};
 
-/// The maximum size of a piece, which has one message of a server, the change before it, and its
-/// leases.
+/// The maximum size of a piece, which has one watch response, the change before it, and its leases.
 const MAX_PIECE_BYTES: usize = 3 * MAX_MESSAGE_BYTES;
 const MAX_VARINT_BYTES: usize = 10;
 /// The first byte of a piece: field 15 of the type fixed32, which earlier versions skip.
 const CHECKSUM_TAG: u8 = 0x7d;
-/// The first byte of a legacy piece: `heard_ms`.
+/// The first byte of a legacy piece: the key of the field `heard_ms`, the time at which the piece
+/// was received.
 const TIME_TAG: u8 = 0x08;
 const CORRUPT: &str = "the file is corrupt, or is no file of changes";
 pub(crate) const TRUNCATED: &str = "a file of changes is truncated";
@@ -40,7 +40,9 @@ pub(crate) fn events(piece: &Piece) -> &[Event] {
         .map_or(&[], |changes| &changes.events)
 }
 
-/// Returns the revision with which a piece continues the history.
+/// Returns the revision with which a piece continues the history: that of its first change, but at
+/// least the one after the revision that the piece names as preceding it. A piece names that
+/// revision in `previous_revision`, or by repeating its last change in `newest`.
 pub(crate) fn next_revision(piece: &Piece) -> i64 {
     let previous = piece
         .newest
@@ -153,9 +155,10 @@ impl<R: BufRead> PieceReader<R> {
         Ok(Some(piece))
     }
 
-    /// Reads a piece field by field, because no checksum covers its length. If `length` is too
-    /// large, the length of the next piece follows the last field. Its first byte is no valid key
-    /// of a field, so the error is found before more is read.
+    /// Reads a piece field by field, because no checksum covers its length. If a corrupt `length`
+    /// is too large, the reader arrives at the length of the next piece, where it expects another
+    /// field. The first byte of a length is no valid key of a field, so the error is found before
+    /// more is read.
     fn read_fields(&mut self, length: usize) -> anyhow::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         while bytes.len() < length {

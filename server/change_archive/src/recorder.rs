@@ -56,7 +56,8 @@ pub(crate) struct Recorder {
     /// Whether the last transaction may be incomplete.
     is_incomplete: bool,
     observation: Observation,
-    /// The latest moment of the observation at which the cluster had no revision after `received`.
+    /// The latest confirmed moment of the observation: a probe has shown that the cluster had no
+    /// revision after `received` then. It is `None` until the first such probe.
     current: Option<Moment>,
     /// The latest wall time of `current` that a file has recorded.
     written_current_ms: i64,
@@ -149,7 +150,8 @@ impl Recorder {
         self.current.map_or(0, |moment| moment.wall_ms)
     }
 
-    /// Records TTLs by ID; 0 for a lease that no longer exists.
+    /// Records TTLs by ID; 0 for a lease that no longer exists. A 0 does not replace a known TTL,
+    /// because the pending changes were made while that lease existed.
     pub(crate) fn add_leases(&mut self, leases: BTreeMap<i64, i64>) {
         for (id, ttl) in leases {
             let known = self.leases.entry(id).or_default();
@@ -194,6 +196,7 @@ impl Recorder {
         }
     }
 
+    /// Adds a piece with the changes of a watch response, which was received at `now`.
     pub(crate) fn add_changes(&mut self, response: WatchResponse, now: Moment) {
         let Some(first) = response.events.first() else {
             return;
@@ -306,6 +309,9 @@ impl Recorder {
         append(file, pieces).inspect_err(|_| self.forget_begun_file())
     }
 
+    /// Returns whether there is anything to record. In the middle of a transaction, only complete
+    /// transactions before it count. Otherwise, besides pending pieces, a confirmed time without
+    /// changes, a compaction and a newly known TTL do.
     fn needs_file(&self, kind: FileKind) -> bool {
         if self.is_incomplete {
             return self.received > self.end.file.revision;
@@ -369,8 +375,9 @@ impl Recorder {
         self.pending = pieces;
     }
 
-    /// If the beginning of a file was written and is now discarded, its pieces are lost. The
-    /// recorder then returns to the end of the finished files, from where the next watch starts.
+    /// Handles a failed write, after which the unfinished file is deleted. If the beginning of that
+    /// file had been written, its pieces are no longer pending, and so are lost. The recorder then
+    /// returns to the end of the finished files, from where the next watch starts.
     fn forget_begun_file(&mut self) {
         if self.has_begun_file() {
             *self = Self::after(std::mem::take(&mut self.end));

@@ -224,9 +224,10 @@ struct ChangeReplay<'e> {
     is_reached: bool,
     /// The last revision to restore.
     end: i64,
-    /// If the target is a time, the revision with which the span of that time begins. The changes
-    /// up to this revision are applied whatever their times are.
+    /// If the target is a time, the revision with which the span of that time begins; otherwise
+    /// that of the snapshot. The changes up to this revision are applied whatever their times are.
     first_in_span: i64,
+    /// Turns the changes into records, and knows the newest revision whose transaction is complete.
     changes: WatchedChanges,
     /// The revision of the last applied change.
     last: i64,
@@ -236,7 +237,8 @@ struct ChangeReplay<'e> {
     /// The revision up to which the cluster had compacted.
     compact_revision: i64,
     has_legacy_files: bool,
-    /// TTLs in seconds of the leases to which the next keys are attached; 0 if unknown.
+    /// The TTLs in seconds that pieces have reported, by lease ID; 0 if unknown. An entry is moved
+    /// to the engine when the next key is attached to its lease.
     leases: BTreeMap<i64, i64>,
     /// Leases that already exist.
     granted: BTreeSet<i64>,
@@ -285,7 +287,8 @@ impl<'e> ChangeReplay<'e> {
         self.add_leases(&piece.leases);
         self.timeline.begin_piece(&piece);
 
-        // The first new change that was received after the target time ends the replay.
+        // The first new change that was received after the target time ends the replay. A
+        // compaction counts only if it was recorded up to that time.
         if self.is_after_target_time(&piece) {
             let known = self.last.max(self.first_in_span);
             if events(&piece).iter().any(|event| revision(event) > known) {
@@ -300,6 +303,8 @@ impl<'e> ChangeReplay<'e> {
         if let Some(response) = piece.changes {
             self.apply_changes(response)?;
         }
+        // The target is also reached without a later change, if the last revision to restore is
+        // complete.
         if self.last == self.changes.complete_through() && self.timeline.revision >= self.end {
             self.is_reached = true;
         }
@@ -324,6 +329,7 @@ impl<'e> ChangeReplay<'e> {
         self.add_leases(&piece.leases);
         self.history.add_hash(piece.hash);
 
+        // Stop at a later change, once a hash was found and no lease lacks its TTL.
         if piece.changes.is_some() && self.history.has_hash() && self.without_ttl.is_empty() {
             return ControlFlow::Break(());
         }
@@ -388,8 +394,8 @@ impl<'e> ChangeReplay<'e> {
         }
     }
 
-    /// Creates a lease to which a key is attached, or updates its TTL, if a piece has named the
-    /// lease since the last call.
+    /// Creates a lease to which a key is attached, or updates its TTL. Does nothing unless a piece
+    /// has reported a TTL for this lease since the last call for it.
     fn ensure_lease(&mut self, id: i64) {
         let Some(mut ttl) = self.leases.remove(&id) else {
             return;
@@ -433,7 +439,8 @@ impl<'e> ChangeReplay<'e> {
         Ok(is_reached)
     }
 
-    /// Checks that the target was reached, and schedules the cluster's compaction.
+    /// Checks that the target was reached, deletes the alarm `NOSPACE`, compares the result with an
+    /// archived hash, and schedules the compaction that the cluster had made.
     fn finish(mut self, found_history: Option<usize>) -> anyhow::Result<Replayed> {
         let complete = self.changes.complete_through();
         let last = self.last;

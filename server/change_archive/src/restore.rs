@@ -33,8 +33,9 @@ pub struct Restored {
     pub replayed: Option<Replayed>,
 }
 
-/// Imports the snapshot `source`, and applies the archive in `changes` up to its target. `bump`
-/// raises the revision after that. `observe` is called regularly, and can cancel the restore.
+/// Imports the snapshot `source`, and applies the archive in `changes` up to its target. With
+/// `bump`, the revision is then raised, as `--bump-revision` asks. `observe` is called regularly,
+/// and can cancel the restore.
 ///
 /// # Errors
 /// A file is corrupt, changes are missing, or the restore was cancelled.

@@ -52,7 +52,8 @@ impl<'c> Part<'c> {
 pub struct Window<'c> {
     pub from_ms: i64,
     pub until_ms: i64,
-    /// The revision at the end of the window. It is only an upper bound if ambiguous times follow.
+    /// The revision at the end of the window. It is only an upper bound if the span continues with
+    /// ambiguous times, which the clock has shown twice with different revisions.
     pub revision: i64,
     pub part: Part<'c>,
     /// The position in the branch of the span from which the window was cut.

@@ -2,7 +2,8 @@
 //! order, and gets the [`Span`]s of time that can be restored.
 //!
 //! A time is confirmed if it lies between two probes or timely changes of one observation, and no
-//! change between them was received late. Any other time is a gap.
+//! change between them was received late. A change is late if the archiver cannot tell that it was
+//! made shortly before it was received. Any other time is a gap.
 //!
 //! Earlier versions do not record their observations. In their files, whose pieces are called
 //! legacy pieces, only a long silence or a time that goes back shows an interruption.
@@ -13,7 +14,7 @@ use crate::observation::PRECISION_MS;
 use crate::pieces::{events, is_legacy, revision};
 
 /// A longer time between two legacy pieces is an interruption. An idle archiver writes a file a
-/// minute after the last one, plus up to `--every`.
+/// minute after the last one, plus up to its interval between files (`--every`).
 const MAX_SILENCE_MS: i64 = 130_000;
 
 /// When the cluster had a restored state, as Unix time in milliseconds.
@@ -65,6 +66,8 @@ enum Knowledge {
     Confirmed,
 }
 
+/// What the pieces so far say about revisions and times. A piece has the time at which it was
+/// received in `heard_ms`, and the time of the last probe before it in `current_ms`.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Timeline {
     /// The revision of the snapshot that the archive continues.
@@ -152,7 +155,8 @@ impl Timeline {
 
         // Without a recorded observation, the times themselves must show an interruption.
         if self.observed_since_ms == 0 {
-            // After a step back, pieces repeat the time of the last probe until the next one.
+            // After the clock has stepped back, pieces repeat the time of the last probe until the
+            // next probe.
             if time_ms == self.probed_ms {
                 return None;
             }
@@ -164,6 +168,8 @@ impl Timeline {
 
         self.probed_ms = time_ms;
 
+        // A probe from before a late change confirms nothing. Neither does one at a revision before
+        // the snapshot, which cannot be restored.
         let is_outdated = self.knowledge == Knowledge::Late && time_ms < self.latest_ms;
         if is_outdated || revision < self.snapshot {
             return None;
@@ -194,6 +200,8 @@ impl Timeline {
             return None;
         }
 
+        // The time before these changes is not confirmed if the state then was older than the
+        // snapshot, or if the clock has stepped back.
         let first = events(piece).first().map_or(0, revision);
         let is_after_snapshot = previous >= self.snapshot || first > self.snapshot;
         if !is_after_snapshot || self.is_long_before(piece.heard_ms) {
@@ -207,6 +215,9 @@ impl Timeline {
     }
 
     /// Records that the cluster was at `revision` at this time, and at `previous` until then.
+    /// Returns a span of only this moment, which continues the previous span if the state before it
+    /// was confirmed. After a late change, the span begins at the time at which that change was
+    /// received.
     fn confirm(&mut self, time_ms: i64, previous: i64, revision: i64) -> Span {
         let until_ms = match self.knowledge {
             Knowledge::Nothing => time_ms,

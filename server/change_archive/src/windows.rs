@@ -2,8 +2,8 @@
 //! `selection` offers the remaining times as windows.
 //!
 //! A time is ambiguous if the clock has shown it twice, and the cluster had two different revisions
-//! at it. Both spans then lose that time. If the step is not larger than [`PRECISION_MS`], the span
-//! with the earlier state keeps it.
+//! at it. Both spans then lose that time, except after a step of at most [`PRECISION_MS`], when the
+//! span with the earlier state keeps it.
 
 use std::ops::RangeInclusive;
 

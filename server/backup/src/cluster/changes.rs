@@ -56,14 +56,17 @@ pub(super) async fn archive(
         connection,
         request,
         final_hash,
+        // A new backup uses the connection that delivers its snapshot, so only a resumed one needs
+        // a comparison of hashes.
         is_confirmed: Cell::new(request.start != Start::Resume),
         revision_after_stop: Cell::new(None),
     };
 
     let mut throttle = Throttle::default();
     let mut observe = |update| match update {
-        // The metric of errors is meant for the directory, so this failure is only logged. A member
-        // that is down shows in the metric of the lag.
+        // The caller would count this failure in the metric of errors, which is meant for failures
+        // of the directory. So it is logged here, and the caller only sees `Idle`. A member that is
+        // down shows in the metric of the lag.
         ArchiveProgress::Retrying(failure) if failure.origin == Origin::Source => {
             if !request.stop.is_cancelled() && throttle.try_pass(LOG_INTERVAL) {
                 tracing::warn!(
@@ -132,9 +135,10 @@ impl ClusterChanges<'_> {
     /// Returns the error for the case that the member's hash cannot be compared with that of the
     /// backup.
     ///
-    /// Usually this only ends the archive. But a cluster with another id may never have had the
-    /// backup's data, so the backup counts as diverged and is kept. The exception is a cluster
-    /// whose revision a restore has raised.
+    /// Usually the error is `Unverifiable`, which only ends the archive. But a cluster with another
+    /// id may never have had the backup's data. The error is then `Diverged`, so that the retention
+    /// keeps the backup as a last copy. That does not apply if the cluster's revision is so far
+    /// ahead that a restore must have raised it.
     async fn judge_unverifiable(
         &self,
         archived: i64,
@@ -240,8 +244,9 @@ impl ChangeSource for ClusterChanges<'_> {
             }
         }
 
-        // The cluster has the data, but a new id still ends this backup: a restore accepts backups
-        // that overlap only if their names have the same id.
+        // The cluster has the data. But if it has a new id, this backup still ends here. The name
+        // of the next backup has the new id, and a restore accepts two backups whose changes
+        // overlap only if their names have the same id.
         let log_id = hash.header.map(|header| log_id_of(header.cluster_id));
         if log_id != Some(self.request.name.log_id) {
             return lost(

@@ -20,8 +20,8 @@ use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status, Streaming};
 
-/// The timeout for a small request. An election takes less time, and so leaves no gap in the
-/// confirmed times of an archive.
+/// The timeout for a small request. It is longer than an election, so that an election fails no
+/// probe of the archiver, and leaves no gap in the confirmed times of an archive.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -191,7 +191,9 @@ fn status_of(error: &anyhow::Error) -> Option<&Status> {
     error.chain().find_map(|cause| cause.downcast_ref())
 }
 
-/// Returns whether the member itself has responded that it cannot serve the request right now.
+/// Returns whether the member itself has responded that it cannot serve the request right now, as
+/// it does during an election. The prefix tells this from a failed connection, which has the same
+/// code.
 fn is_election(error: &anyhow::Error) -> bool {
     status_of(error).is_some_and(|status| {
         status.code() == Code::Unavailable && status.message().starts_with("etcdserver:")

@@ -1,9 +1,10 @@
 //! Computes a lower bound for the age of each backup, so that a wall clock that is wrong for a
 //! while makes no backup expire. The `pruner` asks for the ages before each decision.
 //!
-//! An age has two parts. The time since this process first saw the backup comes from the monotonic
-//! clock. For the time before that, only the wall clock is available. The smallest value that it
-//! has ever implied is used, and only after `CLOCK_SETTLE_TIME`.
+//! An age is the sum of two parts. The time since this process first saw the backup comes from the
+//! monotonic clock. The age that the backup had at that moment can only come from the wall clock.
+//! Each call computes this second part again, and keeps the smallest result. It is added only once
+//! the process has seen the backup for `CLOCK_SETTLE_TIME`.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

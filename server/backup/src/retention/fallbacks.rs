@@ -24,6 +24,7 @@ pub(crate) fn spare_fallbacks(
         };
 
         let predecessor = &mut backups[position - 1];
+        // A predecessor that is already spared from all limits needs no further protection.
         if predecessor.is_subject_to_age_and_size() && !is_intact(backup.name)? {
             predecessor.last_copy = Some(fallback);
         }

@@ -28,7 +28,9 @@ pub(crate) fn last_beyond(backups: &BTreeMap<Name, Usage>, revision: i64) -> Opt
     Some(*name)
 }
 
-/// Compares the member with its backups, and returns the marks that are new or have changed.
+/// Compares the member with its backups, and returns the marks that are new or have changed. The
+/// newest backup is `Replaced` if the member's revision has jumped far beyond it. The last backup
+/// that ends beyond the member's revision is `Lost`.
 pub(crate) fn find_changes(
     backups: &BTreeMap<Name, Usage>,
     member: Member,
@@ -62,8 +64,9 @@ pub(crate) fn find_continued(backups: &BTreeMap<Name, Usage>, member: Member) ->
     Some(*name)
 }
 
-/// Compares the backups with each other. Returns a mark for the last backup of each log if the next
-/// log begins at a lower revision. Earlier releases did not mark such backups.
+/// Compares the backups with each other. Returns the mark `Lost` for each unmarked backup whose
+/// successor has another log ID and begins at a revision below that backup's end. Earlier releases
+/// did not mark such backups.
 pub(crate) fn find_unmarked_losses(
     backups: &BTreeMap<Name, Usage>,
     read_snapshot_revision: impl Fn(Name) -> Option<i64>,
