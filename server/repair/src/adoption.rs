@@ -41,14 +41,15 @@ pub(crate) enum Adoption {
     Allowed,
     /// A peer in the flags has not responded yet, and may still do so.
     Undecided,
-    /// This process is not the called member, for the given reason. But its flags are those of the
-    /// calling cluster, so it must not found that cluster again.
+    /// This process is not the called member, for the given reason. But its flags would found a
+    /// cluster with the id of the calling one, so it must not go on as a founder.
     Refused(String),
     /// This process belongs to another cluster, for the given reason, and goes on as if it had not
     /// been called.
     Foreign(String),
 }
 
+/// Decides whether this process is the member to which `offer` is addressed.
 pub(crate) fn decide(flags: &Flags, statements: &Statements, offer: &OfferRequest) -> Adoption {
     let has_flags_of_caller = flags.founded_cluster == Some(offer.cluster_id);
 
@@ -72,6 +73,8 @@ pub(crate) fn decide(flags: &Flags, statements: &Statements, offer: &OfferReques
         }
     }
 
+    // A peer that has not responded yet may still say that this process belongs to another cluster,
+    // so it gets some time. That wait is skipped if the flags themselves are those of the caller.
     let has_responded = |url: &String| statements.by_url.contains_key(url);
     let is_any_silent = !flags.initial_peers.iter().all(has_responded);
     if is_any_silent && !has_flags_of_caller && statements.waited < SILENCE_TIMEOUT {

@@ -1,6 +1,7 @@
-//! A background task that records in a file beside the state whether authentication is enabled. If
-//! it is, a damaged member accepts an offer only from a sender with a certificate, and its state
-//! may be unreadable when the offer comes.
+//! A background task that records in a file beside the state whether authentication is enabled.
+//! With authentication, a damaged member accepts an offer only from a sender with a certificate.
+//! The member needs the file to know that, because its state may be unreadable when the offer
+//! comes.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,9 @@
 //! A task that runs once after each start. It verifies that a repaired member has the data of the
 //! others, and then deletes the files that earlier repairs have set aside. The newest of these
 //! files are kept.
+//!
+//! Each repair leaves a record with its number and time in the data directory, and usually the old
+//! files of the member. The records of the last day count for the daily limit of repairs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +38,8 @@ pub(crate) async fn run(node: Node, service: Arc<Service>, start: Start) -> anyh
             .iter()
             .rposition(|repair| repair.has_files(location));
         let mut superseded = repairs[..kept.unwrap_or(0)].to_vec();
+        // Of the earlier repairs, those with files need a cleanup. One without files has only its
+        // record left, which is deleted after a new repair if it no longer counts for the limit.
         superseded.retain(|repair| {
             repair.has_files(location) || (start == Start::AfterRepair && !is_recent(repair))
         });
@@ -87,6 +92,8 @@ async fn wait_verified(node: &Node) -> bool {
     false
 }
 
+/// Returns whether another member has the same hash of all keys at this member's newest revision.
+/// Hashes are comparable only if both members have compacted up to the same revision.
 async fn has_hash_of_peer(node: &Node) -> bool {
     let Ok(own) = node.hash_kv(0).await else {
         return false;

@@ -15,7 +15,8 @@ use crate::obstacle::Obstacle;
 
 /// Maximum number of repairs of one data directory in a day.
 pub(crate) const MAX_REPAIRS: usize = 3;
-/// How long after the start of the process the volume of a separate log may still be mounted.
+/// For this time after the start of the process, the member waits for the volume of `--wal-dir` to
+/// be mounted, instead of taking its log for lost.
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The ids that a member's files record.
@@ -72,7 +73,9 @@ impl Receiver<'_> {
             return Answer::Refuse(reason);
         }
 
-        // Only a consent discloses the new id, so a sender that is not trusted cannot name it.
+        // `offer.receiver` is the id under which the sender lists this member. Only a consent
+        // discloses the new id, so a sender that is not trusted cannot name it. That is why a join
+        // needs no check of the certificate.
         let is_replaced = offer.receiver == self.new_id;
         if is_replaced && offer.is_settled {
             return Answer::Join;
@@ -85,6 +88,8 @@ impl Receiver<'_> {
             let reason = "--wal-dir has no log, and its volume may still be mounted";
             return Answer::Wait(reason.to_owned());
         }
+        // The obstacle is the sender's reason not to replace the member now, and is empty if there
+        // is none.
         if !is_replaced && offer.is_settled && offer.obstacle.is_empty() {
             return Answer::Consent;
         }

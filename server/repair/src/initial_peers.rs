@@ -51,6 +51,7 @@ impl InitialPeers {
     pub(crate) async fn poll(&self, urls: &[String]) -> Infallible {
         *self.asked_since.lock() = Instant::now();
         join_all(urls.iter().map(|url| self.poll_peer(url))).await;
+        // This is reached only if there are no URLs.
         std::future::pending().await
     }
 

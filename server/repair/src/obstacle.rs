@@ -54,6 +54,9 @@ pub(crate) fn has_started(member: &Member) -> bool {
 impl Situation<'_> {
     /// Returns the term in which this member may replace `target`. `replacements` is the number of
     /// times that it has replaced that member within the last day.
+    ///
+    /// In the survey, the members in `intact` respond and need no repair, and those in `current`
+    /// respond and keep up with the log. `leader_term` is set only if this member leads.
     pub(crate) fn check(&self, target: &Member, replacements: usize) -> Result<u64, Obstacle> {
         let survey = self.survey;
         if survey.intact.contains(&target.id) {
@@ -66,13 +69,17 @@ impl Situation<'_> {
             Some(_) | None => return Err(Obstacle::NotLeader(self.name(self.leader))),
         };
 
+        // With authentication, the new member must not get the data unless its certificate is
+        // verified, which needs TLS on all its URLs.
         let is_https = |url: &String| url.starts_with("https://");
         let is_verified = self.has_peer_certificates && target.peer_urls.iter().all(is_https);
         if self.is_auth_enabled && !is_verified {
             return Err(Obstacle::NoCertificates);
         }
 
-        // No other change of the members may be in progress.
+        // No other change of the members may be in progress: neither a removal, nor the joining of
+        // a member that has not published its client URLs yet. Such a member counts only if it
+        // responds or was just replaced, so one that never comes does not prevent repairs.
         if survey.has_removed_voter {
             return Err(Obstacle::Removal);
         }

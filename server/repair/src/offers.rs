@@ -1,6 +1,9 @@
 //! The background task that sends offers to the members that may need a repair. It runs on every
 //! member with `--auto-repair`. The leader replaces a member that consents. The offers of followers
 //! only tell that member what it is waiting for.
+//!
+//! An offer is *settled* if its sender leads a quorum, and no removed member has a vote any more.
+//! The receiver consents only to such an offer, by responding with the new id that it has chosen.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,6 +32,7 @@ struct Replacement {
 
 struct Sender {
     node: Node,
+    /// Whether this member verifies the certificates of all its peers.
     has_peer_certificates: bool,
     /// The replacements of the last day. The lock is held from a survey until the replacement that
     /// follows it, so that only one member is replaced at a time.
@@ -58,8 +62,8 @@ pub(crate) async fn run(node: Node, has_peer_certificates: bool) {
 }
 
 impl Sender {
-    /// Returns whether another member may need a repair: it has run before or is being repaired,
-    /// and does not respond with intact files.
+    /// Returns whether another member may need a repair: it has run before or has an id that a
+    /// repair has generated, and does not respond with intact files.
     fn is_suspect(&self, member: &Member) -> bool {
         member.id != self.node.header(0).member_id
             && (has_started(member) || id::is_of_repair(member.id))
@@ -82,6 +86,7 @@ impl Sender {
             members: members.iter().cloned().collect(),
             removed: members.removed().collect(),
             history: Some(node.replacer().history()),
+            // The receiver checks that its disk has space for a state of this size.
             state_bytes: engine.disk_bytes().min(node.store().logical_bytes()),
             engine: engine.kind().name().to_owned(),
             ..OfferRequest::default()
@@ -93,8 +98,9 @@ impl Sender {
         let node = &self.node;
         let replacer = self.node.replacer();
 
-        // The first offer comes before the survey. Most suspects are down and need no survey, and
-        // an emptied founder must hear of its cluster at once.
+        // The first offer comes before the survey. Most suspects are down and need no survey. And
+        // an emptied founder must hear of its cluster at once, or it would found that cluster
+        // again.
         let description = self.describe(member.id);
         let response = node.peer_query().offer_repair(&member, description).await;
         if response.is_none() {
@@ -139,6 +145,7 @@ impl Sender {
         let Some(response) = node.peer_query().offer_repair(&member, offer).await else {
             return;
         };
+        // Without a consent the response has the id 0, which is no id of a repair.
         let new_id = response.new_id;
         if !id::is_of_repair(new_id) || !is_unchanged() {
             return;

@@ -1,6 +1,9 @@
 //! Runs a member with `--auto-repair`. If the member ends with an error that a repair can cure, the
 //! process does not exit, but answers offers on the peer port until the leader has replaced the
 //! member. Then it prepares new files, and asks its caller for a restart.
+//!
+//! A *placement* has the inodes of the member's directories. It changes when one of them is
+//! replaced, or when a volume is mounted there, so that another start may succeed.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -29,11 +32,13 @@ const FOUNDER_TIMEOUT: Duration = Duration::from_secs(4);
 /// A cluster that still lists this member's peer URLs calls within this time.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(10);
 /// A member that could not start tries again after this time, as its supervisor would make it do
-/// without `--auto-repair`. The time is longer than the wait for a late mount of `--wal-dir`.
+/// without `--auto-repair`. The time is longer than `consent` waits for a late mount of
+/// `--wal-dir`.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 pub struct Options {
-    /// The data directory as the flags name it, even if the member's files are an import within it.
+    /// The data directory as the flags name it. After an import from etcd, the member's own files
+    /// are in a directory below that one.
     pub location: Location,
     pub flags: Flags,
     /// Connects to the peers in the flags.
@@ -128,7 +133,8 @@ impl Repairer {
         };
 
         // The leader has replaced this member, so its new files are prepared for the next process.
-        // If the cluster has run etcd, they must keep etcd out, too.
+        // If the cluster or this directory has run etcd, a fence is created, too. Without it, etcd
+        // would take the repaired directory for empty, and found a new cluster.
         let applied = offer
             .history
             .as_ref()
@@ -164,7 +170,8 @@ impl Repairer {
         let was_blank = replacement::is_blank(&service.location);
 
         // An empty founder may be an emptied member. It first gives its former cluster time to
-        // call.
+        // call. The service sets `caller` when such a call has come. The process then keeps waiting
+        // for its repair, and founds no cluster.
         let is_new = |waited| waited > FOUNDER_TIMEOUT && service.caller.lock().is_none();
         if service.flags.founded_cluster.is_some()
             && was_blank
@@ -205,12 +212,16 @@ impl Repairer {
 
         // The wait ends when the directories differ from this placement. After a failed start the
         // placement from before it counts, because a volume can be mounted just after the failure.
-        // But the start of a blank member creates the directories itself.
+        // The exception is a start with an empty data directory, which creates the directories
+        // itself.
         let placement = if has_started || was_blank {
             Placement::read(&service.location)
         } else {
             placement_at_start
         };
+        // A rejected member exits unless an offer or its own state shows that the cluster waits for
+        // it. A member that could not start tries again, unless it has consented: only this process
+        // knows the new id.
         let is_over = |waited| match cause {
             Cause::Rejected => waited > OFFER_TIMEOUT && !service.is_expected.load(Relaxed),
             // A member that has run waits without a limit, because only this process may know that
@@ -232,11 +243,13 @@ impl Repairer {
     }
 
     /// Answers offers on the peer port of a node whose files are gone, but that still serves
-    /// clients. Its process may have the last copy of the data, so no error ends it.
+    /// clients from what it has open. Its process may have the last copy of the data, so no error
+    /// ends it.
     async fn serve_without_files<T, F: Future<Output = T>>(
         &self,
         serve: &impl Fn(Router) -> F,
     ) -> Infallible {
+        // `is_last_copy` means that no other member has a vote, so none could make an offer.
         let needs_port = |node: &Node| node.is_serving_without_files() && !node.is_last_copy();
         let old = loop {
             sleep(2 * POLL_INTERVAL).await;
@@ -247,6 +260,8 @@ impl Repairer {
 
         loop {
             let placement = Placement::read(&self.service.location);
+            // This wait has no time limit. So it ends because the directories have changed, and
+            // these are then inspected at once, or because of a failure, usually that of the port.
             let waited = self.wait(old.clone(), placement, |_| false, serve);
             let has_other_files = matches!(waited.await, Ok(Some(Outcome::Restart)));
             if !has_other_files {
@@ -285,6 +300,8 @@ impl Repairer {
                     tracing::info!("the data directory has other files now");
                     return Some(Outcome::Restart);
                 }
+                // Offers usually lead to a logged reason, so the lack of one shows that none
+                // arrive.
                 if since.elapsed() > OFFER_TIMEOUT && service.is_silent() {
                     service.log_wait("no other member calls: they are down, lack --auto-repair, or do not list this member");
                 }
@@ -338,6 +355,7 @@ fn is_unused_founder(node: &Node) -> bool {
     let view = node.view();
     node.replacer().has_other_history()
         && view.members().len() == 1
+        // The revision of a store without any write is 1.
         && node.store().revision() == 1
         && view.lease_count() == 0
         && view.auth().users().count() == 0

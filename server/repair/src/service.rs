@@ -1,6 +1,10 @@
 //! The gRPC service that answers the offers of other members on the peer port. It collects the
 //! facts about this member, lets `adoption` and `consent` decide, and records the result for the
 //! `Repairer`, which waits for it.
+//!
+//! An offer is *settled* if its sender leads a quorum, and no removed member has a vote any more.
+//! So the offer of a follower is never settled, and that of a leader is not always. Only a settled
+//! offer can lead to a consent, or let the member join with its new id.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -24,8 +28,8 @@ use crate::limit_period::is_recent;
 
 /// The same reason is logged at most once in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
-/// Followers cannot know why the leader waits, so their reasons are not logged for this long after
-/// a call of the leader.
+/// Followers cannot know why the leader waits, so the reasons in their offers are not logged for
+/// this long after a settled offer.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_LOGGED_REASONS: usize = 16;
 
@@ -35,7 +39,8 @@ pub(crate) enum Phase {
     /// The files are being opened or inspected, so no offer is answered.
     Unknown,
     Running(Node),
-    /// No node runs. The placement identifies the directories that were inspected.
+    /// No node runs. The placement has the inodes of the directories that were inspected, so it
+    /// shows when one of them is replaced, or a volume is mounted there.
     Stopped(OldMember, Placement),
 }
 
@@ -56,17 +61,20 @@ pub(crate) struct Service {
     /// The id with which the member returns after a repair.
     new_id: u64,
     pub(crate) phase: Mutex<Phase>,
-    /// The id of the cluster that has called while the member needed a repair, unless this process
-    /// belongs to another cluster.
+    /// The id of the last cluster that has sent an offer which may be meant for this process. While
+    /// it is set, an empty founder does not found a cluster, because it may be an emptied member of
+    /// the calling one.
     pub(crate) caller: Mutex<Option<u64>>,
     /// Whether the member has consented, so that a leader may be adding the new id. Only this
     /// process can join with that id, so it must not restart meanwhile.
     pub(crate) has_consented: AtomicBool,
     /// Whether an offer or the member's own state has shown that the cluster waits for this member.
+    /// If so, a member that its cluster has rejected keeps waiting for a repair, instead of
+    /// exiting.
     pub(crate) is_expected: AtomicBool,
     /// The offer that allows the member to join with its new id; none until it has arrived.
     replaced: watch::Sender<Option<OfferRequest>>,
-    /// When a leader has last called.
+    /// When the last settled offer has arrived.
     leader_called: Mutex<Option<Instant>>,
     /// When each recent reason was logged.
     logged: Mutex<BTreeMap<String, Instant>>,
@@ -96,7 +104,8 @@ impl Service {
         }
     }
 
-    /// Returns the node, if the member has started one and does not wait for offers without it.
+    /// Returns the member's node. Returns none before the node has started, and from the moment at
+    /// which the `Repairer` begins to wait for offers without a node.
     pub(crate) fn node(&self) -> Option<Node> {
         match &*self.phase.lock() {
             Phase::Running(node) => Some(node.clone()),
@@ -142,18 +151,25 @@ impl Service {
 
     /// Returns what is known about the member if it needs a repair; none if it needs none, or if
     /// its files have not been inspected.
+    ///
+    /// This function can also stop a running member, if the offer shows that its cluster has
+    /// removed it.
     fn old_member(&self, offer: &OfferRequest) -> Option<OldMember> {
         let phase = self.phase.lock().clone();
         match phase {
             Phase::Unknown => None,
             Phase::Stopped(old, placement) => {
+                // Other directories have taken the place of the inspected ones, so `old` is
+                // outdated.
                 if placement != Placement::read(&self.location) {
                     return None;
                 }
                 Some(old)
             }
             Phase::Running(node) => {
-                // A running member stops if the offer shows that it was replaced.
+                // A running member stops if the offer shows that it was replaced. If authentication
+                // is enabled, only a sender with a certificate may cause that. The header is used
+                // only for its ids, so its revision does not matter.
                 let own = node.header(0);
                 let is_removed =
                     offer.cluster_id == own.cluster_id && offer.removed.contains(&own.member_id);
@@ -163,8 +179,9 @@ impl Service {
                         .report_replaced(offer.sender, offer.history.clone()?);
                 }
 
-                // If the files are gone, other files may have taken their place, which must be
-                // inspected first.
+                // A running member usually has no damage, or only damage that it removes by itself.
+                // Then `damage` returns none, and no repair is needed. If the files are gone, other
+                // files may have taken their place, which must be inspected first.
                 if node.damage()?.severity >= Severity::Gone {
                     return None;
                 }
@@ -217,12 +234,17 @@ impl Service {
     /// Returns whether an offer is known to be meant for this process. An error is a refusal.
     fn is_called_member(&self, old: &OldMember, offer: &OfferRequest) -> anyhow::Result<bool> {
         // A member with an identity needs no adoption. Its ids are compared with the offer later.
+        // For a process without one, the decision rests on its flags, and on the statements of the
+        // peers in these flags about the cluster that they belong to.
         let adoption = if old.ids.is_some() || old.is_running {
             Adoption::Allowed
         } else {
             adoption::decide(&self.flags, &self.initial_peers.statements(), offer)
         };
 
+        // `Foreign` means that this process belongs to another cluster than the calling one, so the
+        // call must not keep it from founding its own. `Refused` means that it has the flags of the
+        // calling cluster, but is not the called member. It must not found that cluster again.
         let mut caller = self.caller.lock();
         if !matches!(adoption, Adoption::Foreign(_)) {
             *caller = Some(offer.cluster_id);
@@ -237,8 +259,9 @@ impl Service {
         }
     }
 
-    /// Returns whether the offer is not settled, as that of a follower, while a leader has recently
-    /// called, too. Records the time of a leader's call.
+    /// Returns whether this offer is not settled, and a settled one has arrived within
+    /// `LEADER_TIMEOUT`. The caller then does not log the reason in this offer, because the
+    /// leader's reason says more. If this offer is settled, its time is recorded.
     fn is_beside_leader(&self, offer: &OfferRequest) -> bool {
         let mut called = self.leader_called.lock();
         if offer.is_settled {
@@ -259,7 +282,9 @@ impl Service {
         }
     }
 
-    /// Returns whether nothing was logged recently.
+    /// Returns whether no reason was logged recently, which the `Repairer` takes as a sign that no
+    /// other member calls. A reason that persists is logged again after `LOG_INTERVAL`, so the
+    /// silence must last longer than that.
     pub(crate) fn is_silent(&self) -> bool {
         self.logged
             .lock()
@@ -284,7 +309,8 @@ impl Service {
 pub(crate) fn describe(node: &Node) -> OldMember {
     let own = node.header(0);
     let state = node.replacer().history();
-    // A member without a state has no origin, and counts as a member without ids.
+    // The history report has no origin, not even 0, as long as the member has applied nothing. Such
+    // a member counts as one without ids.
     let mut ids = None;
     if state.origin.is_some() {
         ids = Some(Ids {
@@ -301,6 +327,7 @@ pub(crate) fn describe(node: &Node) -> OldMember {
             ..KnownHistory::default()
         }],
         is_running: !node.is_stopped(),
+        // Only the inspection of a stopped member's files can find that `--wal-dir` has no log.
         lacks_separate_log: false,
     }
 }

@@ -2,7 +2,10 @@
 //! asks here how far to pad each record, and where to write zeros ahead of it.
 //!
 //! A sync writes whole blocks. If one of them has never been written, the sync also commits the
-//! file system's journal. Nothing here affects what a log contains, or when it is durable.
+//! file system's journal. That is why a segment is usually filled with zeros before its use. If it
+//! was needed before that was finished, the remaining zeros are written ahead of the records.
+//!
+//! Nothing here affects what a log contains, or when it is durable.
 
 use std::ops::Range;
 
@@ -16,9 +19,10 @@ const ZERO_AHEAD_BYTES: u64 = 128 << 10;
 
 /// Returns where a record should end in a segment of `capacity` bytes.
 ///
-/// The next record would write this record's last block again. Skipping the rest of that block
-/// avoids this, but wastes the zeros that were written there. On average it pays if less than half
-/// of the block is left, and a record of the same length would not fit.
+/// The next record would write this record's last block again. Padding this record to the end of
+/// that block avoids this, but uses up the segment sooner, so that more zeros have to be written.
+/// On average it pays if less than half of the block is left, and a record of the same length would
+/// not fit into that rest.
 pub(super) fn padded_end(record: Range<u64>, capacity: u64) -> u64 {
     let bytes = record.end - record.start;
     let block_end = record.end.next_multiple_of(BLOCK_BYTES);
@@ -35,8 +39,8 @@ pub(super) fn padded_end(record: Range<u64>, capacity: u64) -> u64 {
 /// due.
 pub(super) fn zeros_ahead(record: Range<u64>, due: &mut u64, capacity: u64) -> Option<Range<u64>> {
     if record.end - record.start > MAX_SMALL_RECORD_BYTES {
-        // A large record is a sign of a burst, which needs the disk for itself. A burst has small
-        // records, too, so the zeros are postponed for those as well.
+        // A large record is a sign of a burst of writes, which needs the disk for itself. Such a
+        // burst has small records, too, so the zeros are postponed for those as well.
         *due = (record.end + ZERO_AHEAD_BYTES).max(*due);
     }
     if record.end <= *due {

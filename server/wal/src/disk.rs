@@ -61,8 +61,9 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    /// Returns the newest mark of the log with the number `log`. An earlier version, which moves no
-    /// mark, may have written more segments since.
+    /// Returns the newest mark of the log with the number `log`. The log can have segments after
+    /// the marked one, because an earlier version of MetaStore, which moves no mark, may have run
+    /// since.
     pub(super) fn mark_of(&self, log: u64) -> Option<SegmentMark> {
         let marks = self.marks.iter().filter(|mark| mark.log == log);
         marks.max_by_key(|mark| mark.segment).copied()
@@ -71,10 +72,11 @@ impl Listing {
 
 /// Records that a segment has a durable record. Without the mark, recovery could not tell a newest
 /// segment that was lost or zeroed from one that was only prepared. The mark is the name of an
-/// empty file: moving it needs no file descriptor, and it has no content that could be corrupt.
+/// empty file, so it is moved to the next segment by a rename. That needs no file descriptor, and
+/// there is no content that could be corrupt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct SegmentMark {
-    /// The random number of the log.
+    /// The random number that the log has got at its creation.
     pub(super) log: u64,
     pub(super) segment: u64,
 }
@@ -339,6 +341,8 @@ impl SegmentFile {
                 }
                 false
             }
+            // The path leads to another file. That is proof only if the open file could be
+            // examined, too.
             (Ok(_), open) => open.is_ok(),
             (Err(error), _) => matches!(
                 error.kind(),
@@ -363,8 +367,8 @@ impl SegmentFile {
             .context("write", &self.path)
     }
 
-    /// Writes some of the zeros that [`FillStep::Finish`] has left out, after the last `record` of
-    /// the log.
+    /// Writes some of the zeros that [`FillStep::Finish`] has left out. They go after `record`,
+    /// which has the offsets of the last record of the log.
     pub(super) fn zero_ahead(&self, record: Range<u64>) {
         let zeros = blocks::zeros_ahead(record, &mut self.zeros_due.lock(), self.bytes);
         if let Some(zeros) = zeros {

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 
 use super::entry::Entry;
 
-/// The cache keeps this many entries, and more only up to the size below. Readers that are further
-/// behind read many entries at once from the files, which is cheap.
+/// The cache keeps this many entries, and more of them only as long as all fit into `USUAL_BYTES`.
+/// Readers that are further behind read many entries at once from the files, which is cheap.
 const USUAL_ENTRIES: usize = 32;
 const USUAL_BYTES: usize = 1 << 20;
 /// The number of entries is limited, too, because a small entry holds more memory than its bytes.
@@ -26,6 +26,7 @@ pub(super) struct EntryCache<E> {
 }
 
 impl<E: Entry> EntryCache<E> {
+    /// Creates an empty cache. `next` is the index of the next entry of the log.
     pub(super) fn new(next: u64, max_bytes: usize) -> Self {
         Self {
             entries: VecDeque::new(),

@@ -6,7 +6,8 @@
 //! record of a log can be incomplete. Its header contains the numbers of the log, the segment and
 //! the record, so that no other data can be mistaken for the record.
 //!
-//! Every sector of a record has several non-zero bytes, whatever its content (see
+//! Every sector of a record has several non-zero bytes, whatever its content. To ensure that, a
+//! body with long stretches of zeros is combined by XOR with a pseudo-random *mask* (see
 //! [`finish_record`]). So a sector of zeros means that a write did not reach the disk, and no
 //! flipped byte can look like that.
 
@@ -162,6 +163,7 @@ pub(super) fn finish_record(buffer: &mut Vec<u8>, place: RecordPlace) -> RecordH
     // number, so they cannot craft entries that defeat the masks.
     let mut next = place.log as u32 | 1;
     let mut mask = 0;
+    // The first sector is not checked, because the header gives it enough non-zero bytes.
     while buffer.chunks(SECTOR).skip(1).any(is_sparse) {
         let body = &mut buffer[HEADER_BYTES..];
         // This removes the previous mask.

@@ -33,7 +33,7 @@ pub const LOG: Decoder = Decoder {
 
 const SEGMENT_BYTES: usize = 4 << 10;
 const MAX_SEGMENTS: usize = 8;
-/// The number of all generated logs. A real log has a random one.
+/// The number that identifies each generated log in its records. A real log has a random one.
 const LOG_NUMBER: u64 = 7;
 
 /// An entry with any content.
@@ -91,6 +91,7 @@ fn read_log(segments: &[Vec<u8>]) -> Result<Vec<RawEntry>, Error> {
 fn correct_records(segment: &mut [u8]) {
     let mut at = 0;
     while let Some(header) = segment.get(at..at + HEADER_BYTES) {
+        // The offsets are those of `RecordHeader` in `format.rs`.
         let number = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|byte| header[at + byte]));
         let body_bytes = number(40) as usize;
         let mask = number(48);
@@ -113,7 +114,8 @@ fn correct_records(segment: &mut [u8]) {
     }
 }
 
-/// Corrects the checksums of the entries in a record's body.
+/// Corrects the checksums of the entries in a record's body. The body is a sequence of ops, each
+/// with a header of eight bytes that has its kind and its length.
 fn correct_entries(mut ops: &mut [u8]) {
     const ENTRY: u8 = 1;
     while let Some((header, rest)) = ops.split_first_chunk_mut::<8>() {

@@ -1,5 +1,5 @@
-//! The write-ahead log, in which raft stores its entries and its vote. It is the only file that a
-//! write has to sync.
+//! The write-ahead log, in which raft stores its entries and its vote. Nothing else has to be
+//! synced before a client's write is acknowledged.
 //!
 //! Guarantees:
 //! - An entry can be read as soon as [`Wal::append`] returns, and is durable when its callback
@@ -16,6 +16,10 @@
 //!
 //! The log consists of segment files, which contain only zeros before use and are never reused. The
 //! crate does not depend on openraft, and entries are opaque to it.
+//!
+//! The *view* is the log as callers see it. Each change is made in the view at once, and is queued
+//! for the writer, a thread that makes it durable. The *cursor* is the position of that writer in
+//! the files.
 
 mod blocks;
 mod disk;
@@ -120,9 +124,11 @@ impl<E: Entry> Wal<E> {
         let (cursor, view) = match recovery::recover_read_only(&directory)? {
             DirectoryState::Log(mut log) => {
                 check(&log.log_summary)?;
+                // This removes what a crash has left incomplete, such as a torn last record.
                 log.repair(&directory)?;
-                // The first segment needs no mark, because it has its record before it gets its
-                // name.
+                // The mark is a file whose name records the newest segment that has a record, so
+                // that recovery notices the loss of that segment. The first segment needs no mark,
+                // because it has its record before it gets its name.
                 if log.cursor.segment.id > 1 {
                     log.cursor.mark_segment(&directory);
                 }
@@ -159,6 +165,8 @@ impl<E: Entry> Wal<E> {
         let (_, view) = log.into_view::<E>(0);
         let Range { mut start, end } = clamp_range(&view.log_summary, &(from..u64::MAX));
         while start < end {
+            // The last argument limits the number of regions, which are the stretches between two
+            // locations of the sparse index. It assumes 4 KiB for each; they usually have 16 KiB.
             let entries = match DiskRead::plan(&view, start, end, READ_BYTES / 4096) {
                 Some(read) => read.read::<E>(READ_BYTES)?,
                 None => Vec::new(),
@@ -272,6 +280,8 @@ impl<E: Entry> Wal<E> {
         let mut view = self.shared.view.write();
         if view.log_summary.committed == Some(at) {
             return Ok(());
+            // The files still have the truncated entries, so the entries that replace them must
+            // stay in the cache until they are written.
         }
         self.shared.check_not_failed()?;
         view.log_summary.assert_can_commit(at);
@@ -357,6 +367,7 @@ impl<E: Entry> Wal<E> {
         let disk_read = {
             let view = self.shared.view.read();
             let Range { start, end } = clamp_range(&view.log_summary, &range);
+            // The second condition means that the first requested entry has been purged.
             if start >= end || start > range.start {
                 return Ok(Vec::new());
             }
@@ -366,6 +377,7 @@ impl<E: Entry> Wal<E> {
                 view.cache.copy(start, end, max_bytes, &mut entries);
                 return Ok(entries);
             }
+            // The plan gets enough regions of the files for `max_bytes`, if each has 4 KiB.
             self.plan_disk_read(&view, start, end.min(first), max_bytes / 4096 + 2)?
         };
         self.read_from_disk(&disk_read, max_bytes)
@@ -437,6 +449,7 @@ impl<E: Entry> Wal<E> {
     #[must_use]
     pub fn purge_index_for(&self, bytes: u64) -> Option<u64> {
         let view = self.shared.view.read();
+        // From the newest segment backwards, the sizes are added up until they reach `bytes`.
         let mut retained = 0;
         let oldest_retained = view.segments.iter().rposition(|segment| {
             retained += segment.end;

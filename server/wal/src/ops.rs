@@ -1,6 +1,9 @@
 //! Encodes and decodes the body of a record. A body is a sequence of *ops*, which are the changes
 //! of the log: an entry, a vote, a truncation, a purge, a commit, or the state at the start of a
 //! segment. Each op has a kind, a length and its content.
+//!
+//! "State" means the log's own state here, and a "run" says at which index the entries of a term
+//! begin.
 
 use bytes::BufMut;
 
@@ -10,7 +13,7 @@ use super::sparse_index::EntryLocation;
 
 /// Bytes before the content of an op.
 pub(super) const OP_HEADER_BYTES: usize = 8;
-/// Bytes of an entry's op before its payload.
+/// Bytes of an entry's op before its payload: the op's header, a checksum, the term and the index.
 pub(super) const ENTRY_HEADER_BYTES: usize = OP_HEADER_BYTES + 20;
 /// Maximum length of every op but entries and segment states.
 pub(super) const MAX_SMALL_OP_BYTES: usize = 32;
@@ -255,6 +258,7 @@ fn decode_state(input: &mut ByteReader<'_>) -> Option<SegmentState> {
     let last = decode_option(input, decode_position)?;
 
     let count = input.u32()? as usize;
+    // The capacity is limited by the remaining input, so that a wrong count allocates little.
     let mut runs = Vec::with_capacity(count.min(input.len() / 16));
     for _ in 0..count {
         runs.push(TermRun {

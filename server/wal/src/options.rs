@@ -13,10 +13,11 @@ pub type SpaceCallback = Arc<dyn Fn(LogSpace) + Send + Sync>;
 /// Whether the log can accept more entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogSpace {
-    /// A segment is prepared, and the disk has free space.
+    /// The next segment is prepared, and the disk has free space.
     Available,
-    /// Only the rest of the current segment is left, and the prepared segment if there is one. No
-    /// entry is lost, but new commands should be rejected.
+    /// The disk has too little free space. The log can still use the rest of its current segment,
+    /// and the next segment if that was prepared in time. No entry is lost, but new commands should
+    /// be rejected.
     Full,
 }
 

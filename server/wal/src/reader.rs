@@ -1,5 +1,8 @@
 //! Reads entries from the segments, when they are no longer in the cache. A read is first planned
-//! from the sparse index, and then executed.
+//! from the sparse index, which has the locations of some of the entries, and then executed.
+//!
+//! The body of a record consists of *ops*. Each is an entry or another change of the log, such as a
+//! vote. A body can be stored combined with a *mask*, which the read removes.
 //!
 //! The log is locked only while the read is planned. That is safe because written records never
 //! change, and a deleted file stays readable while it is open here.
@@ -134,6 +137,7 @@ impl SegmentRegion {
                 return Err(corrupt("the record ends within an op"));
             }
 
+            // Ops that are no entries are skipped, and so are the entries before `from`.
             if let Some(index) = entry_index {
                 if index != next {
                     return Err(corrupt(&format!("entry {index} instead of {next}")));

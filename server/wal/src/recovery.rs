@@ -1,5 +1,6 @@
 //! Reads a log when it is opened, also after a crash. Only the newest segment is read completely.
-//! The older ones are known from the summary with which each next segment begins.
+//! Each segment begins with a *state*, which has the summary of the log up to there and describes
+//! the previous segment. So the older segments are known without reading their entries.
 //!
 //! Recovery removes only the last record, and only if that record has a sector that was never
 //! written and nothing valid follows. A power failure can leave such a torn record if its write was
@@ -38,7 +39,8 @@ pub(super) struct RecoveredLog {
     repair: Repair,
 }
 
-/// The changes to make before the log is used.
+/// The changes to the files that must be made before the log is used. This is unrelated to
+/// `--auto-repair`.
 struct Repair {
     /// Segments without a record, newest first.
     unused: Vec<u64>,
@@ -128,7 +130,8 @@ pub(super) fn recover_read_only(directory: &Directory) -> Result<DirectoryState,
     Err(Error::corrupt(&directory.path_of(newest), 0, message))
 }
 
-/// Verifies that no segment after `newest` has ever had a durable record.
+/// Verifies that no segment after `newest` has ever had a durable record. The mark is a file whose
+/// name records the newest segment that has had one.
 fn check_mark(directory: &Directory, mark: Option<SegmentMark>, newest: u64) -> Result<(), Error> {
     match mark {
         Some(mark) if mark.segment > newest => {
@@ -250,6 +253,8 @@ impl SegmentScan {
         let mut at = self.offset;
         while self.reader.bytes_after(at) > 0 {
             let kind = self.reader.classify_sector(at)?;
+            // A header at `offset` itself is that of the torn record. Any later header of this log
+            // shows that the log went on.
             let follows = match kind {
                 SectorKind::Record(header) => {
                     at > self.offset && (self.sequence.is_none() || header.log == self.log)
@@ -395,6 +400,8 @@ impl SegmentScan {
 /// Sets the purged position to where the existing segments start. Segments are deleted before the
 /// record of the purge is written, so segments that are missing at the start have been purged.
 fn advance_purged(log_summary: &mut LogSummary, locations: &SparseIndex) {
+    // The floor is the entry before the first one that has a location. If no entry has one, or the
+    // summary has no entries, everything up to the last position is purged.
     let has_entries = log_summary.first_index().is_some();
     let floor = match locations.first_index() {
         Some(first) if has_entries => first.checked_sub(1).and_then(|index| {

@@ -95,9 +95,9 @@ impl<E: Entry> Wal<E> {
             .map(ScrubPosition::start_of)
     }
 
-    /// Takes the damaged segment `id` out of use: the log continues in another segment. Once it
-    /// does, returns the index up to which the log must be purged so that the damaged segment is
-    /// deleted. The caller must repeat the call until the segment is gone.
+    /// Takes the damaged segment `id` out of use: the log continues in another segment. Returns
+    /// none until it does. After that, returns the index up to which the log must be purged so that
+    /// the damaged segment is deleted. The caller must repeat the call until the segment is gone.
     #[must_use]
     pub fn retire_segment(&self, id: u64) -> Option<u64> {
         let has_space = self.space() == LogSpace::Available;

@@ -1,11 +1,13 @@
 //! The thread that prepares the next segment before the writer needs it, deletes purged segments,
-//! and monitors the free disk space.
+//! and monitors the free disk space. To prepare a segment, the thread fills its file with zeros.
+//! That makes the later syncs of records faster, because they need not change the file's metadata.
 //!
-//! Guarantees that a log without a prepared segment reports [`LogSpace::Full`] while a whole
-//! segment is still free.
+//! Guarantees that a lack of disk space is reported early. The thread tries to prepare the next
+//! segment as soon as the writer has begun the current one. So if that fails, it reports
+//! [`LogSpace::Full`] while the current segment can still take the entries that are in flight.
 //!
 //! A file system that copies on write, such as btrfs or ZFS, needs free space even to overwrite a
-//! segment. There the prepared segment is the reserve: it is deleted when a write finds no space.
+//! segment. When a write finds no space there, the prepared segment is deleted to make room for it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -47,7 +49,7 @@ struct ManagerState {
     space: LogSpace,
     /// Why the last attempt to prepare a segment failed, unless the disk was full.
     failed: Option<Error>,
-    /// The log is being closed, so no caller waits for disk space any more.
+    /// The log is being closed, so no caller may wait for disk space any more.
     closing: bool,
     /// The thread must end.
     stopping: bool,
@@ -185,6 +187,8 @@ impl SegmentManager {
             if state.stopping {
                 return;
             }
+            // After a failure or with a full disk, the thread pauses even if it has work, because
+            // an immediate retry would fail again.
             let has_work = !state.removals.is_empty() || needs_segment(&state);
             let failed = !last_succeeded || state.failed.is_some() || state.space == LogSpace::Full;
             if !has_work || failed {
@@ -193,8 +197,8 @@ impl SegmentManager {
         }
     }
 
-    /// Deletes the scheduled segments. Stops at the first failure, because deleting newer ones
-    /// would leave a gap in the log.
+    /// Deletes all scheduled segments, oldest first. Stops at the first failure, because deleting
+    /// newer ones would leave a gap in the log.
     fn remove_next(&self, directory: &Directory) -> Result<(), Error> {
         loop {
             let Some(file) = self.state.lock().removals.front().cloned() else {
@@ -244,6 +248,8 @@ impl SegmentManager {
         }
     }
 
+    /// Returns whether the file system has space for `bytes`, in addition to the bytes that the
+    /// options require to stay free.
     fn has_free_space(&self, directory: &Directory, bytes: u64) -> Result<bool, Error> {
         Ok(directory.free_bytes()? >= bytes.saturating_add(self.options.reserve_bytes))
     }
@@ -274,15 +280,16 @@ impl SegmentManager {
             if state.stopping {
                 FillStep::Cancel
             } else if state.needed_bytes.is_some() || state.space == LogSpace::Full {
-                // Writes wait or are rejected until this segment exists. Without the remaining
-                // zeros their syncs are slower, but that delays them less than writing the zeros
-                // would.
+                // Writes wait or are rejected until this segment exists. `Finish` leaves the rest
+                // of the file without zeros, and only allocates it. The syncs of records are slower
+                // there, but that delays the writes less than waiting for the zeros would.
                 FillStep::Finish
             } else {
                 FillStep::Continue
             }
         };
 
+        // The segment gets no header here, because the writer adds its first record later.
         let segment = directory.create_segment(id, bytes, &[], &mut step)?;
         let mut state = self.state.lock();
         state.prepared = segment;

@@ -49,7 +49,8 @@ pub(super) struct LogView<E> {
     pub(super) segments: VecDeque<Segment>,
     /// The entries before this index are in the files.
     pub(super) written_end: u64,
-    /// The number of truncations since the log was opened, including queued ones.
+    /// The number of truncations since the log was opened, including queued ones. The writer
+    /// compares it with its own count, to know whether a truncation is still queued.
     pub(super) truncations: u64,
 }
 
@@ -135,8 +136,8 @@ pub(super) struct Queue<E> {
     pub(super) urgent: bool,
     /// When the oldest operation that no caller waits for was queued.
     pub(super) lazy_since: Option<Instant>,
-    /// Whether the writer must be woken for an operation that no caller waits for. Otherwise the
-    /// writer wakes in time by itself.
+    /// Whether the writer waits without a timeout, so that it must be woken even for an operation
+    /// that no caller waits for. Otherwise the writer wakes in time by itself.
     pub(super) is_asleep: bool,
     pub(super) closing: bool,
     /// Why the log has stopped.

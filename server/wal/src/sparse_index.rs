@@ -16,11 +16,12 @@ const INDEX_INTERVAL_BYTES: u32 = 16 << 10;
 pub(super) struct EntryLocation {
     pub(super) index: u64,
     pub(super) segment: u64,
-    /// The offset in the segment at which the entry's op starts.
+    /// The offset in the segment at which the encoded entry starts.
     pub(super) offset: u32,
     /// The offset at which the body of the entry's record ends.
     pub(super) body_end: u32,
-    /// The key of the mask that must be removed from the bytes of that record; 0 for none.
+    /// The key of the mask, which is a pseudo-random sequence that was combined with the body of
+    /// that record by XOR, and that a reader must remove; 0 for none.
     pub(super) mask: u32,
 }
 

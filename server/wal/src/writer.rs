@@ -34,9 +34,11 @@ pub(super) struct Cursor {
     pub(super) offset: u64,
     /// Number of the next record.
     pub(super) sequence: u64,
-    /// The state that the files contain.
+    /// The vote and the positions of the log, as far as they are in the files or in the record that
+    /// is being built.
     pub(super) log_summary: LogSummary,
-    /// The mark in the directory, which names the newest segment that has a durable record.
+    /// The mark in the directory, which is a file whose name records the newest segment that has a
+    /// durable record.
     pub(super) mark: Option<SegmentMark>,
 }
 
@@ -62,7 +64,8 @@ impl Cursor {
 pub(super) struct Writer<E> {
     shared: Arc<WalInner<E>>,
     cursor: Cursor,
-    /// The number of truncations that this thread has taken from the queue.
+    /// The number of truncations that this thread has taken from the queue. The view counts the
+    /// queued ones, too.
     truncations: u64,
     /// The record that is being built.
     buffer: Vec<u8>,
@@ -119,6 +122,8 @@ impl<E: Entry> Writer<E> {
 
         loop {
             let deadline = queue.lazy_since.map(|since| since + lazy_delay);
+            // The queue is urgent if a caller waits for one of its operations. The others are lazy,
+            // and are due only after `lazy_delay`.
             if queue.urgent
                 || (queue.closing && !queue.ops.is_empty())
                 || deadline.is_some_and(|deadline| deadline <= Instant::now())
@@ -165,6 +170,7 @@ impl<E: Entry> Writer<E> {
             .iter()
             .map(|queued| queued.bytes + MAX_SMALL_OP_BYTES)
             .sum();
+        // A segment is retired if the scrub has found damage in it.
         let is_retired = self.shared.retired_segment.load(Relaxed) == self.cursor.segment.id;
         if is_retired || self.cursor.offset + record_bytes(bytes) as u64 > self.cursor.segment.bytes
         {
@@ -175,7 +181,8 @@ impl<E: Entry> Writer<E> {
             self.put(&queued.op)?;
         }
         if self.buffer.len() == HEADER_BYTES {
-            // The batch has only barriers.
+            // The batch has only barriers, which write nothing and only wait for the earlier
+            // operations.
             return Ok(());
         }
 
@@ -201,6 +208,8 @@ impl<E: Entry> Writer<E> {
         self.shared.segment_manager.write_when_space(write)?;
         let entries = std::mem::take(&mut self.entries);
         let bytes = self.buffer.len() as u64;
+        // If the segment was needed before it was filled with zeros, some of them are written now,
+        // because they make the later syncs faster.
         self.cursor
             .segment
             .zero_ahead(place.offset..place.offset + bytes);
@@ -208,6 +217,8 @@ impl<E: Entry> Writer<E> {
         counters.written(bytes, entries, before.elapsed());
 
         self.sync()?;
+        // The next start would not find a record in a file that is no longer at its path, so that
+        // record must not be reported as durable.
         if self.cursor.segment.is_gone() {
             return Err(Error::Gone(self.cursor.segment.path.clone()));
         }
@@ -334,7 +345,7 @@ impl<E: Entry> Writer<E> {
         Ok(())
     }
 
-    /// Makes the written entries available to readers of the files.
+    /// Makes the written entries available to readers of the files, and lets the cache evict them.
     fn publish(&mut self, body_end: u32, mask: u32) {
         let mut view = self.shared.view.write();
         for update in self.index_updates.drain(..) {
@@ -351,8 +362,9 @@ impl<E: Entry> Writer<E> {
             segment.end = self.cursor.offset;
         }
 
-        // While a truncation is still queued, the last written index may be one that the view has
-        // replaced by an entry that is not written yet.
+        // `written_end` is the index up to which the cache may evict entries. It is not advanced
+        // while a truncation is still queued, because the view may then have other entries at the
+        // written indexes, which are only in the cache.
         if self.truncations == view.truncations {
             view.written_end = self.cursor.log_summary.next_index().unwrap_or(0);
         }

@@ -29,7 +29,7 @@ pub struct SalvagedLog {
     /// The first corruption in each segment that has one.
     pub errors: Vec<Error>,
     entries: Vec<StoredEntry>,
-    /// Number of the entries that were known to be committed before `lost_end`.
+    /// The number of the first `entries` that were known to be committed when `lost_end` was set.
     committed_entries: usize,
     last_record: Option<RecordNumber>,
 }
@@ -70,6 +70,8 @@ impl SalvagedLog {
             this.read_segment(SegmentScan::new(directory.open_segment(id)?), &mut log)?;
         }
 
+        // The mark is a file whose name records the newest segment that has had a record. It shows
+        // whether whole segments are lost at the end.
         let has_end = match log.zip(this.last_record) {
             Some((log, last)) => check_mark(&directory, listing.mark_of(log), last.segment),
             None => Err(Error::corrupt(path, 0, "no segment has a record")),
@@ -100,6 +102,7 @@ impl SalvagedLog {
         let count = self.entries.len() as u64;
         let last = self.summary.last;
         self.summary.purged.is_none()
+            // The indexes begin at 0, so there is no gap if the last one is the count minus one.
             && last.is_some_and(|last| Some(last.index) == count.checked_sub(1))
     }
 
@@ -152,8 +155,9 @@ impl SalvagedLog {
             }
         }
 
-        // Records that reach the end of the file may have been cut off. Otherwise a sector of zeros
-        // shows where they end.
+        // If the records reach the end of the file, the file may have been cut off there, unless it
+        // has the length that its first record names. Otherwise a sector of zeros shows where they
+        // end.
         let is_at_end = scan.reader.bytes_after(scan.offset) < SECTOR as u64;
         let capacity = scan.first.as_ref().map(|state| state.capacity);
         if is_at_end && capacity != Some(scan.reader.file().bytes) {
@@ -162,6 +166,7 @@ impl SalvagedLog {
         Ok(())
     }
 
+    /// Applies the ops of a record, which are its entries and its other changes of the log.
     fn read_record(
         &mut self,
         scan: &mut SegmentScan,
@@ -190,6 +195,8 @@ impl SalvagedLog {
             match ops::decode_op(&mut input)? {
                 Op::Entry(position, _) => {
                     self.entries.truncate(self.count_before(position.index));
+                    // An earlier entry of the same term is from the same leader, so it was not
+                    // replaced.
                     self.close_gap(|earlier| earlier.term == position.term);
                     self.summary.last = Some(position);
                     self.entries.push(StoredEntry {
