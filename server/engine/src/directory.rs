@@ -106,7 +106,8 @@ impl Drop for Directory {
     }
 }
 
-/// Creates or replaces a file, atomically and durably. `temporary` is a path in the same directory.
+/// Creates or replaces a file, atomically and durably. The content is first written to `temporary`,
+/// which must be a path in the same directory.
 ///
 /// # Errors
 /// If writing or renaming fails, the file keeps its former content. The temporary file may be left.
@@ -177,10 +178,12 @@ fn create(path: &Path) -> Result<(), Error> {
     parents.try_for_each(sync)
 }
 
-/// Returns true if the directory contains an engine of this kind, and false if it is empty. Any
-/// other content is an error.
+/// Returns true if the directory contains an engine of this kind, and false if it has no engine
+/// yet. Any other content is an error.
 pub(crate) fn check(path: &Path, kind: Kind) -> Result<bool, Error> {
     let file = path.join(FORMAT);
+    // `is_engine` says that the files are those of another engine kind or of a newer version.
+    // Otherwise the error counts as corruption.
     let unexpected = |found: String, is_engine| Error::NotAnEngineDirectory {
         path: path.to_owned(),
         found,
@@ -199,6 +202,8 @@ pub(crate) fn check(path: &Path, kind: Kind) -> Result<bool, Error> {
         Err(error) => return Err(Error::io("read", &file)(error)),
     };
 
+    // A text that starts with `MAGIC` and has more than three words is taken to be of a newer
+    // version.
     let words: Vec<&str> = text.split_whitespace().collect();
     let [MAGIC, found_kind, version] = words[..] else {
         let found = format!("an unknown format {:?}", text.trim());

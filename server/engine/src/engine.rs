@@ -49,7 +49,7 @@ pub struct Options {
     /// The maximum memory of RocksDB's write buffers and block cache together. The memory engine
     /// ignores this limit.
     pub memory_budget_bytes: usize,
-    /// Maximum disk bandwidth of flushes and compactions together.
+    /// Maximum disk bandwidth of RocksDB's flushes and compactions together.
     pub background_bytes_per_second: u64,
     /// The maximum number of SST files that RocksDB keeps open.
     pub open_files: u32,
@@ -96,11 +96,12 @@ pub trait EngineSnapshot: ReadRows + Send + Sync {}
 pub struct SalvagedRows {
     /// A read can fail although other rows are readable.
     pub rows: Box<dyn EngineSnapshot>,
-    /// For each keyspace, whether a successful read returns exactly what the engine had. If not,
-    /// rows can be missing or outdated although no read fails.
+    /// For each keyspace, in the order of `Keyspace::ALL`: whether a successful read returns
+    /// exactly what the engine had. If not, rows can be missing or outdated although no read fails.
     pub is_complete: [bool; 3],
     /// If the files contain a transaction whose last part is missing (see [`Engine::write_part`]),
-    /// this is its first key in `Record` and `Meta`. The rows from this key on are not committed.
+    /// this is its first key in the keyspaces `Record` and `Meta`. The rows from this key on are
+    /// not committed.
     pub uncommitted_from: Option<Vec<u8>>,
 }
 
@@ -137,11 +138,11 @@ pub trait Engine: ReadRows + Send + Sync + 'static {
     /// [`Engine::committed_snapshot`], and the engine after a crash, contain all parts or none: the
     /// last part commits the transaction.
     ///
-    /// A part may only put rows into `Record` and `Meta`, with keys greater than all existing ones;
-    /// the last part may also change `System`. Only one thread may write parts. Other threads may
-    /// call `write` at the same time with changes that do not depend on the transaction; the memory
-    /// engine makes those durable together with the transaction. After an error, the caller must
-    /// write the same part again.
+    /// A part may only put rows into the keyspaces `Record` and `Meta`, with keys greater than all
+    /// existing ones; the last part may also change the keyspace `System`. Only one thread may
+    /// write parts. Other threads may call `write` at the same time with changes that do not depend
+    /// on the transaction; the memory engine makes those changes durable only together with the
+    /// transaction. After an error, the caller must write the same part again.
     fn write_part(&self, batch: &Batch, is_last: bool) -> Result<(), Error>;
 
     /// Makes all batches durable that were written before this call, and all transactions whose
@@ -178,8 +179,8 @@ pub trait Engine: ReadRows + Send + Sync + 'static {
     /// memory engine replaces that file at its next flush.
     fn scrub(&self, position: &mut Vec<u8>, max_bytes: u64) -> Result<bool, Error>;
 
-    /// Returns the position of the corruption that a read has found since the last call, if there
-    /// is any. One call of [`Engine::scrub`] from that position and without a limit finds the same
+    /// If a read has found corruption since the last call, returns its place as a `position` for
+    /// [`Engine::scrub`]. One call of `scrub` from that position and without a limit finds the same
     /// corruption.
     fn take_corrupt_read(&self) -> Option<Vec<u8>> {
         None
@@ -193,8 +194,9 @@ pub trait Engine: ReadRows + Send + Sync + 'static {
     /// the files of another engine.
     fn is_gone(&self) -> bool;
 
-    /// Stops the engine's background work on a directory that is gone. Reads continue, and the
-    /// engine may stay open until the process ends.
+    /// Keeps the engine from deleting files, and from flushing when it is dropped. The caller uses
+    /// this once `is_gone` is true. Reads continue, and the engine may stay open until the process
+    /// ends.
     fn abandon_directory(&self) {}
 
     /// Returns the total size of the engine's files.
@@ -212,8 +214,8 @@ pub trait Engine: ReadRows + Send + Sync + 'static {
     /// Replaces [`Options::memory_budget_bytes`], if the engine has such a limit.
     fn set_memory_budget(&self, _bytes: usize) {}
 
-    /// Returns how many writes were delayed or blocked since `open` because flushes or compactions
-    /// were too slow.
+    /// Returns how many writes were delayed or blocked since the engine was opened, because its
+    /// flushes or its own compactions of files were too slow.
     fn stalls(&self) -> u64;
 
     /// Returns the total duration of all [`Engine::stalls`].

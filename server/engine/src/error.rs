@@ -4,8 +4,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// An engine's error. After a failed `write` the data is unchanged. After a failed `flush` the same
-/// data is durable as before.
+/// An engine's error. After a failed `write` the data is unchanged. After a failed `flush`, the
+/// data that was durable before is still durable.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The directory belongs to another engine kind, to a newer format version or to another

@@ -20,10 +20,12 @@ pub const MEMORY: Decoder = Decoder {
         let [format, dump, ..] = parts[..] else {
             return false;
         };
+        // The dump is loaded twice: as it is, and with corrected checksums.
         let is_valid = load(format, dump).is_ok();
         load(format, &with_checksums(dump)).is_ok() || is_valid
     },
-    // The shortest block of a dump has 16 bytes, and becomes a leaf that needs a node of the tree.
+    // This is the memory that a byte of input may need. The shortest block of a dump has only 16
+    // bytes, but becomes a whole leaf in the engine's tree.
     memory_factor: 50,
 };
 
@@ -125,7 +127,8 @@ fn write_files() -> Vec<u8> {
 
     let mut batch = Batch::new();
     for number in 0..40 {
-        // Keys with the same first four bytes are compared in another way.
+        // The keys of `Record` all have the same first four bytes, and those of `Meta` do not. A
+        // leaf of the engine's tree uses a different search in each case.
         batch.put(Keyspace::Record, &[0, 0, 0, 0, number], &[7; 20]);
         batch.put(Keyspace::Meta, &[number], &[]);
     }

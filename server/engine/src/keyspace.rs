@@ -5,11 +5,12 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Keyspace {
-    /// The records, each under its revision. Keys are appended in ascending order, and are deleted
-    /// once.
+    /// The records, each with its revision as the key. So rows are appended in ascending order and
+    /// never overwritten, until a compaction deletes them.
     Record = 0,
-    /// For each record, a row without the value and under the same revision. The key index is
-    /// loaded from these rows. Keys are appended in ascending order, and are deleted once.
+    /// For each record, a row with the same key and with the record's fields except its value. The
+    /// store loads its in-memory index of keys from these rows. They are appended and deleted like
+    /// those of `Record`.
     Meta = 1,
     /// A few thousand named rows, which can be overwritten.
     System = 2,

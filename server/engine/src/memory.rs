@@ -38,7 +38,8 @@ pub(crate) struct MemoryEngine {
 struct LastDump {
     /// The number in the name of the dump; 0 if there is no dump yet.
     generation: u64,
-    /// The value of [`Keyspaces::batches`] for the state in the dump.
+    /// The value of [`Keyspaces::batches`], which counts the applied batches, for the state in the
+    /// dump. As long as the current state has the same value, a flush has nothing to write.
     batches: u64,
     /// The offset at which the scrub continues.
     scrubbed: u64,
@@ -85,7 +86,7 @@ impl MemoryEngine {
         committed.unwrap_or_else(|| spaces.clone())
     }
 
-    /// Returns the sum of one size over all trees.
+    /// Returns the sum over all trees of the number that `of` selects from a tree's sizes.
     fn sum(&self, of: impl Fn(tree::Size) -> usize) -> u64 {
         let spaces = self.spaces.read();
         spaces.trees.iter().map(|tree| of(tree.size()) as u64).sum()
@@ -162,6 +163,7 @@ impl Engine for MemoryEngine {
         &self,
         progress: &dyn Fn(ReclaimProgress) -> ControlFlow<()>,
     ) -> Result<(), Error> {
+        // A new dump contains no deleted rows, so a flush is all that is needed.
         self.flush()?;
         let _ = progress(ReclaimProgress { done: 1, total: 1 });
         Ok(())

@@ -8,6 +8,9 @@
 //! checks that every five seconds, and no data is lost. All other errors of a write or sync are
 //! final: every later `write` and `flush` fails, and only reads still work. The process must
 //! restart, because changes that were not flushed are lost.
+//!
+//! In this module and its submodules, a compaction is RocksDB's merging of its SST files. It is
+//! unrelated to the compaction of revisions.
 
 mod database;
 pub(crate) mod offline;
@@ -49,6 +52,7 @@ const OPERATION_OVERHEAD: usize = 16;
 pub(crate) struct RocksEngine {
     database: Arc<Database>,
     cache: Cache,
+    /// Limits the memory of all memtables together, and starts a flush when they reach that limit.
     memtables: WriteBufferManager,
     options: Mutex<Options>,
     write_options: WriteOptions,
@@ -147,6 +151,7 @@ impl RocksEngine {
         encoded
     }
 
+    /// Adapts the size at which the memtables are flushed to the current size of the database.
     fn resize_memtables(&self) {
         let sst_bytes = self.sum(properties::LIVE_SST_FILES_SIZE);
         self.memtables
@@ -177,8 +182,8 @@ impl RocksEngine {
     }
 
     /// Returns the error because of which RocksDB rejects writes, if there is one. An empty write
-    /// reveals it. `flush` checks this first, because a flush in that state would block the thread
-    /// that waits for free disk space.
+    /// reveals it. `flush` checks this first, because a flush in that state would block RocksDB's
+    /// own thread that waits for free disk space.
     fn check_background_error(&self) -> Result<(), Error> {
         self.db()
             .write_opt(WriteBatch::default(), &self.write_options)
@@ -229,6 +234,8 @@ impl Engine for RocksEngine {
     fn write_part(&self, batch: &Batch, is_last: bool) -> Result<(), Error> {
         self.wait_for_memory()?;
         let mut encoded = self.encode(batch);
+        // The first part opens the transaction. Every part then gets a row from which the next
+        // start can tell whether the transaction was finished (see `parts`).
         self.parts.begin(&self.database, batch)?;
         self.parts.mark(&mut encoded, is_last);
         self.db()
@@ -237,9 +244,9 @@ impl Engine for RocksEngine {
 
         if is_last {
             self.parts.commit();
-            // While a transaction in parts is not durable, the directory has a format version that
-            // older binaries refuse. This flush ends that. The part is written even if the flush
-            // fails, and the next flush tries again.
+            // As long as a transaction in parts is not durable, the directory has a format version
+            // that older binaries refuse. This flush restores the former version. The part counts
+            // as written even if the flush fails, and the next flush tries again.
             let _ = self.flush();
         }
         Ok(())
@@ -247,6 +254,8 @@ impl Engine for RocksEngine {
 
     fn flush(&self) -> Result<(), Error> {
         self.check_background_error()?;
+        // `committed` names the finished transaction in parts that this flush makes durable, if
+        // there is one. It must be read before the flush starts.
         let committed = self.parts.committed();
         flush(self.db())?;
         self.parts.flushed(committed, &self.database.directory);
@@ -304,6 +313,8 @@ impl Engine for RocksEngine {
     }
 
     fn is_gone(&self) -> bool {
+        // Every database has the file `CURRENT`. Without it, the content of the directory was
+        // deleted.
         let is_emptied = matches!(self.db().path().join(CURRENT).try_exists(), Ok(false));
         is_emptied || self.database.directory.is_gone()
     }
@@ -311,8 +322,8 @@ impl Engine for RocksEngine {
     fn abandon_directory(&self) {
         let _ = self.db().disable_file_deletions();
         self.is_abandoned.store(true, Ordering::Relaxed);
-        // RocksDB flushes when it is closed. The leaked reference keeps it open until the process
-        // ends.
+        // RocksDB flushes when it is closed, which could overwrite the files of another engine at
+        // this path. The leaked reference keeps it open until the process ends.
         std::mem::forget(Arc::clone(&self.database));
     }
 

@@ -1,5 +1,5 @@
-//! Raises the revision of an open store. A member does this when it is forced to form a new
-//! cluster, so that revisions which clients may have seen are not used again.
+//! Raises the revision of an open store. A member does this when it is forced to form a new cluster
+//! (`--force-new-cluster`), so that revisions which clients may have seen are not used again.
 //!
 //! The result is the same as that of a restore that raises the revision: as in etcd, an empty
 //! record marks the new revision, and all earlier revisions count as compacted.
@@ -13,8 +13,9 @@ use crate::{Error, Revision, Store, Writer};
 
 impl Writer {
     /// Makes `revision` the newest revision and the compaction revision, atomically and durably.
-    /// The applied value (see [`Writer::set_applied`]) and the caller's system rows are kept. The
-    /// store is loaded again, as by [`Store::replace_engine`], and its new writer is returned.
+    /// The store's position in the raft log (see [`Writer::set_applied`]) and the caller's rows in
+    /// the keyspace `System` are kept. The store is loaded again, as by [`Store::replace_engine`],
+    /// and its new writer is returned; this writer must not be used any more.
     ///
     /// # Errors
     /// Fails if the engine fails. The store is then stopped.
@@ -30,9 +31,10 @@ impl Writer {
 
         let engine = store.engine();
         let mut batch = Batch::new();
-        // A store has at most one empty record, as in etcd, so the former one is deleted. The
-        // compaction revision alone is enough to raise the revision. So if a record is unreadable,
-        // this step is skipped, and the last copy of the data can still be recovered.
+        // A store has at most one empty record, as in etcd, so the former one is deleted. If the
+        // search for it meets an unreadable record, no new one is written either. The compaction
+        // revision alone is enough to raise the revision, and this member may have the last copy of
+        // the data, so it must still be able to start.
         match find_empty_record(&*engine, store.compact_revision()) {
             Ok(former) => {
                 if let Some(key) = former {

@@ -41,13 +41,16 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) fn run(shared: &StoreInner) {
     while let Some(task) = shared.compaction.next() {
         let scheduled = task.scheduled;
+        // The persister must first have written the compaction revision to the engine, together
+        // with all changes before it.
         if !shared.persister.wait_for_checkpoint(task.checkpoint) {
             return;
         }
         finish_last_hash(shared);
 
-        // Readers below the compaction revision get until the deadline to finish or to move to a
-        // snapshot of the engine.
+        // Readers below the compaction revision get until the deadline to finish. Cursors, which
+        // return a long list in parts, move to a snapshot of the engine instead. The other readers
+        // show with a *pin* that they still need their revision.
         let deadline = Instant::now() + shared.options.pin_timeout;
         detach::detach_cursors(shared, scheduled, deadline);
         let timeout = deadline.saturating_duration_since(Instant::now());
@@ -71,9 +74,9 @@ pub(crate) fn run(shared: &StoreInner) {
     }
 }
 
-/// Completes the hash of the last compaction before the next one removes some of its rows. This
-/// reads the whole store, so the hash is dropped instead if the store is larger than
-/// `Options::hashed_bytes`.
+/// Completes the hash of the last compaction before the next one removes some of its rows. That
+/// compaction has hashed only the changes that it read. Hashing the older records reads the whole
+/// store, so the hash is dropped instead if the store is larger than `Options::hashed_bytes`.
 fn finish_last_hash(shared: &StoreInner) {
     let Some(last) = shared.compaction.unfinished_hash() else {
         return;
@@ -94,15 +97,17 @@ fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<Option<CompactionH
     let removed_before = shared.compaction.removed();
     let mut changes = ChangeScan::new(from, to, shared.options.compaction_rows);
 
-    // The events of a run of deletions are created from versions in the index, which this
-    // compaction removes. So the runs leave the recent events first, and watchers read their events
-    // from the engine.
+    // The recent events, which watchers read from memory, describe a large deletion by runs. The
+    // events of a run are created from versions in the index, which this compaction removes. So the
+    // runs are evicted first, and watchers then read those events from the engine.
     let runs = shared.recent.write().evict_runs(to);
     drop(runs);
 
     let since = Instant::now();
     let mut locked = Duration::ZERO;
     let metrics = &shared.metrics;
+    // This is `None` unless the compaction keeps no key at all. Normally the scan below hashes only
+    // the changes since `from`, and the hash is completed later.
     let hash = shared.hash_before_compaction(from, to)?;
 
     let mut started = Instant::now();
@@ -165,8 +170,8 @@ fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<Option<CompactionH
     }))
 }
 
-/// Removes the deletions that the previous compaction has kept from the engine. Returns false if
-/// the store stops.
+/// Removes from the engine the deletions that the previous compaction has kept there. Returns false
+/// if the store stops.
 fn remove_kept_deletions(shared: &StoreInner, deletions: &[(Box<[u8]>, Version)]) -> bool {
     for chunk in deletions.chunks(VERSIONS_PER_LOCK) {
         let mut garbage = Vec::with_capacity(chunk.len());
@@ -238,7 +243,7 @@ fn delete_rows(shared: &StoreInner, versions: &[Version]) -> bool {
     true
 }
 
-/// Moves the garbage of keys from the index to `garbage`, until that has about
+/// Moves the garbage of `keys` from the index to `garbage`, until `garbage` has about
 /// [`VERSIONS_PER_LOCK`] versions. Returns the keys that are not finished.
 fn remove_garbage_batch<'k>(
     index: &mut Index,
@@ -254,6 +259,7 @@ fn remove_garbage_batch<'k>(
         let first = garbage.len();
         let is_drained = remaining > 0 && entry.drain_garbage(bounds, remaining, garbage);
 
+        // If all that is left of the key is a compacted deletion, its whole entry is removed.
         if is_drained && entry.is_garbage(bounds) {
             // A deletion at exactly the compaction revision leaves the index, but stays in the
             // engine.

@@ -12,12 +12,13 @@ pub enum EventKind {
     Delete,
 }
 
-/// The key-value that a key had before an event's revision, or the place where it can be read.
+/// The key-value that a key had before an event's revision, or the place where it can be read. A
+/// key-value is an encoded `mvccpb.KeyValue`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PrevKv {
     /// There is none: the revision created the key, or the previous value was compacted.
     None,
-    /// The encoded `mvccpb.KeyValue`.
+    /// The key-value itself.
     InMemory(Arc<[u8]>),
     /// The key-value was written at this revision. [`crate::Store::value_at`] returns it.
     Stored(Revision),
@@ -75,8 +76,8 @@ pub struct EventLimits {
     /// Whether to determine [`Event::prev`] for events that are read from the engine. Events that
     /// are still in memory always have it.
     pub with_prev: bool,
-    /// Whether to return events that are compacted but not removed yet.
-    /// [`crate::Store::pin_events`] delays their removal.
+    /// Whether to return events below the compaction revision, as long as the compaction has not
+    /// started to remove them. [`crate::Store::pin_events`] delays their removal.
     pub compacted: bool,
 }
 

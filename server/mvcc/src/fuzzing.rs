@@ -19,7 +19,8 @@ pub const INDEX_ROWS: Decoder = Decoder {
     name: "index-rows",
     generate: || vec![join_parts(&write_rows())],
     decode: |input| load_rows(&split_parts(input)).is_ok(),
-    // The shortest row has 14 bytes. Its key gets an entry of the index and two events.
+    // This is the memory that a byte of input may need. The shortest row has only 14 bytes, but its
+    // key gets an entry in the index, and an event each for the put and the deletion.
     memory_factor: 200,
 };
 

@@ -53,8 +53,9 @@ struct Hasher<'s> {
     compact_revision: i64,
     revision: i64,
     /// Whether any key exists at `revision`. Keys that this revision has deleted and put again do
-    /// not count, because etcd treats them as deleted. If no key exists, etcd omits only the
-    /// deletions among the older records.
+    /// not count, because etcd treats them as deleted. The case without any key is special in etcd:
+    /// it then hashes all older puts that the last compaction has kept, although none of them is
+    /// current.
     has_live_keys: bool,
     /// Records at or before the compaction revision. The index decides later whether they are
     /// included.
@@ -72,7 +73,8 @@ impl StoreInner {
             return self.hash_of_compaction(hash);
         }
 
-        // The pins keep a compaction from removing the versions that the hash needs.
+        // A pin keeps compactions from removing the versions at one revision, for a limited time.
+        // The hash can need those at the requested revision and those at the compaction revision.
         let (pin, compact_pin, compact_revision, current) = {
             let _index = self.index.read();
             let read_revision = self.resolve_read_revision(revision, None)?;
@@ -88,6 +90,8 @@ impl StoreInner {
 
         let all_keys = KeyRange::decode(b"\0", b"\0");
         let live = self.count_at(all_keys, revision, &pin)?;
+        // The tail is copied before the snapshot is taken, so that no change is missing in both.
+        // The snapshot is then read only up to the start of the tail.
         let tail = self.unpersisted_events(revision);
         let view = self.engine.snapshot()?;
         let view_end = tail
@@ -154,8 +158,9 @@ impl StoreInner {
         })
     }
 
-    /// Returns the whole hash of a compaction, by hashing the older records if they are still
-    /// missing. This must happen before the next compaction removes any rows.
+    /// Returns the whole hash of a compaction. If the compaction has hashed only the changes since
+    /// the previous one, this hashes the older records, and combines both. That must happen before
+    /// the next compaction removes any rows.
     pub(crate) fn complete_hash(&self, compaction: CompactionHash) -> Result<u32, Error> {
         match compaction.part {
             HashCompleteness::Complete(hash) => Ok(hash),
@@ -170,9 +175,9 @@ impl StoreInner {
     }
 
     /// Returns the hash at `revision` if it must be computed before a compaction there removes any
-    /// rows. That is the case if the compaction keeps no key, because etcd then omits nothing.
-    /// Otherwise returns `None`: hashing the revisions after the previous compaction is sufficient
-    /// for now.
+    /// rows. That is the case if the compaction keeps nothing, neither an existing key nor a
+    /// deletion at its own revision, because etcd's hash then includes the records that it removes.
+    /// Otherwise returns `None`: the older records in the hash are kept, and can be hashed later.
     pub(crate) fn hash_before_compaction(
         &self,
         previous: i64,
@@ -212,7 +217,7 @@ impl StoreInner {
     }
 
     /// Returns the changes up to main revision `revision` that may be missing in the engine. A
-    /// snapshot that is created after this call contains all others.
+    /// snapshot of the engine that is created after this call contains all earlier changes.
     fn unpersisted_events(&self, revision: i64) -> Vec<Event> {
         loop {
             if self.recent.read().has_unpersisted_run() {
@@ -398,8 +403,8 @@ impl<'s> Hasher<'s> {
         Ok(())
     }
 
-    /// Hashes those pending records that are the current version of their key, and drops the
-    /// others.
+    /// Hashes those pending records that are the current version of their key at `revision`, or at
+    /// the compaction revision if no key exists (see `has_live_keys`). Drops the others.
     fn flush_pending_records(&mut self) -> Result<(), Error> {
         if self.pending.is_empty() {
             return Ok(());

@@ -14,6 +14,7 @@ pub fn human_size(bytes: u64) -> String {
         unit += 1;
     }
 
+    // The size is rounded to a tenth of the unit, but that tenth is shown only below 10.
     let tenths = (bytes as f64 / scale as f64 * 10.0 + 0.5).floor() / 10.0;
     let digits = usize::from(tenths < 10.0);
     format!("{tenths:.digits$} {}", UNITS[unit])

@@ -30,7 +30,8 @@ pub struct CompactionState {
     pub finished: i64,
 }
 
-/// Reads the keyspace `System`, from an open store or from a snapshot.
+/// Reads the keyspace `System`, from an open store or from a snapshot. It has named rows for
+/// everything but the keys: leases, users, members and the store's own state.
 pub trait ReadSystemRows {
     fn read_system(&self, name: &[u8]) -> Result<Option<Vec<u8>>, Error>;
 
@@ -104,8 +105,8 @@ impl Snapshot {
     }
 }
 
-/// Adds a record to a batch for an engine, together with its row in `Meta`. [`Snapshot::records`]
-/// describes the format of a record.
+/// Adds a record to a batch for an engine, together with its row in the keyspace `Meta`, from which
+/// a store loads its index. [`Snapshot::records`] describes the format of a record.
 ///
 /// # Errors
 /// Fails if the record or its revision is invalid.
@@ -154,7 +155,8 @@ pub fn put_compaction_state(batch: &mut Batch, compactions: CompactionState) {
     }
 }
 
-/// Adds the applied value (see [`crate::Writer::set_applied`]) to a batch for an engine.
+/// Adds the applied value to a batch for an engine. It is the position in the raft log to which the
+/// rows belong (see [`crate::Writer::set_applied`]).
 pub fn put_applied(batch: &mut Batch, applied: &[u8]) {
     batch.put(Keyspace::System, APPLIED_KEY, applied);
 }

@@ -47,17 +47,21 @@ pub(crate) struct Index {
     /// The main revision of the newest write in the tree. It is greater than the committed one
     /// while a transaction is open.
     pub(crate) tip: i64,
-    /// The changes of the open transaction. A large transaction has only its newest changes here,
-    /// because the earlier ones were moved to the recent events.
+    /// The changes of the open transaction. Its commit moves them to the *recent events*, from
+    /// which watchers and the persister read them. A large transaction has only its newest changes
+    /// here, because it has moved the earlier ones already.
     pub(crate) open: Vec<Event>,
-    /// Total size of all revisions in the tree.
+    /// Total size of all versions in the tree, as they count towards the quota.
     logical: u64,
     /// Total size of the current versions of the existing keys.
     in_use: u64,
     pub(crate) usage: UsageTable,
-    /// The keys in the tree that end with [`SYSTEM_NAMESPACE`].
+    /// The keys in the tree that end with [`SYSTEM_NAMESPACE`], including deleted ones that are not
+    /// compacted yet.
     system_namespaces: BTreeSet<Box<[u8]>>,
     size: IndexSize,
+    /// The size of the values that are cached in the tree's entries, and the state of their
+    /// eviction.
     cache: Cache,
 }
 
@@ -65,11 +69,11 @@ pub(crate) struct Index {
 #[derive(Debug, Default)]
 pub(crate) struct DeletedSizes {
     pub(crate) count: u64,
-    /// Total size of the deletions as revisions.
+    /// Total size of the versions that record the deletions.
     pub(crate) added: u64,
     /// Total size of the versions that they replace.
     pub(crate) replaced: u64,
-    /// Total size of the values that were cached.
+    /// Total size of the cached values that the deletions have removed from the cache.
     pub(crate) uncached: usize,
 }
 
@@ -171,7 +175,8 @@ impl Index {
         self.logical -= revision_bytes(version.record_len);
     }
 
-    /// Visits the existing keys of a range in order. The range must not be a single key.
+    /// Visits the existing keys of a range in order. The range must have an end or be unbounded; it
+    /// must not be etcd's short form for a single key.
     pub(crate) fn visit_live(
         &self,
         key_range: KeyRange<&[u8]>,

@@ -3,8 +3,8 @@
 //! machine writes through the only [`Writer`], and all other code reads through a [`Store`].
 //!
 //! A transaction gets one main revision. Reads at a revision always return the same data. Readers
-//! hold locks only for short steps. The engine always contains the state at one call of
-//! [`Writer::set_applied`].
+//! hold locks only for short steps. The state machine calls [`Writer::set_applied`] after each
+//! entry of the raft log, and the engine always contains the state at one of these calls.
 //!
 //! This crate does not depend on raft, the expiry of leases, users or tokio.
 

@@ -31,7 +31,7 @@ pub(crate) struct LoadedStore {
     pub(crate) scheduled: i64,
     /// The revision of the last finished compaction; -1 if there is none.
     pub(crate) finished: i64,
-    /// The value of the last `Writer::set_applied` that has reached the engine.
+    /// The position in the raft log to which the engine's rows belong (see `Writer::set_applied`).
     pub(crate) applied: Option<Vec<u8>>,
 }
 
@@ -58,10 +58,12 @@ fn load_in_batches(
     };
     loader.read(engine)?;
 
-    // The compaction revision is greater than that of all rows if the revision was raised.
+    // The compaction revision is greater than the revision of all rows if a restore or a forced new
+    // cluster has raised the store's revision.
     let revision = loader.newest.max(scheduled);
     let mut index = loader.index;
     index.tip = revision;
+    // The loaded versions were counted as writes, but usage reports show only new ones.
     index.usage.reset_writes();
     Ok(LoadedStore {
         index,
@@ -166,7 +168,7 @@ fn add_version(index: &mut Index, key: &[u8], row: &Row, compacted: i64) {
 /// Converts the sorted rows of a batch to index entries, one at a time, as the tree requests them.
 struct BatchEntries<'b, 'i> {
     batch: &'b RowBatch,
-    /// The rest of [`RowBatch::sorted`].
+    /// The rest of [`RowBatch::sorted`]. The second number of each pair is the position of a row.
     order: &'b [(u64, u32)],
     /// The index in whose sums the keys and versions are counted.
     index: &'i mut Index,

@@ -1,5 +1,6 @@
 //! The counters and histograms of the store, under etcd's names. Transactions and the store's
-//! threads update them. They are kept when the store gets another engine.
+//! threads update them. They are kept when a snapshot from another member replaces the store's
+//! engine.
 
 use std::cell::Cell;
 use std::time::{SystemTime, UNIX_EPOCH};

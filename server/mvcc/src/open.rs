@@ -37,12 +37,15 @@ impl Store {
     }
 
     /// Replaces the content by that of another engine, for all clones of this store at the same
-    /// time. A member uses it after it has received a snapshot. The writer of the old content must
-    /// not be used any more. Reads in progress finish on the old content. Callbacks are kept and
-    /// receive the new revision.
+    /// time. A member uses it after it has received a snapshot. The threads of the old content are
+    /// stopped, and its writer must not be used any more. Reads in progress finish on the old
+    /// content. The registered callbacks, such as those of `on_commit`, are kept and receive the
+    /// new revision.
     pub fn replace_engine(&self, engine: Arc<dyn Engine>) -> Result<(Self, Writer), Error> {
         let (options, carried) = {
             let old = self.shared();
+            // The store remembers the earlier contents that readers still use, so that it can
+            // report that they keep old data alive.
             let in_use = old.replaced.iter().filter(|older| older.strong_count() > 0);
             let carried = CarriedState {
                 replaced: in_use.cloned().chain([Arc::downgrade(&old)]).collect(),
@@ -57,6 +60,8 @@ impl Store {
         let (shared, threads) = start(engine, options, carried)?;
         let old = self.slot.swap(Arc::clone(&shared));
         old.stop();
+        // The new content has started with the original options, so the memory limits of the last
+        // `resize` are applied again.
         self.apply_changed_sizes();
         shared.notify_commit(shared.revision());
         shared.notify_space_freed();

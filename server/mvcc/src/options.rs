@@ -15,11 +15,11 @@ pub struct Options {
     /// Maximum size of transactions that are not written to the engine yet.
     /// [`crate::Writer::set_applied`] waits while there are more.
     pub pending_bytes: usize,
-    /// Size at which the changes of an unfinished transaction or log entry are written to the
-    /// engine.
+    /// Size at which the changes of an unfinished transaction or log entry are already written to
+    /// the engine, as one part of it.
     pub part_bytes: usize,
-    /// Number of keys for which a transaction creates events when it deletes them. The events of
-    /// further deletions are created from the index when they are needed.
+    /// Number of deleted keys for which a transaction creates events at once. The events of further
+    /// deletions are created from the index when they are needed.
     pub deletion_events: usize,
     /// Maximum delay before a transaction is written to the engine.
     pub persist_delay: Duration,
@@ -31,14 +31,16 @@ pub struct Options {
     /// the hash at the previous compaction, the next one must first read the whole store. In a
     /// larger store only the hash at the last compaction is available.
     pub hashed_bytes: u64,
-    /// Maximum time for which a compaction does not remove anything, because readers at older
-    /// revisions or watches still need it. After that their reads fail.
+    /// Maximum time for which a compaction waits before it removes anything, if readers at older
+    /// revisions or watches still need the data. After that their reads fail.
     pub pin_timeout: Duration,
-    /// Maximum number of keys in the results of all cursors that continue on a snapshot, because a
-    /// compaction has passed their revision. If the store has more keys, their number is the limit.
-    /// Further cursors delay the compaction.
+    /// A cursor returns a long list in parts. If a compaction passes its revision, it is
+    /// *detached*, and continues on a snapshot of the engine. This is the maximum number of keys in
+    /// the results of all detached cursors, unless the store has more keys: their number is then
+    /// the limit. Cursors beyond the limit delay the compaction.
     pub detached_keys: usize,
-    /// Size of the compacted revisions that slow lists and backups may retain in the memory engine.
+    /// Size of the compacted revisions that slow lists and backups may keep the memory engine from
+    /// freeing. Beyond it, the store reports that such readers should be dropped.
     pub retained_memory_bytes: u64,
     /// The groups whose usage is counted.
     pub grouping: Grouping,

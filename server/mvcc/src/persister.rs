@@ -1,7 +1,9 @@
 //! The persister: the thread that writes committed transactions to the engine in the background.
 //!
 //! Each call of `Writer::set_applied` queues a *checkpoint*. It stands for the changes up to that
-//! call, and for the *applied value*, the position in the raft log to which they belong.
+//! call, and for the *applied value*, the position in the raft log to which they belong. The
+//! changes themselves are in `recent`, the list of the newest events, where a *sequence number*
+//! identifies each one.
 //!
 //! ```text
 //!  writer ── set_applied ──► checkpoints ──► persister ──► one atomic batch each ──► engine
@@ -39,8 +41,9 @@ pub(crate) fn run(shared: &StoreInner) {
         .persister
         .next_checkpoint(shared.options.persist_delay)
     {
-        // Writing in parts needs additional syncs. So a complete checkpoint is written as one
-        // batch, unless its runs of deletions have many rows.
+        // Writing in parts needs additional syncs. So a checkpoint with an applied value is written
+        // as one batch, unless its runs of deletions have many rows. Runs need little memory until
+        // they are encoded. `until` is the size at which a batch ends.
         let has_large_runs = checkpoint.run_rows >= shared.options.part_bytes;
         let mut at = shared.recent.read().first_unpersisted();
         loop {
@@ -52,8 +55,9 @@ pub(crate) fn run(shared: &StoreInner) {
             };
             at = encode_changes(shared, at..checkpoint.end, until, &mut batch, &mut row);
 
-            // The system rows and the applied value go into the last batch of a complete
-            // checkpoint.
+            // The rows of the keyspace `System` and the applied value go into the last batch of a
+            // checkpoint that has such a value. The running row is the one system row that changes
+            // with every checkpoint.
             let is_end = at == checkpoint.end;
             let applied = checkpoint.applied.as_ref().filter(|_| is_end);
             if let Some(applied) = applied {
@@ -65,6 +69,8 @@ pub(crate) fn run(shared: &StoreInner) {
                 batch.put(Keyspace::System, APPLIED_KEY, applied);
             }
 
+            // A batch without an applied value is a part. The batch with that value is the last
+            // part if there were earlier ones, and an ordinary write otherwise.
             let write = || match applied {
                 None => shared.engine.write_part(&batch, false),
                 Some(_) if has_parts => shared.engine.write_part(&batch, true),
@@ -83,6 +89,8 @@ pub(crate) fn run(shared: &StoreInner) {
         // A compaction may start as soon as the checkpoint counts as written, and expects the
         // recent events to know that. So they are updated first.
         shared.recent.write().mark_persisted(at);
+        // The result says whether the store's health has changed, because earlier writes had
+        // failed.
         if shared.persister.succeeded(checkpoint) {
             shared.notify_health();
         }
@@ -96,8 +104,8 @@ pub(crate) fn run(shared: &StoreInner) {
     shared.persister.set_ended(None);
 }
 
-/// Evicts recent changes until they fit into their budget, and frees the memory outside of the
-/// lock. Also frees the values that the cache has evicted.
+/// Evicts recent events that the engine has, until the others fit into their budget. Also frees the
+/// values that the index's cache has evicted. The memory is freed outside of the locks.
 fn evict_recent_events(shared: &StoreInner) {
     let evicted = shared.index.write().take_evicted();
     drop(evicted);

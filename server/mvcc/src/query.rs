@@ -22,16 +22,16 @@ pub struct Query {
     pub limit: i64,
     /// The revision to read; 0 or less for the newest.
     pub revision: i64,
-    /// Without an order and with a target other than the key, etcd first applies the limit and then
-    /// sorts in ascending order.
+    /// If the order is `None` and the target is not the key, etcd selects the keys within the limit
+    /// in the order of keys, and only then sorts them by the target, ascending.
     pub order: SortOrder,
     pub target: SortTarget,
     /// Whether to omit the values. Unless the keys are sorted by value, leases are omitted too, as
     /// in etcd 3.7.
     pub keys_only: bool,
     pub count_only: bool,
-    /// Exclude keys that were last changed before this revision; 0 for no bound. The four bounds do
-    /// not affect `RangeResult::count`.
+    /// Exclude keys that were last changed before this revision; 0 for no bound. This bound and the
+    /// next three do not affect `RangeResult::count`.
     pub min_mod_revision: i64,
     /// Exclude keys that were last changed after this revision; 0 for no bound.
     pub max_mod_revision: i64,

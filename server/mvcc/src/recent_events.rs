@@ -21,7 +21,7 @@ const CHUNK_EVENTS: usize = 256;
 /// hold many large events.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Maximum number of chunks that are kept for watchers. It keeps small events from filling the
-/// whole budget, which is not worth it, because the engine returns them quickly.
+/// whole budget. Their memory would be wasted, because the engine returns small events quickly.
 const MAX_CHUNKS: usize = 96;
 
 /// Events in order. The sequence number of an event never changes.
@@ -124,8 +124,8 @@ impl Chunk {
         }
     }
 
-    /// Returns the changes of this chunk from the event on whose index `position` returns. A run is
-    /// always returned as a whole.
+    /// Returns the changes of this chunk, starting with the event at the index that `position`
+    /// selects. A run is always returned as a whole.
     fn changes_from(&self, position: impl FnOnce(&[Event]) -> usize) -> RecentChanges<'_> {
         match &self.content {
             ChunkContent::Events(events) => RecentChanges::Events(&events[position(events)..]),
@@ -261,8 +261,10 @@ impl RecentEvents {
         self.evict_oldest()
     }
 
-    /// Removes and returns all runs up to main revision `main`, and all chunks before them. It
-    /// stops at the first chunk that the engine does not have completely.
+    /// Removes and returns all runs up to main revision `main`, and all chunks before them. A
+    /// compaction calls this before it removes their deletions from the index, from which the
+    /// events of a run are created. It stops at the first chunk that the engine does not have
+    /// completely.
     pub(crate) fn evict_runs(&mut self, main: i64) -> Vec<Chunk> {
         let is_run = |chunk: &Chunk| matches!(&chunk.content, ChunkContent::Run(run) if run.start.main <= main);
         let count = self.chunks.iter().rposition(is_run).map_or(0, |at| at + 1);

@@ -97,6 +97,7 @@ pub(crate) fn deletion_len(key_len: usize) -> u32 {
 /// Returns the length of a record with a key and a value of these lengths. `numbers` are its create
 /// revision, mod revision, version and lease.
 pub(crate) fn encoded_len(key_len: usize, value_len: usize, numbers: [i64; 4]) -> usize {
+    // A field that is zero is omitted. Any other one needs a byte for its tag, and the number.
     let field = |number: u64| {
         if number == 0 {
             0

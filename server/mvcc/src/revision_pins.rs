@@ -14,13 +14,14 @@ use std::time::{Duration, Instant};
 use metastore_blocking::Condvar;
 use parking_lot::Mutex;
 
-/// The kind of request that waits for a compaction. While one does, the compaction waits for pins
-/// of events only for a part of its timeout.
+/// The kind of request that waits for a compaction. As long as such a request waits, the compaction
+/// waits for pins of events only for a part of its timeout.
 #[derive(Debug, Clone, Copy)]
 pub enum CompactionWaiter {
     /// A write to a full store, which waits for free space.
     Write,
-    /// The client of a physical compaction. etcdctl gives up after five seconds.
+    /// The client of a physical compaction, which is answered only after the data is removed.
+    /// etcdctl gives up after five seconds.
     Client,
 }
 
@@ -46,8 +47,8 @@ pub(crate) struct Pins {
     released: Condvar,
     /// Pins below this revision are invalid, because a compaction may have removed data before it.
     revoked_below: AtomicI64,
-    /// For each kind of waiter, the store's revision when one has last reported that it waits. Pins
-    /// of events up to that revision get the shorter timeout.
+    /// For each kind of waiter, the store's revision at the last time that such a request reported
+    /// that it waits. Pins of events up to that revision get the shorter timeout.
     hurried_through: [AtomicI64; CompactionWaiter::ALL.len()],
 }
 
@@ -105,7 +106,7 @@ impl Pins {
         reads.map(|(_, count)| count).sum()
     }
 
-    /// Returns the revision from which on no compaction has removed anything.
+    /// Returns the lowest revision whose reads and events no compaction has affected yet.
     pub(crate) fn complete_from(&self) -> i64 {
         self.revoked_below.load(Ordering::SeqCst)
     }
@@ -129,7 +130,7 @@ impl Pins {
 
     /// Waits until there are no pins below `revision`, or until `timeout` has passed, and then
     /// invalidates the remaining ones. No new read can pin such a revision, because the compaction
-    /// revision was raised before. Pins that are already invalid are ignored. Returns early if
+    /// revision was raised before. Pins that are already invalid are ignored. The wait also ends if
     /// `stopped` returns true.
     pub(crate) fn wait_until_unpinned(
         &self,
@@ -148,6 +149,7 @@ impl Pins {
             .any(|(&pin, _)| self.must_wait(pin, since.elapsed(), timeout))
             && !stopped()
         {
+            // The thread wakes regularly, because neither `hurry` nor a stop notifies it.
             let tick = deadline.min(Instant::now() + Duration::from_millis(100));
             self.released.wait_until(&mut pinned, tick);
         }

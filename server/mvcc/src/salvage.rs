@@ -2,10 +2,11 @@
 //! caller tries several sources with [`copy_rows`], applies the rest of the raft log to the copy,
 //! and finally calls [`remove_lost_values`].
 //!
-//! Each version of a key has a record and a row in `Meta`. A lost row of `Meta` is computed from
-//! the record. If the record is lost, the row in `Meta` still has everything but the value. The
-//! copy then gets a record with a placeholder as its value, so that later commands of the log get
-//! their original revisions.
+//! Each version of a key has a record in the keyspace `Record`, and a row in `Meta`. A lost row of
+//! `Meta` is computed from the record. If the record is lost, the row in `Meta` still has
+//! everything but the value. The copy then gets a record with a placeholder as its value, so that
+//! later commands of the log get their original revisions. The keyspace `System` has the rest of
+//! the state, such as leases and users.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -27,6 +28,7 @@ pub struct Completeness {
     pub has_revisions: bool,
     /// No value of the copy is a placeholder.
     pub has_values: bool,
+    /// The copy has all rows of `System`, and none of them is outdated.
     pub has_system_rows: bool,
     /// The copy has the position in the log to which its rows belong.
     pub has_applied: bool,
@@ -48,6 +50,7 @@ pub fn copy_rows(
     target: &dyn Engine,
     known: &mut Completeness,
 ) -> Result<(), Error> {
+    // The rows of `Meta` are needed only if some records could not be read.
     if !known.has_revisions {
         let has_records = scan_revisions(source, Keyspace::Record, &mut |key, record| {
             write_record(target, key, record)
@@ -80,10 +83,13 @@ pub fn copy_rows(
             None => write_system(target, name, value),
         };
         let is_read = scan(&*source.rows, Keyspace::System, &[], &mut add)?.is_ok();
+        // If the source is not exact, its rows can be missing or outdated although all reads
+        // succeed.
         let is_exact = source.is_complete[Keyspace::System as usize];
         known.has_system_rows = is_read && is_exact;
 
-        // The applied value is looked up singly too, in case the scan has failed before it.
+        // The row with the position in the log is also looked up singly, in case the scan has
+        // failed before it.
         if let Ok(applied) = source.rows.get(Keyspace::System, APPLIED_KEY) {
             known.has_applied |= is_exact;
             applied.map_or(Ok(()), |applied| add(APPLIED_KEY, &applied))?;
@@ -105,6 +111,8 @@ pub fn remove_lost_values(engine: &dyn Engine, revision: i64) -> Result<Vec<Vec<
         Ok(())
     })??;
 
+    // In both scans, `key` is the key of the row, which is a revision. `changed` is the client's
+    // key.
     scan(engine, Keyspace::Meta, &[], &mut |key, row| {
         let changed = MetaRow::decode(row).map(|row| row.key).unwrap_or_default();
         if placeholders
@@ -181,6 +189,8 @@ fn scan_revisions(
         let start = Revision::start_of(main).to_key();
         let read = scan(&*source.rows, space, &start, &mut |key, row| {
             main = revision_of(key)?.main;
+            // The rows from `uncommitted_from` on belong to a transaction whose last part is
+            // missing.
             match &source.uncommitted_from {
                 Some(end) if key >= &end[..] => Ok(()),
                 _ => visit(key, row),

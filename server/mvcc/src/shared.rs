@@ -45,7 +45,9 @@ pub(crate) struct StoreInner {
     pub(crate) changed_sizes: Arc<Mutex<Option<MemorySizes>>>,
     /// The current value of [`Options::pending_bytes`].
     pub(crate) max_pending_bytes: AtomicUsize,
+    /// All keys and their versions.
     pub(crate) index: RwLock<Index>,
+    /// The newest events, for watchers and the persister.
     pub(crate) recent: RwLock<RecentEvents>,
     /// The newest committed main revision. It is raised under the write lock of `index`, after its
     /// changes were added to `recent`.
@@ -54,17 +56,23 @@ pub(crate) struct StoreInner {
     /// lock of `index`.
     pub(crate) compact_revision: AtomicI64,
     /// A copy of the index's size that can be read without a lock. It is set under the write lock
-    /// of `index`.
+    /// of `index`, at each commit and each step of a compaction.
     pub(crate) committed_bytes: AtomicU64,
+    /// The revisions that readers and watchers still need. A compaction waits for them.
     pub(crate) pins: Arc<Pins>,
+    /// The open range reads that return their result in parts.
     pub(crate) cursors: OpenCursors,
     /// The earlier contents of the store, which readers may still use.
     pub(crate) replaced: Vec<Weak<StoreInner>>,
+    /// The open snapshots of the engine, with an estimate of the old data that they retain.
     pub(crate) snapshots: Arc<open_snapshots::OpenSnapshots>,
+    /// The queue of the thread that writes changes to the engine.
     pub(crate) persister: Persister,
+    /// The schedule of the thread that executes compactions.
     pub(crate) compaction: Compactor,
     pub(crate) listeners: Arc<Listeners>,
-    /// The value of `Writer::set_applied` that the engine had when the store was opened.
+    /// The position in the raft log (see `Writer::set_applied`) that the engine had when this
+    /// content was loaded.
     pub(crate) opened_applied: Option<Vec<u8>>,
     /// The number of values that were read from the engine, for a metric.
     pub(crate) engine_reads: AtomicU64,

@@ -1,6 +1,7 @@
 //! [`Store`], the handle through which all code but the writer uses the store: for ranges, events,
 //! hashes, snapshots, sizes and metrics. Most methods only pass the call to the store's current
-//! content, a [`StoreInner`].
+//! *content*, a [`StoreInner`]. That is the engine with its index, and is replaced when the member
+//! installs a snapshot.
 
 mod memory;
 mod usage;
@@ -32,13 +33,15 @@ const KEYS_PER_LOCK: usize = 256;
 /// Size of the keys that are copied per lock while the leases are rebuilt.
 const KEY_BYTES_PER_LOCK: usize = 1 << 20;
 
-/// The whole store at one point in time: all revisions that are not compacted, and all system rows.
+/// The whole store at one point in time: all revisions that are not compacted, and the rows of the
+/// keyspace `System`, which has leases, users and members.
 pub struct Snapshot {
     pub view: Box<dyn EngineSnapshot>,
-    /// The value of [`crate::Writer::set_applied`] to which the rows belong.
+    /// The *applied value*: the position in the raft log to which the rows belong (see
+    /// [`crate::Writer::set_applied`]).
     pub applied: Option<Vec<u8>>,
-    /// Counts this snapshot among the store's open ones. It is `None` if the rows belong to no open
-    /// store.
+    /// Counts this snapshot among the store's open ones, for the estimate of the old data that they
+    /// retain. It is `None` if the rows belong to no open store.
     pub(crate) _retention: Option<Arc<Retention>>,
 }
 
@@ -106,8 +109,9 @@ impl Store {
                 .retain_too_much(&shared.engine, shared.options.retained_memory_bytes)
     }
 
-    /// Returns an upper bound for the memory that [`Store::range`] needs now, without reading
-    /// values. Returns `None` if the request visits more than about `max_entries` keys.
+    /// Returns an upper bound for the memory that [`Store::range`] would need for `query` now,
+    /// without reading values. Returns `None` if the request visits more than about `max_entries`
+    /// keys.
     pub fn range_memory(&self, query: &Query, max_entries: usize) -> Result<Option<u64>, Error> {
         self.shared().range_memory(query, max_entries)
     }
@@ -160,8 +164,8 @@ impl Store {
         self.shared().pins.pin_events(from)
     }
 
-    /// Reports that a request waits for a compaction. The existing pins of events then delay one
-    /// only briefly.
+    /// Reports that a request waits for a compaction. A compaction then waits only briefly for the
+    /// existing pins of events.
     pub fn hurry_compactions(&self, waiter: CompactionWaiter) {
         self.shared().pins.hurry(waiter, self.revision());
     }
@@ -326,8 +330,9 @@ impl Store {
         self.shared().compaction.is_done(revision)
     }
 
-    /// Calls `done` when everything that was superseded at `revision` is removed; immediately if it
-    /// already is. If the store stops first, `done` is dropped without a call.
+    /// Calls `done` when everything that was superseded at `revision` is removed. It is called
+    /// immediately if that is already so, and also if the store is already stopped. If the store
+    /// stops during the wait, `done` is dropped without a call.
     pub fn on_compacted(&self, revision: i64, done: Box<dyn FnOnce() + Send>) {
         self.shared().compaction.on_done(revision, done);
     }
@@ -359,7 +364,7 @@ impl Store {
         self.shared().stop();
     }
 
-    /// Counts a read-only transaction with more than one range.
+    /// Adds a read-only transaction with more than one range to the metric of transactions.
     pub fn count_read_transaction(&self) {
         self.shared().metrics.transactions.inc();
     }
@@ -392,7 +397,8 @@ impl Collect for Store {
             Counter "etcd_debugging_mvcc_db_compaction_keys_total" = shared.compaction.removed(), "Total number of db keys compacted.";
             Gauge "etcd_mvcc_db_open_read_transactions" = shared.pins.count_reads(), "The number of currently open read transactions";
             Gauge "etcd_mvcc_db_total_size_in_bytes" = size, "Total size of the underlying database physically allocated in bytes.";
-            // A compaction frees space at once, so nothing waits for a defragmentation.
+            // This equals the total size, because a compaction frees the quota at once, without a
+            // defragmentation.
             Gauge "etcd_mvcc_db_total_size_in_use_in_bytes" = size, "Total size of the underlying database logically in use in bytes.";
 
             Gauge "metastore_store_history_bytes" = self.history_bytes(), "Bytes of old revisions and deletions, which a compaction at the current revision frees.";

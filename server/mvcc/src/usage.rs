@@ -14,7 +14,7 @@ const REGISTRY: &[u8] = b"/registry/";
 pub enum Grouping {
     /// Keys below `/registry/` are grouped by their Kubernetes resource, and other keys by this
     /// number of segments. If the prefix has several segments and the last one is an API group, the
-    /// resource after it belongs to the prefix, too.
+    /// resource after it belongs to the prefix, too, as in `/registry/example.com/widgets/`.
     Resources(usize),
     /// All keys are grouped by this number of segments.
     Segments(usize),
@@ -34,6 +34,8 @@ impl Grouping {
     }
 
     /// Returns the prefix of a key's group, and whether all keys with this prefix are in the group.
+    /// They are not if the key has too few segments, because longer keys then form groups of their
+    /// own.
     pub(crate) fn split(self, key: &[u8]) -> (&[u8], bool) {
         let key = &key[..key.len().min(MAX_PREFIX_BYTES)];
         let (depth, has_resources) = match self {
@@ -46,6 +48,7 @@ impl Grouping {
         let mut remaining = depth;
         let mut may_extend = has_resources;
         while remaining > 0 {
+            // The search skips the first byte of the key, because a leading slash ends no segment.
             let start = end.max(1).min(key.len());
             let Some(length) = key[start..].iter().position(|byte| *byte == b'/') else {
                 return (&key[..end], false);

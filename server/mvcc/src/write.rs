@@ -1,9 +1,10 @@
 //! The writer of the store and its write transactions. The state machine owns the [`Writer`], and
 //! begins a [`Txn`] for each command that it applies.
 //!
-//! A transaction changes the index in place. Its commit moves its events to the recent events, and
-//! raises the store's revision, which makes the changes visible. The persister writes them to the
-//! engine after the next [`Writer::set_applied`].
+//! A transaction changes the index in place. Its commit moves its events to the *recent events*,
+//! the list in memory from which watchers and the persister read, and raises the store's revision,
+//! which makes the changes visible. The persister writes them to the engine after the next
+//! [`Writer::set_applied`], which is called a *checkpoint*.
 //!
 //! The semantics are etcd's (`server/storage/mvcc/kvstore_txn.go`): all writes of a transaction
 //! have the same main revision, and each has its own sub revision. Reads in the transaction see its
@@ -75,7 +76,7 @@ impl VisitedKey<'_> {
 pub struct Writer {
     store: Store,
     shared: Arc<StoreInner>,
-    /// System rows since the last checkpoint.
+    /// The changes of the keyspace `System` since the last checkpoint.
     system: Batch,
     running_row: RunningRow,
     uncheckpointed: UncheckpointedChanges,
@@ -110,7 +111,7 @@ impl Writer {
     }
 
     /// Lets the persister write the changes since the last checkpoint now, as an early part of the
-    /// next checkpoint.
+    /// next checkpoint. Waits if the persister has not written the earlier parts yet.
     fn mark_part(&mut self) {
         let bytes = std::mem::take(&mut self.uncheckpointed.bytes.pending);
         let options = &self.shared.options;
@@ -132,8 +133,8 @@ impl Writer {
 
     /// Adds a checkpoint: all transactions so far belong to the *applied value* `applied`, and are
     /// written to the engine atomically with it. That value is a log position, which the store does
-    /// not interpret. Transactions are not written before this call. Waits while more than
-    /// `Options::pending_bytes` are pending.
+    /// not interpret. Before this call, the engine gets at most parts of large changes, which a
+    /// crash undoes. Waits as long as more than `Options::pending_bytes` are not written yet.
     pub fn set_applied(&mut self, applied: &[u8]) {
         self.shared.persister.add_checkpoint(
             self.uncheckpointed.end,
@@ -225,6 +226,7 @@ pub struct Txn<'w> {
     main: i64,
     /// The number of changes so far, which is the next sub revision.
     writes: u32,
+    /// Whether the transaction has ended, by a commit or by `abandon`.
     committed: bool,
     /// Size of the deletions that are not among the recent events yet.
     part_bytes: usize,
@@ -254,13 +256,14 @@ impl Txn<'_> {
         self.writer.shared.range(query, Some(self.revision()))
     }
 
-    /// Counts a range request that is executed without [`Txn::range`].
+    /// Counts, for the metrics, a range request that is executed without [`Txn::range`].
     pub fn count_range(&self) {
         self.operations.ranges.set(self.operations.ranges.get() + 1);
     }
 
-    /// Counts the operations so far as a separate transaction: etcd evaluates the compares in one
-    /// transaction and executes the operations in another (`server/etcdserver/txn/txn.go`).
+    /// Counts the operations so far in the metrics as a separate transaction: etcd evaluates the
+    /// compares in one transaction and executes the operations in another
+    /// (`server/etcdserver/txn/txn.go`).
     pub fn finish_compare_phase(&mut self) {
         let counts = std::mem::take(&mut self.operations);
         self.writer.shared.metrics.count_transaction(&counts);
@@ -297,6 +300,9 @@ impl Txn<'_> {
         let shared = &self.writer.shared;
         let prev = {
             let index = shared.index.read();
+            // The put's event has the key-value from before the transaction. That is the replaced
+            // one, unless this transaction has written the key earlier, at the sub revision
+            // `txn_sub`.
             match (index.open_event(prev.by), prev.txn_sub) {
                 (None, _) => PrevKv::None,
                 (Some(event), None) => event.prev.clone(),

@@ -5,7 +5,7 @@
 //! ```text
 //! header   magic (8), generation (u64), crc32c of both (u32)
 //! block    payload bytes (u32), rows (u32), keyspace (u8), crc32c of these and the payload (u32),
-//!          payload: the rows of one leaf
+//!          payload: the rows of one leaf of the keyspace's tree
 //! end      a block of keyspace 255 without rows, whose payload is called the trailer:
 //!          blocks before it (u64), rows of each keyspace (3 u64)
 //! ```
@@ -113,6 +113,7 @@ pub(crate) fn salvage(directory: &Path) -> Result<SalvagedRows, Error> {
         rest = &rest[BLOCK_HEADER_BYTES + block.payload.len()..];
 
         let space = usize::from(block.space);
+        // A block that belongs to no keyspace is the end of the dump.
         let Some(leaves) = leaves.get_mut(space) else {
             trailer = block.payload;
             continue;
@@ -148,7 +149,7 @@ fn parse_block(bytes: &[u8]) -> Option<Block> {
     let space = head[8];
 
     // `salvage` tries every offset. This cheap check avoids computing a checksum at nearly all
-    // wrong ones.
+    // wrong offsets. A row has at least two bytes.
     let is_plausible = match space {
         END_OF_DUMP => rows == 0,
         _ => usize::from(space) < Keyspace::ALL.len() && (1..=payload.len() / 2).contains(&rows),
@@ -266,6 +267,7 @@ fn write_file(path: &Path, generation: u64, spaces: &Keyspaces) -> io::Result<()
     let checksum = crc32c::crc32c(&writer.buffer);
     writer.buffer.extend_from_slice(&checksum.to_le_bytes());
 
+    // The trailer: the number of blocks, followed by the number of rows in each keyspace.
     let mut end = [0; 32];
     for space in Keyspace::ALL {
         let tree = spaces.tree(space);

@@ -10,8 +10,9 @@ use std::ops::Range;
 /// Maximum size of a leaf. A larger row has a separate leaf.
 pub(super) const LEAF_BYTES: usize = if cfg!(test) { 256 } else { 32 << 10 };
 
-/// The number of bytes of a key that come before its hint (see [`Slot::hint`]). Most keys are
-/// big-endian revisions, whose first four bytes change only once in four billion revisions.
+/// The length of a key's *prefix*, which is left out of its hint (see [`Slot::hint`]). Most keys
+/// are big-endian revisions, whose first four bytes change only once in four billion revisions, and
+/// so would not tell the keys of a leaf apart.
 const PREFIX_BYTES: usize = 4;
 
 /// The position of a row in the buffer, and a part of its key. Most comparisons of a search need
@@ -92,6 +93,8 @@ impl Leaf {
 
     /// Appends the live rows to `buffer`, in the order of their keys.
     pub(super) fn encode(&self, buffer: &mut Vec<u8>) {
+        // Slots are compared by their offset first. So they are sorted if the rows were written in
+        // the order of their keys, and the buffer can then be copied as it is.
         if self.garbage == 0 && self.slots.is_sorted() {
             buffer.extend_from_slice(&self.bytes);
             return;
@@ -175,6 +178,7 @@ impl Leaf {
             Some(first) => {
                 self.has_hints && have_same_prefix(parse(&self.bytes, first.at).key, key)
             }
+            // The first key allows hints if it is long enough to have a prefix.
             None => have_same_prefix(key, key),
         };
 
@@ -233,6 +237,7 @@ impl Leaf {
         if right.rows() == 0 {
             return;
         }
+        // The hints stay usable only if all keys of both leaves have the same prefix.
         self.has_hints = right.has_hints
             && (self.rows() == 0
                 || (self.has_hints && have_same_prefix(self.key(0), right.key(0))));

@@ -2,7 +2,8 @@
 //! keyspace, and clones the trees for snapshots and flushes.
 //!
 //! A clone only increments one reference count, and later writes do not change it. A write copies
-//! only the nodes that a clone shares. Leaves become full if keys are appended in ascending order.
+//! only the nodes that a clone shares. If keys are appended in ascending order, a full node is not
+//! split in the middle, so the nodes stay full.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -282,6 +283,8 @@ impl Inner {
             (Node::Inner(a), Node::Inner(b)) => {
                 let start = a.firsts.len();
                 a.firsts.extend_from_slice(&b.firsts);
+                // The bound of a node's first child is not maintained. That child is no longer the
+                // first one, so it gets the bound that the right node had in its parent.
                 a.firsts[start] = first;
                 a.children.extend_from_slice(&b.children);
             }
@@ -343,6 +346,7 @@ fn insert_into_leaf(leaf: &mut Leaf, key: &[u8], value: &[u8]) -> Option<Leaf> {
             leaf.replace(index, value);
             return None;
         }
+        // The new value may not fit, so the row is removed and then inserted like a new one.
         Ok(index) => {
             leaf.remove(index..index + 1);
             index
@@ -407,6 +411,8 @@ fn remove_range(node: &mut Arc<Node>, from: &[u8], to: &[u8], size: &mut Size) {
                 return;
             }
 
+            // The children `first` and `last` lose some of their rows, and those between them are
+            // removed as a whole. Afterwards the former `last` is at `first + 1`.
             remove_range(&mut inner.children[last], from, to, size);
             remove_range(&mut inner.children[first], from, to, size);
             for covered in &inner.children[first + 1..last] {

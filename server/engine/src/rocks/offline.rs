@@ -17,8 +17,8 @@ use super::read::RocksReader;
 use crate::directory::{has_only_whole_transactions, names};
 use crate::{EngineSnapshot, Error, Keyspace, ReadRows, RowVisitor, SalvagedRows};
 
-/// The smallest limit that RocksDB accepts. It also limits the number of tables that are opened in
-/// advance.
+/// The smallest limit for open files that RocksDB accepts. It also limits the number of tables that
+/// RocksDB opens before they are read.
 const MAX_OPEN_FILES: i32 = 20;
 
 /// Returns whether the database does not exist yet, or has tables that its manifest does not list.
@@ -97,13 +97,16 @@ pub(crate) fn salvage_tables(path: &Path) -> Result<SalvagedRows, Error> {
 /// Describes the rows of `db`. `has_manifest` says whether its original manifest was used;
 /// otherwise rows can be missing or outdated.
 fn salvaged_rows(db: DB, path: &Path, has_manifest: bool) -> SalvagedRows {
-    // The default column family has at most one row. Its value is the first key of an unfinished
-    // transaction (see `parts`), and counts only if `FORMAT` does not rule out such a transaction.
+    // The default column family has at most one row. Its value is the first key of a large
+    // transaction of which only some parts were written (see `parts`). The row is ignored if the
+    // file `FORMAT` says that there is no such transaction.
     let first_key = db.iterator(IteratorMode::Start).next();
     let first_key = first_key
         .filter(|_| !has_only_whole_transactions(path))
         .transpose();
 
+    // If that row cannot be read, it is unknown which rows of `Record` and `Meta` are committed.
+    // This does not affect `System`, which only the last part changes.
     let is_exact = has_manifest && first_key.is_ok();
     SalvagedRows {
         is_complete: [is_exact, is_exact, has_manifest],
@@ -113,8 +116,8 @@ fn salvaged_rows(db: DB, path: &Path, has_manifest: bool) -> SalvagedRows {
 }
 
 /// Returns the database and the sorted names of the tables in its folder. Returns `None` without
-/// opening the database if there are no tables, because only then can a crash have interrupted its
-/// creation.
+/// opening the database if there are no tables: a crash may then have interrupted its creation, and
+/// a failure to open it would not mean corruption. With tables, the creation was complete.
 fn open_with_tables(folder: &Path) -> Result<Option<(DB, Vec<String>)>, Error> {
     let mut tables = names(folder)?;
     tables.retain(|name| name.ends_with(".sst"));

@@ -1,5 +1,6 @@
 //! The options with which the RocksDB engine opens its database. They are tuned for rows that are
-//! appended in order, rarely read and deleted once.
+//! appended in order, rarely read and never overwritten. A compaction is here RocksDB's merging of
+//! its SST files, and a tombstone is its entry for a deleted row.
 //!
 //! Memtables and block cache share the memory budget. Background work is limited in threads and
 //! bandwidth. Writes are blocked only if the disk fails.
@@ -12,8 +13,8 @@ use rocksdb::{
 use crate::{Keyspace, Options};
 
 /// The memory budget divided by this number is the size of one column family's memtable. A flush
-/// starts when one memtable reaches that size, or when all of them together reach twice as much.
-/// After a full disk, RocksDB resumes only when as much disk space is available.
+/// starts when one memtable reaches that size, or when all of them together reach twice that size.
+/// After a full disk, RocksDB resumes only when the disk has room for one such memtable.
 const WRITE_BUFFER_SHARE: usize = 4;
 
 /// The memtables of a small database are flushed earlier: when they reach the size of its SST files
@@ -151,6 +152,7 @@ pub(super) fn cf_options(options: &Options, cache: &Cache, space: Keyspace) -> R
     rocks.set_level_zero_file_num_compaction_trigger(level0_trigger(options, space).cast_signed());
     rocks.set_level_zero_slowdown_writes_trigger(LEVEL0_SLOWDOWN);
     rocks.set_level_zero_stop_writes_trigger(LEVEL0_STOP);
+    // With 0, RocksDB neither slows down nor stops writes because compactions are behind.
     rocks.set_soft_pending_compaction_bytes_limit(0);
     rocks.set_hard_pending_compaction_bytes_limit(0);
     rocks

@@ -92,9 +92,9 @@ impl Parts {
         state.open.as_ref().map(|open| Arc::clone(&open.snapshot))
     }
 
-    /// Returns the number of the transaction that a flush which starts now makes durable. Returns
-    /// `None` if a transaction is open, or if FORMAT needs no change. The caller passes the result
-    /// to [`Parts::flushed`] after the flush.
+    /// Returns the number of the last finished transaction, which a flush that starts now makes
+    /// durable. Returns `None` if a transaction is open, or if FORMAT already has version 1. The
+    /// caller passes the result to [`Parts::flushed`] after the flush.
     pub(super) fn committed(&self) -> Option<u64> {
         let state = self.state.lock();
         (state.is_marked && state.open.is_none()).then_some(state.started)
@@ -133,6 +133,7 @@ pub(super) fn roll_back(db: &DB, directory: &Directory) -> Result<(), Error> {
             let mut rows = db.raw_iterator_cf(column_family(db, space));
             rows.seek_to_last();
             if let Some(last) = rows.key().filter(|last| *last >= &first_key[..]) {
+                // The end of the range is excluded, so it is the smallest key after the last one.
                 let end = [last, &[0]].concat();
                 batch.delete_range_cf(column_family(db, space), &first_key[..], &end[..]);
             }

@@ -1,8 +1,8 @@
 //! Implements [`ReadRows`] for RocksDB. The engine, its snapshots and the readers of a closed
 //! database all read through a [`RocksReader`].
 //!
-//! Every read verifies the checksums of the blocks. A scan does not evict the blocks of single
-//! reads from the cache.
+//! Every read verifies the checksums of the blocks. A scan does not put its blocks into the cache,
+//! so that it does not evict those that lookups of single keys need.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -25,8 +25,8 @@ const MAX_NEXT_CALLS: usize = 4;
 /// Reads from a snapshot, or from the current state if `snapshot` is `None`.
 pub(super) struct RocksReader<'a> {
     pub(super) db: &'a DB,
-    /// Receives the scrub position of a read that finds corruption; see
-    /// `Engine::take_corrupt_read`.
+    /// A read that finds corruption stores its place here, as a position from which the scrub can
+    /// verify it; see `Engine::take_corrupt_read`. This is `None` for a closed database.
     pub(super) corrupt_read: Option<&'a Mutex<Option<Vec<u8>>>>,
     pub(super) snapshot: Option<&'a Snapshot<'a>>,
 }
@@ -50,9 +50,9 @@ impl RocksReader<'_> {
         options
     }
 
-    /// Appends the values of the first `keys` to `values`, by stepping through the rows with one
-    /// iterator. For adjacent keys this costs a fifth of separate lookups. It stops when too many
-    /// keys are far apart, and the caller looks up the rest.
+    /// Appends the values of `keys` to `values`, by stepping through the rows with one iterator.
+    /// For adjacent keys this costs a fifth of separate lookups. It stops early when too many keys
+    /// are far apart, and the caller looks up the rest.
     fn get_adjacent(
         &self,
         space: Keyspace,
@@ -72,6 +72,8 @@ impl RocksReader<'_> {
                 seeks = 0;
             }
 
+            // The iterator steps over a few rows towards the key, and seeks only if that does not
+            // reach it.
             let mut steps = 0;
             while steps < MAX_NEXT_CALLS && rows.key().is_some_and(|current| current < key) {
                 rows.next();
@@ -93,8 +95,8 @@ impl RocksReader<'_> {
     }
 
     /// Makes RocksDB open up to `max_tables` SST files of the keyspace `Record`, by reading the
-    /// first key of each. The files of the other keyspaces need no such read, because the store
-    /// reads them when it is opened.
+    /// first key of each. An open file stays readable if it is deleted. The files of the other
+    /// keyspaces need no such read, because the store reads them when it is opened.
     pub(super) fn open_tables(&self, max_tables: usize) {
         let space = Keyspace::Record;
         let tables = self.db.live_files().into_iter().flatten();
@@ -136,6 +138,7 @@ impl ReadRows for RocksReader<'_> {
         }
 
         let remaining = keys[values.len()..].iter().copied();
+        // The argument `true` says that the keys are sorted.
         let results = self.db.batched_multi_get_cf_opt(
             column_family(self.db, space),
             remaining,

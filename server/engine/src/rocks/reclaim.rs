@@ -1,6 +1,6 @@
-//! Releases the disk space of deleted rows, by making RocksDB compact tombstones together with the
-//! rows that they delete. This runs for a defragmentation (`Engine::reclaim_space`), and in the
-//! thread of `sst_merger` when there are many tombstones.
+//! Releases the disk space of deleted rows, by making RocksDB compact its tombstones (its entries
+//! for deletions) together with the rows that they delete. This runs for a defragmentation
+//! (`Engine::reclaim_space`), and in the thread of `sst_merger` when there are many tombstones.
 //!
 //! One key range of limited size is compacted at a time, concurrently with reads, writes and
 //! RocksDB's own compactions. Files that no tombstone covers are not rewritten.
@@ -15,8 +15,8 @@ use crate::{Error, Keyspace, ReclaimProgress, StoredRecords};
 /// Total size of the SST files in one key range.
 const RANGE_BYTES: usize = 64 << 20;
 
-/// With fewer tombstones than this, the background thread leaves the deleted rows to RocksDB's own
-/// compactions and to its next check.
+/// With fewer tombstones than this, the thread of `sst_merger` reclaims nothing. The deleted rows
+/// then remain until RocksDB's own compactions remove them, or until a later check finds more.
 const MIN_TOMBSTONES: u64 = 200_000;
 
 /// Reclaiming is worth the work only if at least one in this number of entries is a tombstone.
@@ -48,6 +48,8 @@ pub(super) fn reclaim(
     let errors_before = background_errors(db);
     let mut options = CompactOptions::default();
     options.set_exclusive_manual_compaction(false);
+    // The engine has no compaction filter, so files of the last level are rewritten only where a
+    // higher level overlaps them.
     options.set_bottommost_level_compaction(BottommostLevelCompaction::IfHaveCompactionFilter);
 
     let total = ranges.len() as u64;

@@ -1,5 +1,6 @@
 //! Merges small SST files of the RocksDB engine and reclaims disk space, in a separate thread. The
-//! engine reports each flush, and every few flushes wake the thread.
+//! engine reports each flush, and every few flushes wake the thread for a *check*, in which it
+//! looks for such work.
 //!
 //! Each flush creates one SST file in each column family. The rows are appended in order, so
 //! RocksDB moves these files to lower levels without ever merging them. This thread merges adjacent
@@ -36,9 +37,9 @@ pub(super) struct SstMerger {
     flushes: AtomicU32,
     is_stopping: Arc<AtomicBool>,
     database: Arc<Database>,
-    /// The channel that wakes the thread, and the thread. It is started only when the first check
-    /// is due, so that an engine for a raft snapshot can be opened while the process cannot start
-    /// new threads.
+    /// The channel that wakes the thread, and the thread. The thread is started only when the first
+    /// check is due. A running member opens another engine for each raft snapshot that it receives,
+    /// and that must succeed even if the process cannot start new threads.
     thread: Mutex<Option<(SyncSender<()>, JoinHandle<()>)>>,
 }
 
@@ -132,6 +133,7 @@ pub(super) fn merge_small_ssts(db: &DB, is_stopping: &dyn Fn() -> bool) {
 
     let mut options = CompactOptions::default();
     options.set_exclusive_manual_compaction(false);
+    // Without this option, RocksDB would not rewrite files that are already in the last level.
     options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
     for space in Keyspace::ALL {
         for run in find_sst_runs(column_family_name(space), &files) {

@@ -32,7 +32,8 @@ pub(super) struct ChangeScan {
     /// The deletions in the last batch that were written at `from`, with their keys. The previous
     /// compaction has kept them for watchers that start at its revision.
     pub(super) kept_deletions: Vec<(Box<[u8]>, Version)>,
-    /// The hash of all changes after `from` so far, and the number of hashed bytes.
+    /// The hash of all changes after `from` so far, and the number of hashed bytes. It is the tail
+    /// of the compaction's hash, which also covers older records.
     pub(super) tail: u32,
     pub(super) tail_bytes: usize,
 }

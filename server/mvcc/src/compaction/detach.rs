@@ -19,23 +19,27 @@ use crate::read::scan::Scan;
 use crate::shared::StoreInner;
 use crate::shared::open_cursors::{CursorSource, DetachedResult, OpenCursor, RetainedSnapshot};
 
-/// The snapshots of all detached cursors may retain this multiple of the store's size, or
-/// [`MIN_RETAINED_BYTES`] if that is more.
+/// An open snapshot keeps the engine from freeing compacted revisions. The snapshots of all
+/// detached cursors may retain this multiple of the store's size, or [`MIN_RETAINED_BYTES`] if that
+/// is more.
 const RETAINED_FACTOR: u64 = 4;
 const MIN_RETAINED_BYTES: u64 = 256 << 20;
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The cursors whose result had too many keys, each with the number of keys that was available at
-/// the attempt. Such a cursor is tried again only when more are available.
+/// The cursors whose result had more keys than the limit for all detached cursors still allowed,
+/// each with the number that was allowed at that attempt. Such a cursor is tried again only when
+/// more keys are allowed.
 type Oversized = BTreeMap<*const OpenCursor, usize>;
 
-/// Detaches the cursors below `revision`, which the engine must contain. If a limit is reached,
-/// this waits for other cursors to end, but no longer than until `deadline`.
+/// Detaches the cursors below `revision`. The engine must already have all changes up to that
+/// revision. If a limit is reached, this waits for other cursors to end, but no longer than until
+/// `deadline`.
 pub(super) fn detach_cursors(shared: &StoreInner, revision: i64, deadline: Instant) {
     let mut oversized = Oversized::new();
     loop {
         match detach_within_limits(shared, revision, &mut oversized) {
             Ok(true) => break,
+            // This flag tells the store's users that slow readers should be dropped.
             Ok(false) => shared.cursors.is_at_limit.store(true, Relaxed),
             Err(error) => {
                 tracing::warn!(%error, "failed to retain data for open lists; slow ones fail");
@@ -61,7 +65,9 @@ fn detach_within_limits(
         (index.logical_bytes(), index.size().keys as usize)
     };
 
-    // The cursors that are already detached count towards the limits.
+    // The cursors that are already detached count towards the limits. `passed` collects those that
+    // must be detached. A cursor whose pin is invalid is left out, because an earlier compaction
+    // has already given up waiting for it.
     let mut free_keys = keys.max(shared.options.detached_keys);
     let mut passed = Vec::new();
     let mut retained = Vec::new();
@@ -99,6 +105,7 @@ fn detach_within_limits(
 
         remaining -= 1;
         free_keys -= result.revisions.len();
+        // The cursor has no source if it has ended meanwhile.
         if let Some(source) = &mut *cursor.source.lock() {
             *source = CursorSource::Detached(Arc::new(result));
         }

@@ -1,5 +1,6 @@
-//! A run: neighbouring keys that a transaction has deleted one after the other. A large deletion
-//! stores runs among the recent events, instead of one event for each key.
+//! A run: neighbouring keys that a transaction has deleted one after the other. The store keeps its
+//! recent events in memory, for watchers and the persister. A large deletion adds runs to them,
+//! instead of one event for each key.
 //!
 //! A request of a few bytes can delete every key. An event for each of them would need more memory
 //! than the keys have in the index, and more time than their deletion. A run stands for the events
@@ -91,7 +92,8 @@ impl Index {
                     let entry = &leaf.entries()[at];
                     let deletion = entry.before(end).map(|version| version.revision());
                     // The range can contain other keys, which this transaction has not deleted or
-                    // has deleted in another run. Their revision is not the next one.
+                    // has deleted in another run. A key belongs to the run only if its last version
+                    // before the run's end has exactly the revision that the run needs next.
                     if deletion == Some(next) {
                         visit(leaf.key(at), next, entry);
                         next = next.next();

@@ -9,12 +9,14 @@ use crate::index::old_versions::OldVersions;
 use crate::index::version::Version;
 use crate::revision::Revision;
 
-/// Limits which versions one step of a compaction removes.
+/// Limits which versions one step of a compaction removes. Versions that a compaction does not keep
+/// are called garbage.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct GarbageBounds {
     /// The main revision of the compaction.
     pub(crate) at: i64,
-    /// Only versions that were written before this revision are removed.
+    /// Only versions that were written before this revision are removed, because the compaction has
+    /// not hashed the later ones yet.
     pub(crate) below: Revision,
 }
 
@@ -31,6 +33,7 @@ pub(crate) struct KeyVersions {
 }
 
 impl KeyVersions {
+    /// Returns whether the key exists, that is, its newest version is not a deletion.
     pub(crate) fn is_live(&self) -> bool {
         self.current.is_live()
     }
@@ -106,8 +109,8 @@ impl KeyVersions {
     ///
     /// A compaction keeps the newest version at or before its revision, and all later ones. If that
     /// version is a deletion, it is kept only if it was written at exactly that revision, so that a
-    /// watcher that starts there receives it (etcd's `key_index.go`). Only the engine needs such a
-    /// deletion.
+    /// watcher that starts there receives it (etcd's `key_index.go`). That watcher reads it from
+    /// the engine, so `is_garbage` lets the index drop it if the key has no later version.
     pub(crate) fn drain_garbage(
         &mut self,
         bounds: GarbageBounds,
@@ -119,6 +122,7 @@ impl KeyVersions {
             return true;
         };
 
+        // `keep_from` is the revision of the oldest version that stays in the entry.
         let keep_from = if self.current.main <= at {
             self.current.revision()
         } else {

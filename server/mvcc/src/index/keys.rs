@@ -1,6 +1,6 @@
 //! The sorted keys of one node of the key index, in a compact format: their common prefix is stored
-//! once, followed by the suffixes. Leaves store their keys in this format, and inner nodes their
-//! separators.
+//! once, followed by the suffixes. The index is a B+tree. Its leaves store their keys in this
+//! format, and its inner nodes the separators between their children.
 //!
 //! The first eight bytes of each suffix are also stored as a big-endian number, which is called its
 //! *head*. A search compares the key with every eighth head, and then with eight adjacent ones.
@@ -67,7 +67,9 @@ impl PackedKeys {
 
         let mut shared = shared_prefix(first, last);
         if keys.len() == 1 {
-            // Keep some bytes in the suffixes, so that the next key can differ in them.
+            // A single key would become the common prefix as a whole. Its last bytes stay in the
+            // suffix instead, so that a next key which differs only there does not cause another
+            // packing.
             shared = shared.saturating_sub(8);
         }
 
@@ -128,11 +130,13 @@ impl PackedKeys {
     /// Returns the index of `key`, or the index at which to insert it.
     pub(crate) fn search(&self, key: &[u8]) -> Result<usize, usize> {
         let shared = &self.bytes[..self.shared];
+        // A key that is shorter than the common prefix comes before or after all keys.
         let Some((start, rest)) = key.split_at_checked(self.shared) else {
             return Err(if key > shared { self.len } else { 0 });
         };
 
-        // The keys in `low..high` have the same head as `key`.
+        // `prefix` is the head of `key`. `line` is the group of eight heads that contains the last
+        // smaller head, or the first group. The keys in `low..high` have the same head as `key`.
         let prefix = sort_prefix(rest);
         let (lines, _) = self.heads.as_chunks::<LINE_HEADS>();
         let line = lines[1..].iter().filter(|line| line[0] < prefix).count();
@@ -142,8 +146,8 @@ impl PackedKeys {
             high += 1;
         }
 
-        // The suffixes of these keys decide. The common prefix of the node is compared only after
-        // that.
+        // A binary search compares the whole suffixes of these keys. The result holds only if `key`
+        // starts with the common prefix, which is checked last.
         while low < high {
             let middle = low.midpoint(high);
             match self.suffix(middle).cmp(rest) {
@@ -298,6 +302,8 @@ impl PackedKey<'_> {
 
     /// Appends a range of the key's bytes to `out`.
     pub(crate) fn copy(self, range: Range<usize>, out: &mut Vec<u8>) {
+        // `of` returns the part of `range` that lies in one of the two slices. `skipped` is the
+        // number of the key's bytes before that slice.
         let of = |piece: &[u8], skipped: usize| {
             let clamp = |at: usize| at.saturating_sub(skipped).min(piece.len());
             clamp(range.start)..clamp(range.end)

@@ -30,7 +30,8 @@ const MERGE_THRESHOLD_BYTES: usize = 24 << 10;
 
 #[derive(Debug)]
 pub(crate) enum Node {
-    /// A reader can keep a reference to a leaf. A writer then changes a copy.
+    /// A reader can keep a reference to a leaf, to read it without the lock of the index. A writer
+    /// then changes a copy.
     Leaf(Arc<Leaf>),
     Inner(Box<Inner>),
 }
@@ -48,13 +49,16 @@ pub(crate) struct Leaf {
     /// The newest main revision at which a key of the leaf was created or deleted. After an entry
     /// was removed, it can be greater than necessary.
     existence_changed_at: i64,
-    /// Bit i is set if a reader has used the cached value of entry i since the eviction of the
-    /// value cache last visited this leaf. The eviction spares such values.
+    /// An entry can cache its value, and the eviction of that cache visits the leaves in turn. Bit
+    /// i is set if a reader has used the value of entry i since the last visit. The eviction spares
+    /// such values.
     read_marks: AtomicU64,
-    /// The index after the last insertion. Keys that arrive in order are inserted here.
+    /// The position after the last insertion. An insertion at this position shows that keys arrive
+    /// in order.
     next: usize,
     /// Upper bounds for [`KeyVersions::live_record_len`] and [`KeyVersions::version_count`] of all
-    /// entries. Writes only raise them, and [`Leaf::recompute_bounds`] makes them exact again.
+    /// entries. With them, a search for large or often written keys skips most leaves. Writes only
+    /// raise them, and [`Leaf::recompute_bounds`] makes them exact again.
     record_len_bound: AtomicU32,
     version_count_bound: AtomicU32,
 }
@@ -180,7 +184,8 @@ impl Leaf {
         &self.entries
     }
 
-    /// Returns the versions at `at`. The caller must not delete or recreate the key through it.
+    /// Returns the versions at `at`. The caller must not delete or recreate the key through the
+    /// reference, unless it calls `update_after_write` afterwards.
     pub(crate) fn entry_mut(&mut self, at: usize) -> &mut KeyVersions {
         &mut self.entries[at]
     }
@@ -293,9 +298,9 @@ impl Leaf {
             });
         }
 
-        // If keys are being inserted in order, anywhere in the tree, the split moves only the
-        // entries after the insertion point to the new leaf. So such insertions leave full leaves
-        // behind.
+        // If keys are being inserted in order, anywhere in the tree, the leaf is split at the
+        // insertion point instead of in the middle. The following keys then fill the left leaf, so
+        // that no half-empty leaves remain. Otherwise each half gets the same number of entries.
         let in_order = at == MAX_LEAF_ENTRIES || at == self.next && at >= MAX_LEAF_ENTRIES / 2;
         let middle = if in_order { at } else { MAX_LEAF_ENTRIES / 2 };
         let mut right = self.split_off(middle);
@@ -407,8 +412,9 @@ impl Inner {
         (child < self.separators.len()).then(|| self.separators.get(child))
     }
 
-    /// Returns whether all keys of `child`, which is not the first child, are outside of a range
-    /// that ends before `to`. Without `to` there is no upper bound.
+    /// Returns whether the lower bound of `child` is at or after `to`, so that none of its keys is
+    /// in a range that ends before `to`. `child` must not be the first child. If `to` is `None`,
+    /// the range has no end.
     #[inline]
     pub(crate) fn is_past_end(&self, child: usize, to: Option<&[u8]>) -> bool {
         to.is_some_and(|to| {
@@ -438,7 +444,9 @@ impl Inner {
             return None;
         }
 
-        // As in a leaf, insertions in order leave full nodes.
+        // If the last child was split, keys are probably inserted in order. Then only the new child
+        // moves to the right node, so that this one stays full. `middle` is the last child that
+        // stays.
         let middle = match self.children.len() {
             count if child + 2 == count => count - 2,
             count => (count - 1) / 2,
@@ -466,6 +474,8 @@ impl Inner {
             return;
         }
 
+        // The child is merged with its left neighbour if possible, and otherwise with its right
+        // one.
         let left = child.saturating_sub(1);
         let last = child.min(self.children.len() - 2);
         if let Some(left) = (left..=last).find(|left| self.can_merge(*left)) {

@@ -144,6 +144,7 @@ impl OldVersions {
                     .checked_sub(1)?;
                 let versions = &chunks[chunk];
                 let at = last_of(versions)?;
+                // A version among the first `skip` ones counts as removed.
                 (chunk > 0 || at >= *skip).then(|| &versions[at])
             }
         }

@@ -1,13 +1,19 @@
-//! The B+tree of the key index, which maps keys to their versions. It stores the number of live
-//! (existing) keys in each subtree, so that it can count the keys before any key. A deleted key
-//! stays in the tree until a compaction removes it.
+//! The B+tree of the key index, which maps keys to their versions. It is built when a store is
+//! opened, and every read, write and compaction uses it. It stores the number of live (existing)
+//! keys in each subtree, so that it can count the keys before any key. A deleted key stays in the
+//! tree until a compaction removes it.
 //!
 //! Finding, inserting and counting take O(log n). Counting at an older revision visits only the
 //! leaves in which keys were created or deleted since then. A walk can skip subtrees without
-//! existing keys. Insertions in order leave full nodes.
+//! existing keys. If keys are inserted in order, nodes are split unevenly, so that they stay full.
+//!
+//! A reader can clone the `Arc` of a leaf, and go on reading it after it has released the lock of
+//! the index. A writer changes a copy of such a leaf (`Arc::make_mut`).
 //!
 //! Each function named `…_below` is the recursive part of a method of [`Tree`]. In these functions,
-//! a bound of `None` means that the range is open on that side within the node.
+//! a bound of `None` means that the range is open on that side within the node. A variable named
+//! `fence` is the lower bound of the next node's keys. `at` is a position in a leaf, except in
+//! `count_live_at` and `count_below`, where it is a revision.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -63,6 +69,8 @@ impl Tree {
             let first = PackedKey::from(*first);
             separators.extend(last.map(|last| separator(last, first)));
 
+            // A leaf takes entries until it has `BULK_LEAF_ENTRIES`, or until the next key would
+            // bring the length of its keys above `NODE_BYTES`. It always takes the first one.
             let mut keys = Vec::with_capacity(BULK_LEAF_ENTRIES);
             let mut leaf = Vec::with_capacity(BULK_LEAF_ENTRIES);
             let mut bytes = 0;
@@ -126,14 +134,16 @@ impl Tree {
         self.find(key).map(|(leaf, at)| &leaf.entries()[at])
     }
 
-    /// Returns the versions of `key`. The caller must not delete or recreate the key through it.
+    /// Returns the versions of `key`. The caller must not delete or recreate the key through the
+    /// reference, because the numbers of existing keys would not be updated.
     pub(crate) fn get_mut(&mut self, key: &[u8]) -> Option<&mut KeyVersions> {
         let (leaf, _) = self.leaf_mut(key);
         let at = leaf.search(key).ok()?;
         Some(Arc::make_mut(leaf).entry_mut(at))
     }
 
-    /// Does the same as [`Tree::get_mut`], but returns None if a reader is using the leaf.
+    /// Does the same as [`Tree::get_mut`], but returns None instead of copying the leaf if a reader
+    /// is using it. This serves the caching of values, which can be skipped.
     pub(crate) fn try_get_mut(&mut self, key: &[u8]) -> Option<&mut KeyVersions> {
         let (leaf, _) = self.leaf_mut(key);
         let at = leaf.search(key).ok()?;
@@ -471,6 +481,8 @@ fn count_below(
         }
 
         let from = from.filter(|_| child == first);
+        // `ends_inside` says that no key of the child can be beyond the end of the range. Without
+        // `from`, none is before its start either, so the range covers the whole child.
         let ends_inside = to.is_none_or(|to| {
             inner
                 .upper_bound(child)
@@ -508,6 +520,7 @@ fn walk_back_below(
         Node::Inner(inner) => {
             let last = to.map_or(inner.children.len() - 1, |key| inner.child_of(key));
             for child in (0..=last).rev() {
+                // All keys of this child and of the earlier ones are before the start of the range.
                 if child < last
                     && inner
                         .upper_bound(child)

@@ -1,5 +1,6 @@
-//! The usage of each group of keys and of each tracked prefix (`Options::tracked_prefixes`). Every
-//! change of the index updates this table, so that quotas and usage reports need no scan.
+//! The usage of each group of keys and of each tracked prefix. Tracked prefixes are counted in
+//! addition to the groups, and can overlap them (`Options::tracked_prefixes`). Every change of the
+//! index updates this table, so that quotas and usage reports need no scan.
 //!
 //! Each revision is counted in exactly one group, so the groups add up to the size of the store. A
 //! *slot* is the index of a group in the list of usages.
@@ -21,7 +22,7 @@ pub(crate) struct UsageTable {
     slots: BTreeMap<Box<[u8]>, usize>,
     /// The usage in each slot.
     groups: Vec<Usage>,
-    /// The slots of groups that have ended, which can be used again.
+    /// The slots of groups that have no revisions left. New groups use them again.
     free: Vec<usize>,
     /// The slot of all keys that start with `last_prefix`. It saves a lookup, because consecutive
     /// writes are usually in the same group.
@@ -146,6 +147,9 @@ impl UsageTable {
     fn find_slot(&mut self, key: PackedKey<'_>) -> usize {
         self.last_prefix.clear();
         key.copy(0..key.len().min(MAX_PREFIX_BYTES), &mut self.last_prefix);
+        // `is_complete` says that every key with this prefix is in this group. That is not so if
+        // the key is too short for the grouping: `/a/x` can be in the group `/a/`, and `/a/b/x` in
+        // `/a/b/`. Only a complete prefix may be remembered.
         let (prefix, is_complete) = self.grouping.split(&self.last_prefix);
 
         let slot = match self.slots.get(prefix) {

@@ -1,9 +1,9 @@
-//! The cache for the values of current keys. Each value is stored in its entry of the index; this
+//! The cache for the current values of keys. Each value is stored in its entry of the index; this
 //! module keeps the total within a budget. Puts and reads add values, and evict others in turn.
 //!
-//! Eviction uses the clock algorithm. The *clock hand* moves from leaf to leaf, and evicts the
-//! values that were not read since its last visit. New values take the cache beyond its budget by
-//! at most an eighth and one value.
+//! Eviction uses the clock algorithm. The *clock hand* moves from leaf to leaf of the index's tree,
+//! and evicts the values that were not read since its last visit. New values take the cache beyond
+//! its budget by at most an eighth of the budget plus one value.
 
 use std::sync::Arc;
 
@@ -30,10 +30,9 @@ impl Cache {
     }
 }
 
-/// At this number of evicted values, the writer frees them itself.
+/// If this many evicted values wait for the persister, the thread that evicts frees them itself.
 const MAX_EVICTED_VALUES: usize = 64 << 10;
-/// For a new value, the clock hand visits one leaf, and one more for each this many bytes of the
-/// value.
+/// For a new value, the clock hand visits one leaf, plus the value's size divided by this number.
 const BYTES_PER_VISIT: usize = 1 << 10;
 /// Maximum number of leaves that are visited for one value. It limits the time for which the index
 /// is locked.
@@ -49,8 +48,9 @@ impl Index {
         self.cache.bytes + bytes <= self.cache.budget
     }
 
-    /// Returns whether a new value may be cached. It may not while the eviction lags far behind,
-    /// which happens when the clock hand passes leaves that have nothing to evict.
+    /// Returns whether a new value may be cached. It may not if the cache is already more than an
+    /// eighth above its budget, which happens when the clock hand passes leaves that have nothing
+    /// to evict.
     pub(super) fn can_cache_value(&self) -> bool {
         let budget = self.cache.budget;
         self.is_cache_enabled() && self.cache.bytes <= budget.saturating_add(budget / 8)
@@ -83,7 +83,8 @@ impl Index {
         self.cache.budget > 0
     }
 
-    /// Caches a value from the engine, if it is still the current one and no reader uses its leaf.
+    /// Caches a value that a reader has fetched, if it is still the current one. It is not cached
+    /// if a reader has a reference to its leaf, because the leaf would have to be copied.
     pub(crate) fn cache_value(&mut self, key: &[u8], revision: Revision, kv: Arc<[u8]>) {
         let bytes = kv.len();
         let is_admitted = self.can_cache_value();
@@ -102,8 +103,10 @@ impl Index {
     }
 
     /// Visits one leaf: keeps the values that were read since the last visit and evicts the others.
-    /// Skips a leaf that a reader is using.
+    /// Skips a leaf to which a reader has a reference, because it would have to be copied.
     pub(crate) fn advance_clock_hand(&mut self) {
+        // `fence` is the lower bound of the next leaf. After the last leaf, the hand returns to the
+        // start.
         let (leaf, fence) = self.tree.leaf_mut(&self.cache.hand);
         self.cache.hand = fence.unwrap_or_default();
         let Some(leaf) = Arc::get_mut(leaf) else {

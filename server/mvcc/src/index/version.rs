@@ -7,13 +7,13 @@ use crate::revision::Revision;
 /// One version of a key. For a deletion, `version` is 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Version {
-    /// The main revision that wrote it.
+    /// The main revision that wrote it, which is the number of the transaction.
     pub(crate) main: i64,
     /// The main revision that created the key; 0 for a deletion.
     pub(crate) create: i64,
     /// Number of writes since the key was created; 0 for a deletion.
     pub(crate) version: i64,
-    /// The sub revision that wrote it.
+    /// The sub revision that wrote it, which is the number of the change in that transaction.
     pub(crate) sub: u32,
     /// Bytes of its record.
     pub(crate) record_len: u32,

@@ -65,7 +65,8 @@ struct ReplacedVersion {
     version: Version,
     lease: i64,
     value: Option<Arc<[u8]>>,
-    /// The key-value before the transaction, if this transaction has already written the key.
+    /// The key-value from before the transaction. It is set only if this transaction has already
+    /// written the key, because watchers must then receive it instead of the replaced version.
     outside: Option<PrevKv>,
 }
 
@@ -197,8 +198,8 @@ impl Index {
         self.finish_deletion(deletion, &sizes);
     }
 
-    /// Deletes the first existing keys of a range, at most those of one leaf. The range must not be
-    /// a single key. Returns false if there are none.
+    /// Deletes the first existing keys of a range, at most those of one leaf. Returns false if
+    /// there are none. For etcd's short form of a single key, the caller must use `delete_key`.
     pub(crate) fn delete_leaf(
         &mut self,
         key_range: KeyRange<&[u8]>,
@@ -211,8 +212,9 @@ impl Index {
         })
     }
 
-    /// Deletes the first of `keys`, which are in ascending order, and those that follow it in the
-    /// same leaf. Returns the keys that are left for later calls.
+    /// Deletes the first of `keys`, which are in ascending order, and those of the others that are
+    /// in the same leaf. Returns the keys that are left for later calls. Keys that do not exist are
+    /// skipped.
     pub(crate) fn delete_first_keys<'b, 'k>(
         &mut self,
         keys: &'b [&'k [u8]],
@@ -248,7 +250,8 @@ impl Index {
     }
 
     /// Deletes keys in the first leaf that has existing keys with `from <= key < to`. `select`
-    /// returns the bits of the entries to delete. Returns false if there is no such leaf.
+    /// returns a mask in which bit i is set if entry i of the leaf must be deleted. Returns false
+    /// if there is no such leaf.
     fn delete_in_leaf(
         &mut self,
         from: &[u8],
@@ -273,8 +276,8 @@ impl Index {
                 let start = deletion.next;
                 leaf.delete_keys(bits, main, &mut |key, entry| {
                     let replaced = deletion.delete(key, entry, &mut sizes, usage);
-                    // The value joins the evicted ones, so that the writer does not spend time
-                    // freeing it.
+                    // The cached value joins those that the cache has evicted. The persister frees
+                    // them, so that the writer does not spend time on it.
                     values.extend(replaced.value);
                 });
                 deletion.run = Some(DeletionRun {
@@ -315,7 +318,8 @@ pub(crate) struct Deletion<'a> {
     pub(crate) run: Option<DeletionRun>,
     /// A lease that is being revoked; 0 for none.
     pub(crate) revoked: i64,
-    /// Receives the deleted keys that had a lease other than `revoked`.
+    /// Receives the deleted keys that had a lease, so that the caller can detach them from it. The
+    /// keys of `revoked` are left out, because that lease is removed as a whole.
     pub(crate) leased: &'a mut LeasedKeys,
     pub(crate) scratch: &'a mut Vec<u8>,
 }

@@ -1,5 +1,7 @@
-//! Encodes recent changes as rows of the engine, for the batches of the persister. Each change
-//! becomes a record in `Record` and an index row in `Meta`, both with its revision as the key.
+//! Encodes recent changes as rows of the engine, for the batches of the persister. It reads them
+//! from `recent`, the store's list of its newest events, in which each has a sequence number. Each
+//! change becomes a record in the keyspace `Record`, and a row without the value in `Meta`, from
+//! which the index is loaded. Both have the revision as their key.
 
 use std::ops::Range;
 
@@ -46,7 +48,8 @@ pub(super) fn encode_changes(
             }
         };
 
-        // A run is encoded from the index, which must not be locked while `recent` is.
+        // A run is encoded from the index. Its lock must not be taken while `recent` is locked,
+        // because other threads take the two in the opposite order.
         encode_run(shared, &run, batch, row);
         at += u64::from(run.count);
     }

@@ -18,12 +18,14 @@ struct Overlay {
     unwritten: [BTreeMap<Vec<u8>, Option<Vec<u8>>>; 3],
 }
 
-/// Returns the rows that the engine would have after `checkpoint`, which is the merge of all
-/// checkpoints that were not written.
+/// Returns the rows that the engine would have after `checkpoint`. A checkpoint is the persister's
+/// unit of work: the changes up to one position in the raft log. The caller has merged all that
+/// were not written into this one.
 pub(crate) fn view_after(
     shared: &StoreInner,
     checkpoint: Checkpoint,
 ) -> Result<Box<dyn EngineSnapshot>, Error> {
+    // Without a log position, no complete checkpoint is unwritten, and the engine has everything.
     let Some(applied) = checkpoint.applied else {
         return shared.engine.committed_snapshot();
     };
@@ -34,8 +36,8 @@ pub(crate) fn view_after(
     encode_changes(shared, changes, usize::MAX, &mut batch, &mut Vec::new());
 
     let mut overlay = Overlay {
-        // This snapshot includes the parts of an unfinished transaction, because the checkpoint can
-        // contain the rest of it.
+        // A large transaction is written in parts. This snapshot includes the parts of an
+        // unfinished one, because the checkpoint can contain the rest of it.
         written: shared.engine.snapshot()?,
         unwritten: Default::default(),
     };

@@ -1,9 +1,10 @@
 //! Counts the keys of a range at a revision. Every range request needs this for the field `count`
 //! of its response.
 //!
-//! Counting takes O(log n) at the newest revision. At an older revision it also reads the leaves of
-//! the index in which keys were created or deleted since then, a few for each lock. Updates of
-//! existing keys do not make it slower.
+//! Counting takes O(log n) at the newest revision, because the index is a tree that knows the
+//! number of keys in each subtree. At an older revision it also reads the leaves in which keys were
+//! created or deleted since then, a few for each lock. Updates of existing keys do not make it
+//! slower.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -28,6 +29,7 @@ pub(crate) fn count_from_index(index: &Index, key_range: KeyRange<&[u8]>, at: i6
             .is_some_and(|entry| entry.live_at(at).is_some());
         return Some(i64::from(live));
     }
+    // `tip` is the revision of the newest write in the index, including an open transaction.
     (at >= index.tip).then(|| count_latest(index, key_range))
 }
 
@@ -41,8 +43,8 @@ fn count_latest(index: &Index, key_range: KeyRange<&[u8]>) -> i64 {
 }
 
 impl StoreInner {
-    /// Returns the count at revision `at`, which `pin` protects from compaction. The caller must
-    /// not hold a lock.
+    /// Returns the count at revision `at`, which `pin` protects from compaction. Fails if a
+    /// compaction has given up waiting for the pin. The caller must not hold a lock.
     pub(crate) fn count_at(
         &self,
         key_range: KeyRange<&[u8]>,
@@ -52,8 +54,8 @@ impl StoreInner {
         let mut count = 0;
         let mut resume: Option<Vec<u8>> = None;
         loop {
-            // The tree counts the subtrees that have not changed since `at`, and hands over the
-            // other leaves.
+            // The tree counts the subtrees in which no key was created or deleted since `at`, and
+            // hands over the other leaves. Their keys are counted after the lock is released.
             let mut leaves: Vec<(Arc<Leaf>, Range<usize>)> = Vec::new();
             let mut next = None;
             let mut collect = |leaf: &Arc<Leaf>, range: Range<usize>| {

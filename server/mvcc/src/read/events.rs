@@ -1,8 +1,8 @@
 //! Returns the events since a revision, for watchers. The newest events come from the recent events
 //! in memory, and older ones are created from the records in the engine.
 //!
-//! The events are in order and without gaps, up to the committed revision. A revision is only split
-//! if the caller allows it.
+//! The events are in order and without gaps, up to the committed revision. `events` returns only
+//! whole main revisions, and `revision_events` returns one of them in parts.
 
 use std::ops::ControlFlow;
 
@@ -73,7 +73,7 @@ impl StoreInner {
 
     /// Returns an error if the events from main revision `from` on are compacted. If the caller
     /// accepts compacted events, it is an error only if the compaction may already have removed
-    /// them.
+    /// them: it first waits for the pins with which watchers protect their events.
     fn check_events(&self, from: i64, limits: &EventLimits) -> Result<(), Error> {
         let first = if limits.compacted {
             self.pins.complete_from()
@@ -96,6 +96,8 @@ impl StoreInner {
         let mut next = from;
         while next < end {
             let covered_from = self.recent.read().first_revision();
+            // The recent events are complete from `covered_from` on. The engine has the earlier
+            // ones.
             if next >= covered_from {
                 match self.collect_recent_events(next, end, collector) {
                     CollectEnd::At(at) => return Ok(at),
@@ -104,6 +106,7 @@ impl StoreInner {
             } else {
                 let to = covered_from.min(end);
                 next = self.collect_history(next, to, collector)?;
+                // A limit has ended the result.
                 if next < to {
                     break;
                 }

@@ -1,6 +1,6 @@
 //! Reads key-values by their revision. A read finds the revision of a key in the index, and comes
-//! here if the value is not cached there. The value is then among the recent events, in the open
-//! transaction, or in the engine.
+//! here if the value is not cached there. The value is then among the recent events, which the
+//! store keeps in memory, or in the open transaction, or in the engine.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::{Error, record};
 /// An encoded key-value and its source.
 #[derive(Debug, Clone)]
 pub(crate) enum Fetched {
-    /// From the recent events.
+    /// From the recent events or the open transaction.
     Recent(Arc<[u8]>),
     /// From the engine.
     Stored(Vec<u8>),
@@ -53,6 +53,8 @@ impl StoreInner {
     /// `None` if its revision does not exist or is a deletion.
     pub(crate) fn fetch(&self, revisions: &[Revision]) -> Result<Vec<Option<Fetched>>, Error> {
         let mut values: Vec<Option<Fetched>> = vec![None; revisions.len()];
+        // `missing` gets the positions of the revisions that are older than the recent events, and
+        // so must be read from the engine.
         let mut missing: Vec<usize> = Vec::new();
         {
             let recent = self.recent.read();

@@ -31,8 +31,9 @@ struct OldestVersions {
 }
 
 impl OldestVersions {
-    /// Sorts the versions, keeps the whole revisions that are within the limits, and lowers `end`
-    /// to the first other one. The first revision may exceed the limit for bytes.
+    /// Sorts the versions, and keeps only whole main revisions that are within the limits. `end` is
+    /// lowered to the first revision that is dropped. The first revision may exceed the limit for
+    /// bytes.
     fn truncate(&mut self, limits: &EventLimits) {
         self.versions
             .sort_unstable_by_key(|(version, _)| version.revision());
@@ -43,6 +44,8 @@ impl OldestVersions {
         let mut bytes = 0;
         let mut main = 0;
         for (count, (version, _)) in self.versions.iter().enumerate() {
+            // The limit for events ends the result even within a revision, which is then dropped as
+            // a whole. The limit for bytes ends it only where a new revision starts.
             if count >= limits.events.min(limits.revision_events)
                 || bytes >= limits.bytes && version.main != main
             {
@@ -109,7 +112,8 @@ impl StoreInner {
         }
 
         // There is no result if the first revision alone exceeds the limits, or if a compaction has
-        // passed `from` meanwhile.
+        // passed `from` meanwhile. A missing record is an error only after this check, because such
+        // a compaction may have removed it.
         if oldest.end == from || !is_in_index() {
             return Ok(None);
         }
@@ -151,6 +155,7 @@ impl StoreInner {
                         }
                         let key = (!version.is_live()).then(|| leaf.key(at).to_vec());
                         oldest.versions.push((*version, key.unwrap_or_default()));
+                        // Versions beyond the limits are dropped on the way, to bound the memory.
                         if oldest.versions.len() / 2 > limits.events {
                             oldest.truncate(limits);
                         }

@@ -1,5 +1,6 @@
-//! Visits the leaves of the index with all their versions, in steps. Usage reports and the search
-//! for the events of some keys use this; a read at one revision uses `scan` instead.
+//! Visits the leaves of the index, which is a B+tree, with all versions of their keys, in steps.
+//! Usage reports and the search for the events of some keys use this; a read at one revision uses
+//! `scan` instead.
 //!
 //! The index is locked only while leaves are selected. Each key that stays in the index is visited
 //! once, but writes can happen between the steps, so the keys are not all seen at the same
@@ -31,6 +32,7 @@ impl StoreInner {
         select: &dyn Fn(&Leaf) -> bool,
         visit: &mut dyn FnMut(&Leaf, Range<usize>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
+        // The range of a single key ends before the smallest key that is greater.
         let single_end = key_range
             .is_single_key()
             .then(|| [key_range.from, &[0]].concat());

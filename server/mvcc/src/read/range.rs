@@ -22,7 +22,7 @@ pub(crate) const TAG_RANGE_KVS: u8 = 0x12;
 /// The tag of `DeleteRangeResponse.prev_kvs`.
 const TAG_PREV_KVS: u8 = 0x1a;
 
-/// Size of a buffer with previous key-values.
+/// The size at which `previous_kvs` starts its next buffer.
 const PIECE_BYTES: usize = 256 << 10;
 
 /// Number of values that are added to the cache per lock.
@@ -78,6 +78,8 @@ impl StoreInner {
         let count = match count_from_index(&index, key_range, read_revision.at) {
             Some(count) => count,
             None => {
+                // A count at an older revision takes several steps. The pin keeps compactions from
+                // removing that revision meanwhile.
                 let pin = self.pins.pin(read_revision.at);
                 drop(index);
                 self.count_at(key_range, read_revision.at, &pin)?
@@ -123,7 +125,8 @@ impl StoreInner {
         let key_range = KeyRange::decode(&query.key, &query.end);
         let mut builder = RangeResultBuilder::new(query, TAG_RANGE_KVS);
         // The first step and the count share one lock of the index, which is all that a short range
-        // needs.
+        // needs. The count is `None` if it needs further steps, because the revision is not the
+        // newest one.
         let (read_revision, mut scan, count) = {
             let index = self.index.read();
             let read_revision = self.resolve_read_revision(query.revision, txn_revision)?;
@@ -225,7 +228,8 @@ impl<'q> RangeResultBuilder<'q> {
         self.kv_count == self.limit
     }
 
-    /// Adds a key, or stops the scan if the limit is reached.
+    /// Adds a key, or stops the scan if the limit is reached. `Continue` has the number of bytes
+    /// that the key adds, with which the scan limits the size of a step.
     pub(crate) fn push_key(&mut self, scanned: &ScannedKey<'_>) -> ScanControl {
         let version = scanned.version;
         if !self
@@ -298,13 +302,15 @@ impl<'q> RangeResultBuilder<'q> {
             .collect();
         let fetched = shared.fetch(&revisions)?;
 
+        // The output is cut at the first missing value, and then joined again with each value in
+        // its place.
         let tail = self.out.split_off(start);
         let mut copied = 0;
         let mut current_values = Vec::new();
         for (missing_value, kv) in self.missing_values.drain(..).zip(fetched) {
             let Some(kv) = kv else {
-                // If the pin is invalid, a compaction has removed the value. Otherwise the store is
-                // corrupt.
+                // The scan has pinned its revision. If a compaction has given up waiting for that
+                // pin, it may have removed the value. Otherwise the store is corrupt.
                 scan.check_pin(shared)?;
                 return Err(shared.missing_value_error(missing_value.revision));
             };
@@ -318,7 +324,7 @@ impl<'q> RangeResultBuilder<'q> {
         }
         self.out.extend_from_slice(&tail[copied..]);
 
-        // Only a read of a single key may evict other values.
+        // Only a read of a single key may evict other values from the cache.
         shared.cache_fetched_values(current_values, self.query.end.is_empty());
         Ok(())
     }

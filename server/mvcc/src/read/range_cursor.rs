@@ -28,7 +28,8 @@ use crate::{Error, Query, RangeResult, SortTarget};
 /// revision, it continues on a snapshot of the engine, so drop it when it is not needed.
 pub struct RangeCursor {
     shared: Arc<StoreInner>,
-    /// The query and the source of its keys, which the compaction thread can replace.
+    /// The query and the source of its keys, which the compaction thread can replace. The source is
+    /// `None` once nothing more has to be read from the store.
     open: Arc<OpenCursor>,
     /// The revision for the header.
     revision: i64,
@@ -47,9 +48,12 @@ impl RangeCursor {
         let index = shared.index.read();
         let read_revision = shared.resolve_read_revision(query.revision, None)?;
         let at = read_revision.at;
+        // The pin keeps compactions from removing the revision as long as the cursor reads the
+        // index.
         let pin = shared.pins.pin(at);
         let source = Mutex::new(Some(CursorSource::Index(pin.clone())));
         let open = Arc::new(OpenCursor { query, at, source });
+        // The compaction thread can detach only the cursors in this list.
         if !is_read_at_once(&open.query) {
             shared.cursors.add(&open);
         }
@@ -110,8 +114,8 @@ impl RangeCursor {
         }))
     }
 
-    /// Returns the size of the parts that [`RangeCursor::next`] has not returned yet. Before the
-    /// first part was read, this is valid only for a result that is sorted by key.
+    /// Returns the size of the parts that [`RangeCursor::next`] has not returned yet. If the result
+    /// is not sorted by key, the size is correct only after the first call of `next`.
     pub fn remaining(&self) -> Result<RangeSize, Error> {
         let query = &self.open.query;
         match self.open.source() {

@@ -41,6 +41,8 @@ impl RangeSize {
             return ScanControl::Stop;
         }
 
+        // A response without values has no leases either, which are the two zeros here. If it is
+        // sorted by value, the values must be read nevertheless, so the whole record counts.
         let bytes = element_len(if query.keys_only && query.target != SortTarget::Value {
             encoded_len(
                 scanned.key.len(),
@@ -54,6 +56,7 @@ impl RangeSize {
         self.bytes += bytes;
         self.kv_count += 1;
         self.largest = self.largest.max(bytes);
+        // No bytes were copied, so this key does not count towards the size of the scan's step.
         ScanControl::Continue(0)
     }
 }
@@ -73,6 +76,8 @@ impl StoreInner {
             if scan.is_done() {
                 break;
             }
+            // Without filters, one key more than the limit shows whether there are more. With
+            // filters, it is unknown how many keys must be scanned.
             let keys = if query.has_revision_filters() {
                 usize::MAX
             } else {
@@ -112,6 +117,8 @@ impl StoreInner {
         };
         let size = self.measure(query, &mut scan, limit, max_entries)?;
 
+        // The result has `keys` keys. It is no larger than all measured keys together, and no
+        // larger than that many times the largest one. Sorting needs additional memory.
         let keys = size.kv_count.min(query.max_keys()) as u64;
         let sorting = u64::from(is_sorted) * keys * SORTED_KEY_BYTES;
         Ok(scan

@@ -1,10 +1,12 @@
-//! Scans a range of the index at one revision, in steps. All reads of ranges are built on this.
-//! Each step takes references to some leaves while it holds the lock of the index, and visits their
-//! keys after it has released the lock. A writer changes a copy of such a leaf.
+//! Scans a range of the index at one revision, in steps. All reads of ranges are built on this. The
+//! index is a B+tree. Each step takes references to some leaves while it holds the lock of the
+//! index, and visits their keys after it has released the lock. A writer changes a copy of such a
+//! leaf.
 //!
 //! Every key that existed at the revision is visited once, in order. No lock is held while keys are
-//! visited, so a suspended reader never blocks others. A pin keeps compactions from removing the
-//! versions at the revision.
+//! visited, so a suspended reader never blocks others. A *pin* keeps compactions from removing the
+//! versions at the revision. If a compaction has waited too long, the pin becomes invalid, and the
+//! scan fails.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -155,8 +157,8 @@ impl<'k> Scan<'k> {
         }
 
         self.pin_revision(shared);
-        // A subtree without existing keys can be skipped only at the newest revision, because its
-        // keys may have existed earlier.
+        // A subtree without existing keys can be skipped only at the newest revision (`tip`),
+        // because its keys may have existed earlier.
         self.skip_policy = if self.at >= index.tip {
             SkipPolicy::DeadSubtrees
         } else {
@@ -190,6 +192,8 @@ impl<'k> Scan<'k> {
             }
         };
 
+        // If the walk has stopped before the end of the range, the next step continues after the
+        // last collected leaf.
         if flow.is_break()
             && let Some((leaf, range)) = self.leaves.last()
         {
@@ -206,6 +210,7 @@ impl<'k> Scan<'k> {
         let mut bytes = self.step_bytes;
         let leaves = std::mem::take(&mut self.leaves);
         for (leaf, range) in &leaves {
+            // Bit i is set if entry i of the leaf must still be visited.
             let mut bits = match self.skip_policy {
                 SkipPolicy::DeadSubtrees => leaf.live_entry_bits(range.start, range.end),
                 SkipPolicy::Nothing => leaf.entry_bits(range.start, range.end),
@@ -245,10 +250,12 @@ impl<'k> Scan<'k> {
         let Some(version) = entry.live_at(self.at) else {
             return ScanControl::Continue(0);
         };
+
         // The cached value belongs to the key's current version, which can be newer than the scan's
         // revision.
         let is_current = entry.current.main <= self.at;
         let value = entry.value.as_ref().filter(|_| is_current);
+        // The mark spares the value at the next eviction.
         if value.is_some() {
             leaf.mark_read(at);
         }

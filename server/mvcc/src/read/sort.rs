@@ -100,7 +100,8 @@ impl StoreInner {
 impl<'q> SortBuffer<'q> {
     fn new(query: &'q Query) -> Self {
         let limit = u64::try_from(query.limit).unwrap_or(0);
-        // Without a sort order, etcd applies the limit in the order of keys and sorts afterwards.
+        // Without a sort order and without filters, etcd reads only one key more than the limit, in
+        // the order of keys. It sorts just these, and then applies the limit.
         let cuts_before_sorting =
             limit > 0 && query.order == SortOrder::None && !query.has_revision_filters();
         Self {
@@ -145,6 +146,8 @@ impl<'q> SortBuffer<'q> {
         });
         self.matched += 1;
 
+        // The scan limits each step by the bytes that it adds to the buffer: the key, or the value
+        // that will be read for sorting.
         ScanControl::Continue(if self.keys_only {
             scanned.key.len()
         } else if self.query.target == SortTarget::Value {
@@ -165,6 +168,8 @@ impl<'q> SortBuffer<'q> {
         let revisions: Vec<_> = missing.iter().map(|key| key.revision).collect();
         let fetched = shared.fetch(&revisions)?;
         for (key, kv) in missing.iter_mut().zip(fetched) {
+            // A compaction may have removed the value if the scan's pin of its revision has become
+            // invalid. Otherwise the store is corrupt.
             let Some(kv) = kv else {
                 scan.check_pin(shared)?;
                 return Err(shared.missing_value_error(key.revision));
@@ -175,7 +180,7 @@ impl<'q> SortBuffer<'q> {
     }
 
     /// Drops the keys that are beyond the limit in the sort order, if they outnumber the others or
-    /// their values are large.
+    /// their values are large. With a `scan_limit`, the buffer is small anyway.
     fn prune(&mut self) {
         let has_many = self.keys.len() / 2 > self.limit.max(FETCH_BATCH);
         let is_large = self.keys.len() > self.limit && self.value_bytes > self.max_value_bytes;
@@ -225,6 +230,8 @@ impl<'q> SortBuffer<'q> {
         Ok(out)
     }
 
+    /// Appends a key-value to the result. A `keys_only` request gets here only if it is sorted by
+    /// value; the value is then removed, but the lease stays.
     fn put(&self, kv: &[u8], scratch: &mut Vec<u8>, out: &mut Vec<u8>) {
         if !self.query.keys_only {
             put_element(out, TAG_RANGE_KVS, kv);

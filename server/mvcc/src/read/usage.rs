@@ -54,13 +54,15 @@ impl Ranking {
 }
 
 impl StoreInner {
-    /// Returns the `count` largest keys, and the `count` keys with the most revisions. It reads
-    /// only the leaves whose upper bounds show that they may have such a key.
+    /// Returns the `count` largest keys, and the `count` keys with the most revisions. Each leaf of
+    /// the index has upper bounds for both numbers, and is read only if they show that it may have
+    /// such a key.
     pub(crate) fn top_keys(&self, count: usize) -> [Vec<KeyUsage>; 2] {
         let mut largest = Ranking::new(count);
         let mut rewritten = Ranking::new(count);
 
-        // The scores that a key must exceed to enter each ranking.
+        // The scores that a key must exceed to enter each ranking. So a key that was written only
+        // once is never among the rewritten ones.
         let record_len = Cell::new(0);
         let versions = Cell::new(1);
         let select = |leaf: &Leaf| {
@@ -70,6 +72,7 @@ impl StoreInner {
         };
 
         let _ = self.visit_leaves(ALL_KEYS, &select, &mut |leaf, range| {
+            // Writes only raise the bounds. Making them exact lets the next call skip more leaves.
             leaf.recompute_bounds();
             for at in range {
                 let entry = &leaf.entries()[at];
@@ -103,6 +106,7 @@ impl StoreInner {
         while low < high {
             let width = (high - low) / INTERVALS + 1;
             let mut freed = vec![0; INTERVALS as usize];
+            // A version that a revision below `low` already frees counts in the first interval.
             self.visit_history(&mut |revision, bytes| {
                 if revision <= high {
                     freed[((revision - low).max(0) / width) as usize] += bytes;

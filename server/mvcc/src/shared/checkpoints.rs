@@ -1,10 +1,10 @@
 //! The queue between the writer and the persister, whose thread is in `persister.rs`.
 //!
 //! Each call of `Writer::set_applied` adds a *checkpoint*: the changes up to that call, with the
-//! *applied value*, which is their position in the raft log. The changes themselves stay among the
-//! recent events, and a checkpoint only names the sequence number at which they end. Small
-//! checkpoints are merged while they wait. A *part* is a checkpoint without an applied value, which
-//! lets the persister start on a large transaction early.
+//! *applied value*, which is their position in the raft log. The changes themselves stay in the
+//! store's list of recent events, which numbers them, and a checkpoint only names the sequence
+//! number at which they end. Small checkpoints are merged while they wait. A *part* is a checkpoint
+//! without an applied value, which lets the persister start on a large transaction early.
 //!
 //! The queue also applies backpressure: the writer waits while too many bytes are pending, that is,
 //! not written to the engine yet.
@@ -28,8 +28,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Bytes that a change needs in the engine's batch in addition to its key-value.
 const CHANGE_OVERHEAD: usize = 100;
 
-/// A state that can be written to the engine, or a part of the transaction that leads to the next
-/// one.
+/// The changes that lead to the state at one applied value, or a part of them.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoint {
     /// Checkpoints are numbered in order. A merged checkpoint has the number of the newest one in
@@ -39,14 +38,15 @@ pub(crate) struct Checkpoint {
     pub(crate) end: u64,
     /// The changes of the keyspace `System`.
     pub(crate) system: Batch,
-    /// The row of `Writer::set_running_row`. A merge keeps only its newest value.
+    /// The row of `System` that changes with each checkpoint. A merge keeps only its newest value,
+    /// whereas `system` keeps all changes.
     pub(crate) running_row: RunningRow,
     /// The applied value; `None` for a part.
     pub(crate) applied: Option<Vec<u8>>,
     /// What the checkpoint counts towards the pending bytes.
     bytes: usize,
     /// The size of the rows that its runs of deletions need in the engine. It is not included in
-    /// `bytes`.
+    /// `bytes`, because these rows need no memory until they are written.
     pub(crate) run_rows: usize,
 }
 
@@ -176,9 +176,9 @@ impl Persister {
         }
     }
 
-    /// Adds a part, so that the changes below `end` can be written to the engine before the next
-    /// checkpoint is complete. Waits until the previous parts are written. If the engine's disk is
-    /// full, it waits only while more than `bound` bytes are pending.
+    /// Adds a part of `bytes`, so that the changes below `end` can be written to the engine before
+    /// the next checkpoint is complete. Waits until about one part is pending at most. If the
+    /// engine's disk is full, it waits only as long as more than `bound` bytes are pending.
     pub(crate) fn mark_part(&self, end: u64, bytes: usize, options: &Options, bound: usize) {
         let mut state = self.state.lock();
         let number = state.newest_checkpoint;
@@ -232,7 +232,7 @@ impl Persister {
     }
 
     /// Waits until all existing checkpoints are written to the engine. Returns the applied value in
-    /// the engine.
+    /// the engine. Fails if a write fails meanwhile, or if the persister stops.
     pub(crate) fn wait_until_persisted(&self) -> Result<Option<Vec<u8>>, Error> {
         let mut state = self.state.lock();
         let target = state.newest_checkpoint;
@@ -372,8 +372,9 @@ impl Persister {
         self.progress.notify_all();
     }
 
-    /// Returns the complete checkpoints that will never be written, merged into one. Returns `None`
-    /// if the thread continues.
+    /// Returns the checkpoints that will never be written, merged into one; parts after the last
+    /// applied value are left out. Returns `None` if the thread continues. If it is about to end,
+    /// this waits for that.
     pub(crate) fn unwritten(&self) -> Option<Checkpoint> {
         let mut state = self.state.lock();
         if !state.stop && !state.health_failed() {

@@ -19,7 +19,8 @@ pub(crate) struct CompactionTask {
     pub(crate) finished: i64,
     /// The revision at which to compact.
     pub(crate) scheduled: i64,
-    /// The checkpoint of the persister that must be in the engine before the compaction starts.
+    /// The number of the checkpoint, that is, the persister's batch of changes, that writes
+    /// `scheduled` to the engine. The compaction starts only after it is written.
     pub(crate) checkpoint: u64,
 }
 
@@ -35,7 +36,8 @@ struct CompactorState {
     stop: bool,
     /// The callbacks of [`Compactor::on_done`], each with the revision for which it waits.
     waiting: Vec<(i64, DoneCallback)>,
-    /// Whether the previous compaction was finished when the current one was scheduled.
+    /// Whether the previous compaction was finished when the current one was scheduled. An
+    /// interruption resets it too. The hash of a compaction is kept only if this is true.
     is_previous_finished: bool,
     /// The hashes of finished compactions that were not interrupted and did not start before the
     /// end of the previous one.
@@ -154,9 +156,10 @@ impl Compactor {
         !state.stop
     }
 
-    /// Returns the hash at `revision` if one of the last compactions finished there. If that hash
-    /// is incomplete and the next compaction is already scheduled, this waits until the thread has
-    /// completed or dropped it.
+    /// Returns the hash at `revision` if one of the last compactions finished there. The hash of
+    /// the last one can be incomplete, and the caller then hashes the older records itself. But if
+    /// the next compaction is already scheduled, it may remove these records. So this waits until
+    /// the thread has completed or dropped the hash, which it does first.
     pub(crate) fn hash_at(&self, revision: i64) -> Option<CompactionHash> {
         let mut state = self.state.lock();
         loop {

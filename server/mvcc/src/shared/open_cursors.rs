@@ -17,7 +17,8 @@ use crate::revision_pins::Pin;
 #[derive(Default)]
 pub(crate) struct OpenCursors {
     cursors: Mutex<Vec<Weak<OpenCursor>>>,
-    /// Whether a compaction waits for a cursor, because too many others are detached.
+    /// Whether a compaction waits for a cursor that it cannot detach, because the limits for the
+    /// memory and the disk space of detached cursors are reached.
     pub(crate) is_at_limit: AtomicBool,
 }
 
@@ -32,7 +33,8 @@ pub(crate) struct OpenCursor {
 
 #[derive(Clone)]
 pub(crate) enum CursorSource {
-    /// The cursor scans the index, and the pin keeps compactions from removing its revision.
+    /// The cursor scans the index, and the pin makes compactions wait before they remove its
+    /// revision.
     Index(Pin),
     Detached(Arc<DetachedResult>),
 }
@@ -48,7 +50,8 @@ pub(crate) struct DetachedResult {
     pub(crate) more: bool,
 }
 
-/// A snapshot of the engine, which counts among the open snapshots until it is dropped.
+/// A snapshot of the engine. Until it is dropped, `retention` makes it count in the store's
+/// estimate of the old data that open snapshots keep the engine from freeing.
 pub(crate) struct RetainedSnapshot {
     pub(crate) rows: Box<dyn EngineSnapshot>,
     pub(crate) retention: Arc<Retention>,

@@ -48,8 +48,8 @@ impl OpenSnapshots {
     /// Returns the most that `snapshots` and a new one of `bytes` can retain together. Snapshots
     /// share their common data, so each adds only what was written since the previous one.
     pub(crate) fn combined_bytes(&self, snapshots: &[Arc<Retention>], bytes: u64) -> u64 {
-        // The size of the store and all that was removed before add up to all that was ever
-        // written.
+        // The size of the store at a snapshot, plus all that compactions had removed before it, is
+        // all that was written until then. That number orders the snapshots by age.
         let old = snapshots.iter().map(|old| (old.removed_before, old.bytes));
         let all = old.chain([(self.removed_bytes.load(Relaxed), bytes)]);
         let mut all = Vec::from_iter(all.map(|(removed, bytes)| (removed + bytes, bytes)));
@@ -64,8 +64,9 @@ impl OpenSnapshots {
         combined
     }
 
-    /// Returns whether a snapshot retains another engine than the `current` one, or all snapshots
-    /// together retain more than `max_memory` bytes of the memory engine.
+    /// Returns whether slow readers should be dropped. That is so if a snapshot keeps a replaced
+    /// engine open. With the memory engine, it is also so if all snapshots together retain more
+    /// than `max_memory` bytes; with RocksDB they retain only disk space.
     pub(crate) fn retain_too_much(&self, current: &Arc<dyn Engine>, max_memory: u64) -> bool {
         let mut retained = 0;
         for snapshot in self.snapshots.lock().iter().filter_map(Weak::upgrade) {

@@ -8,10 +8,10 @@ use parking_lot::RwLockWriteGuard;
 use super::Store;
 use crate::MemorySizes;
 
-/// Maximum number of times that the eviction of the value cache (its clock hand) reaches the start
-/// of the index. The first round is incomplete, because the hand starts anywhere, and a value that
-/// was read is spared once. Values that readers still use after the last round are evicted by later
-/// writes.
+/// The eviction of cached values walks through the index in rounds, and its position is called the
+/// clock hand. This is the maximum number of times that the hand reaches the start of the index.
+/// The first round is incomplete, because the hand starts anywhere, and a value that was read is
+/// spared once. Values that readers still use after the last round are evicted by later writes.
 const MAX_EVICTION_ROUNDS: usize = 3;
 
 impl Store {
@@ -20,14 +20,16 @@ impl Store {
         *self.shared().changed_sizes.lock()
     }
 
-    /// Replaces the sizes with which the store and its engine were opened, also for later engines.
-    /// Blocks while it evicts the cached values that no longer fit.
+    /// Replaces the sizes with which the store and its engine were opened. They also hold for an
+    /// engine that replaces this one later. Blocks until the cached values that no longer fit are
+    /// evicted.
     pub fn resize(&self, sizes: MemorySizes) {
         *self.shared().changed_sizes.lock() = Some(sizes);
         self.apply_changed_sizes();
     }
 
-    /// Applies the sizes of the last [`Store::resize`] to the current content, if there are any.
+    /// Applies the sizes of the last [`Store::resize`] to the current engine and index, if there
+    /// are any.
     pub(crate) fn apply_changed_sizes(&self) {
         let shared = self.slot.load_full();
         let changed = shared.changed_sizes.lock();
@@ -48,6 +50,7 @@ impl Store {
         let mut rounds = 0;
         while rounds < MAX_EVICTION_ROUNDS {
             let mut index = shared.index.write();
+            // The cache is within its budget.
             if index.has_room(0) {
                 return;
             }

@@ -32,7 +32,8 @@ impl Store {
         self.shared().index.read().usage.group(prefix)
     }
 
-    /// Returns whether the namespace `kube-system` of a kube-apiserver exists, below any prefix.
+    /// Returns whether the store has the key of the namespace `kube-system`, below any prefix.
+    /// Every kube-apiserver creates it, so it shows that the store holds the data of Kubernetes.
     pub fn has_system_namespace(&self) -> bool {
         self.shared().index.read().has_system_namespace()
     }
@@ -60,6 +61,8 @@ impl Store {
     pub fn growth(&self, key: &[u8], value_len: usize, lease: i64) -> Growth {
         let shared = self.shared();
         let index = shared.index.read();
+        // `numbers` are the create revision, the mod revision, the version and the lease of the
+        // record. `tip` is the revision of the newest write.
         let size = |numbers| revision_bytes(encoded_len(key.len(), value_len, numbers) as u32);
 
         match index.tree.get(key).filter(|entry| entry.is_live()) {

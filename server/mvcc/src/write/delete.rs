@@ -17,7 +17,8 @@ use crate::{Error, Revision};
 const KEYS_PER_LOCK: u32 = 128;
 
 impl Txn<'_> {
-    /// Deletes a range. `end` is encoded as in [`crate::Query::end`].
+    /// Deletes a range. `end` is encoded as in [`crate::Query::end`]. With `collect_prev`, the
+    /// result contains the deleted key-values.
     pub fn delete_range(
         &mut self,
         key: impl AsRef<[u8]>,
@@ -114,6 +115,7 @@ impl Txn<'_> {
                     main: self.main,
                     sub: self.writes,
                 },
+                // Only the first deletions of a transaction get events. The later ones form runs.
                 uses_runs: self.deleted >= options.deletion_events,
                 run: None,
                 revoked,
@@ -130,8 +132,9 @@ impl Txn<'_> {
             result.count += i64::from(count);
 
             if let Some(run) = run {
-                // The earlier events of the transaction must reach the recent events before the
-                // run.
+                // A run goes directly to the recent events, the list from which watchers and the
+                // persister read. The earlier events of the transaction are still in `index.open`,
+                // and must be moved there first.
                 let mut recent = writer.shared.recent.write();
                 writer.uncheckpointed.append(&mut index, &mut recent);
                 writer.uncheckpointed.append_run(run, &mut recent);

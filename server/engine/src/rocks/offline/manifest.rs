@@ -14,6 +14,8 @@ use std::path::Path;
 use crate::rocks::database::CURRENT;
 
 const NAME: &str = "MANIFEST-000000";
+/// A manifest is divided into blocks of this size, and each of its records starts with a header of
+/// `HEADER_BYTES`.
 const BLOCK_BYTES: usize = 32 << 10;
 const HEADER_BYTES: usize = 7;
 /// The properties of a table are in this many bytes at its end.
@@ -70,6 +72,7 @@ impl Table {
 /// Replaces the current manifest. The first of `families` is the default one.
 pub(super) fn write(folder: &Path, families: &[&str], tables: &[Table]) -> io::Result<()> {
     let mut manifest = Vec::new();
+    // Each column family gets a record that adds it, except the default one, which always exists.
     for (id, name) in (0..).zip(families).skip(1) {
         let head = varints(&[tag::FAMILY, id, tag::ADD_FAMILY, name.len() as u64]);
         put_record(&mut manifest, &[&head, name.as_bytes()].concat());
