@@ -229,8 +229,8 @@ impl Source for Cluster {
         })
     }
 
-    /// The cluster counts as having a leader as long as its refreshes succeed. One of their
-    /// requests goes through the log, and so needs a leader.
+    /// The cluster counts as having a leader as long as its refreshes succeed. In etcd, one of
+    /// their requests goes through the log, and so needs a leader.
     fn has_leader(&self) -> bool {
         self.report().is_some()
     }

@@ -13,8 +13,8 @@ use metastore_change_archive::PRECISION_MS;
 
 use crate::layout::Name;
 
-/// One branch of one backup, which is what that backup has of one history. Times are Unix time in
-/// milliseconds.
+/// One branch of one backup, which is what that backup has of one history. It is unrelated to a
+/// segment of the write-ahead log. Times are Unix time in milliseconds.
 #[derive(Debug, Clone)]
 pub(crate) struct Segment {
     /// The name of the backup, or `None` if another program has named it.
@@ -31,6 +31,7 @@ pub(crate) struct Segment {
     pub(crate) changed_ms: i64,
     /// The time at which the last observation began. It is 0 in the files of earlier versions.
     pub(crate) observed_since_ms: i64,
+    /// The last time in the branch's last file.
     pub(crate) end_ms: i64,
     /// The confirmed times.
     pub(crate) times: Vec<RangeInclusive<i64>>,
@@ -41,8 +42,9 @@ impl Segment {
         self.name.map(|name| name.log_id)
     }
 
-    /// Returns the time at which the backup began. The time in its name is before its snapshot;
-    /// without such a name, this is its first confirmed time.
+    /// Returns the time at which the backup began. That is the time in its name, which was read
+    /// before the snapshot was taken. For a backup that another program has named, it is the first
+    /// confirmed time.
     fn begin_ms(&self) -> i64 {
         match self.name {
             Some(name) => i64::try_from(name.unix_time).map_or(0, |s| s.saturating_mul(1000)),
@@ -53,8 +55,8 @@ impl Segment {
     /// Returns whether the member has given this backup up, and has later continued the earlier
     /// backup `previous` instead. That happens only if its machine was reset to an image.
     fn is_abandoned_for(&self, previous: &Self) -> bool {
-        // That requires that `previous` was observed again after all times of this backup. If the
-        // clock has stepped back, the end of this backup is not its highest time.
+        // That requires that the last observation of `previous` began after all times of this
+        // backup. If the clock has stepped back, the end of this backup is not its highest time.
         let begin_ms = self.begin_ms();
         let ends = self.times.iter().map(|own| *own.end());
         let highest_ms = ends.fold(self.end_ms.max(begin_ms), i64::max);
@@ -92,7 +94,10 @@ impl Segment {
 
         // The revision must not go back. `previous` may only reach beyond this snapshot if the two
         // backups were written at the same time: a member archives into both until the newer one is
-        // complete.
+        // complete. `is_handed_over` accepts three signs of that:
+        // - `previous` has received a change after this backup began.
+        // - This backup has confirmed the time at which `previous` ends.
+        // - This backup has the next number, and the clock has stepped back since it began.
         let begin_ms = self.begin_ms();
         let has_stepped_back = self.times.iter().any(|own| *own.start() < begin_ms);
         let is_handed_over = previous.changed_ms >= begin_ms
@@ -107,8 +112,10 @@ impl Segment {
             return true;
         }
 
-        // Consecutive numbers keep the order if the clock steps, but only while the member keeps
-        // its disk. The backups of an earlier disk have ended before those of the next disk begin.
+        // This backup ends before `previous`. Consecutive numbers show that only the clock has
+        // stepped, but only as long as the member keeps its disk, because each disk has its own
+        // numbers. So a backup of another log that lies entirely before `previous` is taken for one
+        // of an earlier disk, and does not continue it.
         is_next && (is_same_log || self.end_ms.max(begin_ms) >= previous.begin_ms())
     }
 }
@@ -151,7 +158,8 @@ pub(crate) fn find_chains(segments: &[Segment]) -> Vec<Chain> {
             continue;
         };
 
-        // A new log shows a restore or a repair, which has ended the other chains.
+        // A new log ID shows a restore or a repair, which has ended the other chains that this
+        // segment could have continued.
         if closest.last(segments).log_id() != segment.log_id() {
             for other in others {
                 other.is_superseded = true;

@@ -58,6 +58,8 @@ pub fn build_data_dir<T>(
         Ok(result)
     };
 
+    // All members of the new cluster must start with the same vote, so each votes for the lowest
+    // ID.
     let first = identity.members.iter().map(|member| member.id).min();
     build_with_log(location, identity, bytes, fill, |data_directory| {
         let log = data_directory.log().to_owned();
@@ -128,8 +130,9 @@ pub(crate) fn write_origin(engine: &Arc<dyn Engine>, position: LogPosition) -> a
 }
 
 /// Adds the second part of the origin, the checksum of all restored data, to a directory that an
-/// earlier version has restored and on which no member has run yet. Without that part, the member
-/// would agree with the members of any restore that has the same first part.
+/// earlier version has restored and on which no member has run yet. The first part covers only the
+/// newest revisions, so with it alone the member would accept the members of another restore whose
+/// older data differs.
 ///
 /// # Errors
 /// The state cannot be opened or written.
@@ -155,7 +158,7 @@ pub fn complete_origin(directory: &DataDirectory, kind: Kind) -> anyhow::Result<
     Ok(engine.flush()?)
 }
 
-/// Returns the state of an engine that no store has opened.
+/// Returns the state of an engine that no store has opened, without its position in the log.
 pub fn state_of(engine: &Arc<dyn Engine>) -> anyhow::Result<Snapshot> {
     let mut state = Snapshot::of(engine.snapshot()?)?;
     state.applied = None;
@@ -242,7 +245,7 @@ impl StagedDataDir {
             reject_used_log(log_directory, &location.directory)?;
             let mut claim = DirectoryClaim::take(&staged_log_path(log_directory))?;
             // If the staging directory existed, an interrupted run has created it. So it is removed
-            // in either case.
+            // at the end, whether or not this run has created it.
             claim.is_created = true;
             log = Some(claim);
         }
@@ -310,8 +313,8 @@ impl StagedDataDir {
         fs::rename(self.path.join("member"), directory.join("member"))?;
         self.finished = true;
 
-        // The fence of an earlier import is removed, because earlier versions refuse a member
-        // beside it.
+        // An import whose `member` was deleted may have left its fence and its placeholder. They
+        // are removed, because earlier versions of MetaStore refuse a member beside the fence.
         Layout::of(directory).remove_leftovers()?;
         finish_interrupted_rename(&self.target)
     }

@@ -51,7 +51,8 @@ impl Copies {
         Ok((to, unreadable))
     }
 
-    /// Returns the text of an error with the paths of the original instead of those of its copy.
+    /// Returns the text of an error about the copy in the subdirectory `name`, with the path of
+    /// that copy replaced by `original`.
     pub(crate) fn describe(
         &self,
         error: &impl std::fmt::Display,

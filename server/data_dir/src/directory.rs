@@ -93,6 +93,7 @@ impl DataDirectory {
             create_private_dir(directory)?;
         }
         let lock = lock(&member)?;
+        // A restore may have been killed before it had moved the log to its place.
         if !is_new {
             staging::finish_interrupted_rename(location)
                 .map_err(failure("settle", &location.directory))?;
@@ -181,7 +182,7 @@ impl DataDirectory {
     }
 
     /// Returns whether a restore or an import has built the directory, and no start has succeeded
-    /// since.
+    /// since. A build records only the ID of the log, and the first start adds its path.
     pub(crate) fn is_newly_built(&self) -> bool {
         self.marker.has_had_log() && self.marker.log(&self.member).is_none()
     }
@@ -205,7 +206,8 @@ impl DataDirectory {
     }
 
     /// Uses the log in another directory than the one that the member has last used. `directory` is
-    /// the value of `--wal-dir`.
+    /// the value of `--wal-dir`. For an import, that is etcd's directory, in which MetaStore's log
+    /// has a subdirectory.
     pub fn set_log(&mut self, directory: &Path) -> Result<(), Error> {
         let is_imported = self.member.join(import_layout::FINGERPRINT_FILE).exists();
         self.log = if is_imported {
@@ -230,7 +232,8 @@ impl DataDirectory {
         log_path::check_log_path(&self.log, LogChoice::Given, &self.member, &self.marker)
     }
 
-    /// Returns whether the marker file is corrupt, so that the log may be in another directory.
+    /// Returns whether the marker file is corrupt or missing, so that the log may be in another
+    /// directory.
     pub(crate) fn has_lost_marker(&self) -> bool {
         self.marker.is_guessed
     }
@@ -257,8 +260,10 @@ impl DataDirectory {
     }
 
     /// Removes the fence that a deleted or replaced import has left, because earlier versions
-    /// refuse a directory with that fence. The caller must wait until the member has started: until
-    /// then the fence keeps etcd from taking the member's place.
+    /// refuse a directory with that fence. A fence that a repair has created stays.
+    ///
+    /// The caller must wait until the member has started: until then the fence keeps etcd from
+    /// taking the member's place.
     pub fn remove_stale_fence(&self) {
         let layout = Layout::of(parent_directory(&self.member));
         if layout.has_repair_fence() {
@@ -341,6 +346,7 @@ fn reject_etcd_data(location: &Location, member: &Path) -> Result<(), Error> {
     };
 
     collect(member, |name| name == "snap" || name == "wal")?;
+    // The fence is also named `proxy`, but is MetaStore's own file.
     if !Layout::of(&location.directory).has_fence() {
         collect(&location.directory, |name| name == "proxy")?;
     }
@@ -379,8 +385,8 @@ fn sync_parents_if_empty(directory: &Path) {
     }
 }
 
-/// Creates a directory that only this user can access. An existing directory keeps its permissions,
-/// with a warning if they are others, and must be writable (`TouchDirAll` in
+/// Creates a directory that only this user can access, and checks that it is writable. An existing
+/// directory keeps its permissions, with a warning if they differ from that mode (`TouchDirAll` in
 /// `client/pkg/fileutil/fileutil.go`).
 pub(crate) fn create_private_dir(directory: &Path) -> Result<(), Error> {
     if let Ok(metadata) = fs::metadata(directory) {

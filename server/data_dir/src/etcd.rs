@@ -57,8 +57,8 @@ pub struct EtcdDirectory {
     is_imported: bool,
     /// Whether an earlier start has run on the import, and has left its mark.
     was_marked: bool,
-    /// What the member knows about its cluster while it waits for a majority; none if it does not
-    /// wait.
+    /// What the member knows about its cluster while it waits until a majority runs MetaStore; none
+    /// if it does not wait.
     wait_record: Option<WaitRecord>,
     /// The lock of etcd's database; none if etcd's files have been deleted after the import.
     lock: Option<FileLock>,
@@ -75,6 +75,9 @@ impl EtcdDirectory {
     /// Opens a data directory that contains, or has contained, data of etcd. Returns none for any
     /// other directory. `location` is what the flags name.
     ///
+    /// It also tidies the directory: it removes what a deleted import has left, gives up an import
+    /// that etcd's files have overtaken, and moves the import of an earlier version into `member`.
+    ///
     /// # Errors
     /// etcd is running, or neither store is known to be the current one.
     pub fn open(location: &Location) -> anyhow::Result<Option<Self>> {
@@ -87,11 +90,13 @@ impl EtcdDirectory {
         let mut directory = layout.inside.clone();
         let mut wait_record = None;
         match state {
+            // There is no data of etcd: the directory is empty, or is MetaStore's own.
             State::Empty | State::Native => {
                 let removed = layout.remove_leftovers_except_fence();
                 removed.with_context(|| format!("remove {}", layout.outside.display()))?;
                 return Ok(None);
             }
+            // etcd's files have not been imported yet.
             State::Etcd => {}
             State::Waiting => wait_record = Some(waiting::load_record(&layout)?),
             State::Abandoned => {
@@ -100,6 +105,7 @@ impl EtcdDirectory {
                 tracing::info!(
                     "etcd has run since the import, which was never used; importing again"
                 );
+                // If etcd has applied later entries, its files have all that the import has.
                 if stores.facts.etcd == EtcdData::Newer {
                     waiting::discard_import(&layout, &files)?;
                 } else {
@@ -110,6 +116,8 @@ impl EtcdDirectory {
             }
             State::Started => {
                 layout.move_inside()?.clone_into(&mut directory);
+                // The files of a restore are recognized by the time of their log, which a copy of
+                // the directory can have changed.
                 if stores.facts.etcd == EtcdData::Unchanged
                     && let Err(error) = EtcdFingerprint::update_time(&directory, &files)
                 {
@@ -142,7 +150,7 @@ impl EtcdDirectory {
         }))
     }
 
-    /// Returns etcd's database if it still exists. After the import it is outdated.
+    /// Returns the path of etcd's database if it still exists. After the import it is outdated.
     pub fn database(&self) -> Option<PathBuf> {
         if self.lock.is_some() {
             Some(self.files.database())
@@ -232,8 +240,9 @@ impl EtcdDirectory {
     /// # Errors
     /// The files cannot be changed. The member must not take part in raft.
     pub fn start(&mut self) -> anyhow::Result<()> {
-        // The order matters: after a crash between these steps, `state` infers from the remaining
-        // files whether the import has started.
+        // The fence in etcd's log is created first, and the one beside `member` last. The order
+        // matters: after a crash between these steps, `state` infers from the remaining files
+        // whether the import has started.
         let fence = || {
             self.files.create_fence()?;
             waiting::delete_record(&self.layout)?;
@@ -249,6 +258,7 @@ impl EtcdDirectory {
             fenced => fenced?,
         }
 
+        // Create the mark and the placeholder, unless the import could not be moved into `member`.
         if self.location.directory == self.layout.inside {
             self.layout.complete();
         }
@@ -265,7 +275,8 @@ impl EtcdFiles {
         }
     }
 
-    /// Returns whether etcd's database directory or a segment of its log exists.
+    /// Returns whether etcd's database directory or a segment of its log exists. Unlike MetaStore's
+    /// segments, those of etcd have a `-` in their names.
     fn exist(&self) -> anyhow::Result<bool> {
         let is_segment = |name: &String| name.ends_with(".wal") && name.contains('-');
         Ok(self.snapshots.is_dir()

@@ -26,6 +26,7 @@ pub(crate) fn origin_of(state: &Snapshot, position: LogPosition) -> anyhow::Resu
     // can differ between two copies of a state.
     let compacted = state.compactions()?.scheduled.max(0);
     let after = |revision: i64| Revision::start_of(revision.saturating_add(1)).to_key();
+    // Find the newest revision. `Keyspace::Meta` has a row for each record, without its value.
     let mut newest = compacted;
     state
         .view
@@ -97,8 +98,8 @@ fn sum_of_records(state: &Snapshot) -> anyhow::Result<Sum> {
     let mut sum = Sum::default();
 
     // An unfinished compaction has left records that a later one of the same key supersedes. To
-    // take them out of the sum again, this map has the last checksum for the hash of each key. It
-    // is smaller than the member's index of these keys.
+    // take them out of the sum again, this map has the checksum of each key's last record, by the
+    // hash of the key. That needs less memory than the member's index of these keys will.
     let mut last_checksums = BTreeMap::new();
     let hasher = RandomState::new();
 

@@ -35,13 +35,14 @@ impl Owner {
         })
     }
 
-    /// Changes the owner of one file or directory. Does not follow a link.
+    /// Makes this user the owner of one file or directory. Does not follow a link.
     fn take(self, path: &Path) -> io::Result<()> {
         lchown(path, Some(self.user), Some(self.group))
     }
 
-    /// Changes the owner of a directory that a flag names. A link is followed only if it belongs to
-    /// root, because the user could otherwise obtain any directory by creating a link to it.
+    /// Makes this user the owner of a directory that a flag names. A link is followed only if it
+    /// belongs to root, because the user could otherwise obtain any directory by creating a link to
+    /// it.
     pub(crate) fn take_named(self, directory: &Path) -> io::Result<()> {
         if directory.symlink_metadata()?.uid() == ROOT {
             chown(directory, Some(self.user), Some(self.group))
@@ -50,7 +51,7 @@ impl Owner {
         }
     }
 
-    /// Changes the owner of everything in a directory, and then of the directory itself.
+    /// Makes this user the owner of everything in a directory, and then of the directory itself.
     pub(crate) fn take_tree(self, path: &Path) -> io::Result<()> {
         if path.symlink_metadata()?.is_dir() {
             for entry in fs::read_dir(path)? {

@@ -8,8 +8,8 @@
 //! <wal-dir>/damaged/<number>-<Unix time>   the old log, with --wal-dir
 //! ```
 //!
-//! The directories in `damaged` also count the repairs, so that of a recent repair stays when its
-//! files are deleted.
+//! The directories in `damaged` also count the repairs. So the directory of a recent repair stays,
+//! empty, when its files are deleted.
 //!
 //! Guarantees: after a crash the directory has the old member, or the next start completes the new
 //! one. Meanwhile the directory looks like an interrupted restore, so no version takes it for
@@ -208,8 +208,8 @@ pub fn record_auth(location: &Location, is_enabled: bool) -> anyhow::Result<()> 
     Ok(sync_parent(&file)?)
 }
 
-/// Checks before a repair that it can succeed. Returns an error if the old member cannot be moved,
-/// or if a state of `state_bytes` does not fit beside it.
+/// Checks before a repair that it can succeed, and creates the directories `damaged`. Returns an
+/// error if the old member cannot be moved, or if a state of `state_bytes` does not fit beside it.
 pub fn check(location: &Location, state_bytes: u64) -> anyhow::Result<()> {
     let directory = &location.directory;
     let log = location.log_directory.iter().map(|log| (log, 0));
@@ -297,7 +297,9 @@ pub fn finish(location: &Location) -> anyhow::Result<Option<PathBuf>> {
 
     if let Some(log) = &location.log_directory {
         for file in names(log)? {
-            // Other subdirectories stay, because they may be the data directory, or have backups.
+            // The files of the log are moved, and so are the subdirectory with an import's log and
+            // the fence, which is a directory named like a segment. Other subdirectories stay,
+            // because they may be the data directory, or have backups.
             if log.join(&file).is_file() || file == SUBDIRECTORY || file.ends_with(".wal") {
                 create_private_dir(&log.join(&name))?;
                 rename(&log.join(&file), &log.join(&name).join(&file))?;
@@ -312,7 +314,8 @@ pub fn finish(location: &Location) -> anyhow::Result<Option<PathBuf>> {
 }
 
 /// Withdraws a staged member, so that it never replaces files that have been used or restored
-/// since.
+/// since. It stays if there is no `member`, as when `finish` was interrupted after it had moved
+/// the old one.
 pub fn discard(location: &Location) -> anyhow::Result<()> {
     let staging = location.directory.join(STAGING_DIR);
     if staging.join(STAGED).exists() && member_inode(location).is_some() {

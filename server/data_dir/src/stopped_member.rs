@@ -43,14 +43,15 @@ pub struct SavedMember {
     /// The number of entries at the end of the log of which the member did not know whether they
     /// are committed.
     pub unconfirmed_entries: u64,
-    /// The corruption that was found, even if it has cost nothing.
+    /// Descriptions of the corruption that was found, even if no data was lost by it.
     pub findings: Vec<String>,
     /// What the snapshot lacks. It is empty unless the caller has asked for a salvage.
     pub losses: Vec<Loss>,
 }
 
-/// Writes the snapshot to `path`, atomically. Meanwhile the copies are in a directory beside it.
-/// `salvage` accepts losses, and says whether the log is applied beyond missing entries.
+/// Writes the snapshot to `path`, atomically. Meanwhile the copies are in a directory beside it. If
+/// `salvage` is set, losses are accepted, and its value says whether the log is applied beyond
+/// missing entries.
 ///
 /// # Errors
 /// Data is lost and there is no `salvage`, nothing is readable, or the disk is too small. Then no
@@ -90,6 +91,7 @@ pub fn save_member(
     Ok(SavedMember { findings, ..saved })
 }
 
+/// Tries the member's states one after another, and collects what it finds.
 struct Saver<'a> {
     kind: Kind,
     path: &'a Path,
@@ -148,6 +150,8 @@ impl Saver<'_> {
 
     /// Saves the first state that works, in the order that the module's comment lists.
     fn save_best_state(&mut self, states: &Path) -> anyhow::Result<SavedMember> {
+        // After a damage, several directories can be the current state. The most likely comes
+        // first.
         let candidates = StateDirectory::candidates(states);
         for state in &candidates {
             let (copy, _) = self.copies.copy(state, STATE)?;
@@ -235,8 +239,8 @@ impl Saver<'_> {
     }
 
     /// Copies the readable rows of a corrupt state to `target`. It first reads the files that the
-    /// state lists as current, and then fills the gaps from all tables in the directory. Returns
-    /// what the copy is known to contain.
+    /// state lists as current, and then takes the missing rows from all of RocksDB's tables in the
+    /// directory. Returns what the copy is known to contain.
     fn copy_readable(&mut self, state: &Path, target: &dyn Engine) -> anyhow::Result<Completeness> {
         let (copy, _) = self.copies.copy(state, STATE)?;
         let mut known = Completeness::default();
@@ -254,8 +258,8 @@ impl Saver<'_> {
         Ok(known)
     }
 
-    /// Returns whether RocksDB's list of its current files is older than the log allows, so that
-    /// the listed files are not the current ones.
+    /// Returns whether the files that RocksDB lists as current lack entries that the log has
+    /// already purged. The list itself is then outdated.
     fn has_outdated_manifest(&self, copy: &Path) -> bool {
         self.kind == Kind::RocksDb
             && offline::salvage(self.kind, copy).is_ok_and(|listed| {
@@ -264,7 +268,7 @@ impl Saver<'_> {
     }
 
     /// Returns the salvaged rows, or records as a finding why there are none. A full disk stays an
-    /// error, because it must not cost data.
+    /// error, because otherwise readable data would be reported as lost.
     fn accept(
         &mut self,
         rows: Result<Option<SalvagedRows>, engine::Error>,
@@ -294,6 +298,7 @@ impl Saver<'_> {
 
         let mut saved = SavedMember::default();
         let losses = &mut saved.losses;
+        // System rows are those other than keys: leases, users, roles and alarms.
         if let Some(known) = incomplete {
             if !known.has_revisions {
                 losses.push(Loss::Revisions);
@@ -334,6 +339,8 @@ impl Saver<'_> {
         if !has_end {
             losses.push(Loss::LogEnd(saved.revision));
         }
+        // An empty result is an error. If it has losses and there is no salvage, the caller reports
+        // those instead.
         ensure!(
             machine.applied().is_some()
                 || saved.revision > 1
@@ -343,8 +350,8 @@ impl Saver<'_> {
 
         let mut state = store.snapshot()?;
         drop((machine, store));
-        // Keys whose values are lost have kept their revisions while the log was applied. Now they
-        // are removed.
+        // A record whose value is unreadable was copied with a dummy value, so that its key had the
+        // right revisions while the log was applied. Now these records are removed.
         if incomplete.is_some() {
             let keys = remove_lost_values(&**engine, saved.revision)?;
             losses.extend(keys.into_iter().map(Loss::Key));

@@ -54,6 +54,7 @@ fn request_command(data: &Bytes, min_lease_ttl: i64) -> Result<Option<Command>, 
         };
     };
 
+    // The first group of requests changes no key, lease, user or member.
     let request = match internal.request.ok_or(Unknown)? {
         Request::V2(_)
         | Request::Range(_)

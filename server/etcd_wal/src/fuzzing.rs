@@ -73,6 +73,8 @@ fn with_checksums(segments: &[&[u8]]) -> Vec<Vec<u8>> {
 fn records(mut segment: &[u8]) -> impl Iterator<Item = Record> {
     std::iter::from_fn(move || {
         let (length, rest) = segment.split_first_chunk::<8>()?;
+        // The field has the length of the record in its low bytes, and that of the padding in its
+        // highest byte.
         let field = u64::from_le_bytes(*length);
         let length = usize::try_from(field & 0xff_ffff).ok()?;
         let padding = usize::try_from(field >> 56 & 7).ok()?;

@@ -38,8 +38,8 @@ pub struct RaftLog {
     pub member_id: u64,
     pub hard_state: HardState,
     pub end: LogEnd,
-    /// Whether an incomplete record follows `end`. Either etcd was killed while it was writing that
-    /// record, or the file is damaged.
+    /// Whether an incomplete (torn) record follows `end`. Either etcd was killed while it was
+    /// writing that record, or the file is damaged.
     pub is_torn: bool,
     directory: PathBuf,
     snapshots: Vec<SnapshotRecord>,
@@ -148,9 +148,9 @@ impl RaftLog {
     pub fn into_entries_after(mut self, applied: Position) -> Result<Vec<RaftEntry>, Error> {
         let newer = |entry: &RaftEntry| entry.index > applied.index;
         if !self.entries.last().is_some_and(newer) {
-            // The log has nothing newer. It must still contain the entry at `applied.index`, with
-            // which the entries that were read start, unless a snapshot that etcd has received
-            // replaces that entry.
+            // The log has nothing newer. It must still contain the entry at `applied.index`, which
+            // would be the first of `entries`. That entry may only be missing if a snapshot that
+            // etcd has received includes it.
             let is_received = |one: &SnapshotRecord| one.index >= applied.index;
             if self.entries.is_empty() && !self.snapshots.iter().any(is_received) {
                 return Err(Error::Short {

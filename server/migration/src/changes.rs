@@ -14,7 +14,8 @@ use metastore_proto::mvccpb::{Event, event::EventType};
 pub struct WatchedChanges {
     /// All changes up to this revision have been received.
     complete_through: i64,
-    /// The position of the next change, if it belongs to the same transaction.
+    /// The position that the next change has if it belongs to the same transaction: its revision
+    /// (`main`), and its number within that revision (`sub`).
     next: Revision,
 }
 

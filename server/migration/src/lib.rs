@@ -80,7 +80,7 @@ pub type StageCallback<'o> = dyn FnMut(Stage) -> MigrationControl + 'o;
 pub struct MigrationResult {
     /// The source's newest revision.
     pub revision: i64,
-    /// The hash of both clusters.
+    /// The `HashKV` that both the source and the copy have.
     pub hash: u32,
     /// The source's users and roles.
     pub users: AuthState,
@@ -99,6 +99,8 @@ pub fn migrate(
     engine: &Arc<dyn Engine>,
     observe: &mut StageCallback<'_>,
 ) -> anyhow::Result<MigrationResult> {
+    // Try the requests of the end first, so that a problem with them shows before the user stops
+    // the clients.
     try_each_member(source, observe, |source, _| {
         runtime.block_on(source.try_final_requests())
     })?;
@@ -118,8 +120,8 @@ pub fn migrate(
     let (hash, leases) = loop {
         let target = catch_up(runtime, source, &mut changes, engine, observe)?;
         std::thread::sleep(REQUIRED_IDLE_TIME);
-        // The leases are requested before the revision. If a lease ends in between, it deletes its
-        // keys, and the revision shows that.
+        // The leases are requested before the revision. If a lease with keys ends in between, their
+        // deletion raises the revision, and the loop runs again.
         let leases = call_any_member(source, observe, |source, _| {
             runtime.block_on(source.leases())
         })?;
@@ -370,7 +372,8 @@ pub fn compare_hashes(
         &mut batch,
         CompactionState {
             scheduled: source_hash.compact_revision,
-            // No compaction is recorded as finished, however far the source has got with its own.
+            // -1 leaves the engine's own record of the finished compaction as it is, however far
+            // the source has got with its compaction.
             finished: -1,
         },
     );

@@ -146,6 +146,8 @@ impl SourceCluster {
             .await?;
 
         let mut hash = response.into_inner();
+        // etcd before 3.6 leaves this field 0. It is then the requested revision, or for the
+        // request 0, the revision in the header.
         hash.hash_revision = hash.hash_revision.max(revision);
         Ok(with_revision(hash))
     }
@@ -179,7 +181,7 @@ impl SourceCluster {
     }
 
     /// Opens a stream that lasts as long as the connection, so that its end shows the loss of that
-    /// connection. It watches a key that clients do not use.
+    /// connection. It watches only the single key `\0`, which clients do not use.
     pub async fn open_idle_stream(&self) -> anyhow::Result<Streaming<WatchResponse>> {
         self.remote.watch(watch(ALL_KEYS)).await
     }

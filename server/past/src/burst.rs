@@ -115,8 +115,9 @@ impl Burst {
     }
 }
 
-/// A burst that has not ended. Its last revision is counted separately, because any further key of
-/// that revision can still show that the whole revision belongs to the next burst.
+/// A burst that has not ended. Its last revision is counted separately, because a further key of
+/// that revision can still show that the whole revision belongs to the next burst: one whose value
+/// was written after this burst began.
 #[derive(Debug)]
 pub(crate) struct OpenBurst {
     /// The deletions before the last revision.

@@ -17,7 +17,8 @@ impl When {
         matches!(self, Self::At(own) | Self::Before(own) if own < time_ms)
     }
 
-    /// Returns whether two times are the same variant, and at most `distance_ms` apart.
+    /// Returns whether two times are at most `distance_ms` apart, and are both exact or both upper
+    /// bounds. Two unknown times count as near.
     pub(crate) fn is_near(self, other: Self, distance_ms: i64) -> bool {
         match (self, other) {
             (Self::At(one), Self::At(other)) | (Self::Before(one), Self::Before(other)) => {

@@ -7,12 +7,12 @@
 //! - A burst has the deletions in one namespace. For other keys, it has those below one first
 //!   segment, such as `/config/`. It ends when the deletions pause.
 //! - The burst of a marked namespace or CustomResourceDefinition lasts until that object is gone.
-//! - Changes without a time show no pause. There, a burst of other keys ends when a key below its
-//!   segment is put.
+//! - Changes without an exact time show no pause. There, a burst of other keys ends when a key
+//!   below its segment is put.
 //!
 //! The revision before a burst has the last value of each key in the burst. To guarantee this, the
-//! deletion of a value that was written later begins the next burst. The exception is the burst of
-//! a marked namespace or definition.
+//! deletion of a value that was written after the burst began starts the next burst. The exception
+//! is the burst of a marked namespace or definition.
 
 #[cfg(test)]
 mod tests;
@@ -105,6 +105,8 @@ impl Deletions {
     /// The marked objects need too much memory.
     pub fn add(&mut self, change: &Change<'_>, roots: &Roots) -> Result<(), TooManyMarks> {
         match roots.parse(change.key) {
+            // Objects that have a lease, such as events, are deleted all the time, and are not
+            // reported.
             Some(key) if key.is_expiring() => {}
             Some(key) => self.add_object(change, &key)?,
             None if self.is_wanted(change, None) => self.add_key(change),
@@ -142,6 +144,7 @@ impl Deletions {
         }
 
         self.add_put(change);
+        // Without an exact time no pause shows, so a put ends the burst.
         if !matches!(change.time, When::At(_))
             && let Some(burst) = self.open.remove(&scope())
         {
@@ -181,6 +184,7 @@ impl Deletions {
             }
         };
 
+        // The object was already counted at its first mark.
         if is_marked && marked_creation == Some(change.create_revision) {
             return Ok(());
         }
@@ -281,6 +285,8 @@ impl Deletions {
         let hash = self.puts.hasher().hash_one(change.key);
         let last_put = self.puts.remove(&hash);
 
+        // The earlier revisions are over after a pause, at the maximum duration, or if the key was
+        // put after they began.
         let is_over = |burst: &mut Burst| {
             !burst.ended.is_near(change.time, MAX_PAUSE_MS)
                 || !burst.began.is_near(change.time, MAX_BURST_MS)

@@ -2,8 +2,8 @@
 //! deletions by namespace and resource.
 //!
 //! A key has the form `<root>/<resource>/[<namespace>/]<name>`. The *root* is the `--etcd-prefix`
-//! of the API server, usually `/registry`. The resource of an extension is preceded by its API
-//! group.
+//! of the API server, usually `/registry`. For a custom resource and some others, the API group
+//! precedes the resource.
 
 use std::collections::BTreeSet;
 

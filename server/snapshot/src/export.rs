@@ -242,6 +242,7 @@ fn meta_rows(
         (schema::SCHEDULED_COMPACTION, compactions.scheduled),
         (schema::FINISHED_COMPACTION, compactions.finished),
     ] {
+        // The revision is -1 if there has been no such compaction.
         if main >= 0 {
             let revision = Revision::start_of(main);
             rows.push((name.to_vec(), schema::record_key(revision, false)));

@@ -84,9 +84,10 @@ fn hash_records<E: From<Error>>(
     compact_revision: i64,
 ) -> Result<HashKv, E> {
     let mut newest = NewestVersions::default();
-    // The first pass finds the newest version of each key at `revision`. `deleted` has the keys
-    // that the main revision `last` has deleted; etcd ignores whether the same revision has also
-    // put them again.
+    // The first pass finds the newest version of each key at `revision`. `at.main` is the revision
+    // of a record, without its number within that revision. `last` is the newest such revision up
+    // to `revision`, and `deleted` has the keys that it has deleted. etcd counts those as deleted
+    // even if the same revision has put them again.
     let mut last = 0;
     let mut deleted = HashSet::<Box<[u8]>>::new();
     let mut current = compact_revision.max(1);
@@ -127,7 +128,8 @@ fn hash_records<E: From<Error>>(
         })?;
     }
 
-    // The last pass hashes the records.
+    // The last pass hashes the records. Of those up to the compact revision, it includes only the
+    // ones in `newest`.
     let mut hash = crc32c::crc32c(bucket::KEY.as_bytes());
     read(&mut |at, deletion, key, record_key, value| {
         let is_superseded = at.main <= compact_revision && newest.0.get(record_key) != Some(&at);

@@ -24,8 +24,8 @@ const BATCH_BYTES: usize = 1 << 20;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RevisionBump {
     pub by: u64,
-    /// The newest revision that clients have seen. It is used instead of the state's own revision
-    /// if it is greater.
+    /// The newest revision that clients may have seen. If it is greater than the state's own
+    /// revision, `by` is added to it instead.
     pub seen: i64,
 }
 
@@ -241,6 +241,7 @@ impl Importer<'_> {
             remaining: row.remaining,
         };
         put_lease(&mut self.batch, lease);
+        // The row of a lease counts with an estimated size.
         self.fill(64)
     }
 

@@ -24,8 +24,8 @@ const MAX_PASS_BYTES: usize = 128 << 20;
 const ENTRY_BYTES: usize = 112;
 
 /// Returns the size, the groups, and up to `key_count` of the largest and of the most rewritten
-/// keys. The `writes` of a group are its revisions. Reports the `progress` of each pass over the
-/// file.
+/// keys. A file does not show how many writes a group has had, so its `writes` are the number of
+/// its versions in the file. Reports the `progress` of each pass over the file.
 ///
 /// # Errors
 /// Fails if the file is corrupt, or if `progress` cancels.

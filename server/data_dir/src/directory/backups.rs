@@ -8,8 +8,8 @@ use super::import_layout::{FENCE, SUBDIRECTORY};
 use super::staging::STAGING_DIR;
 use super::{DAMAGED_DIR, Location};
 
-/// The file by which a directory of `--backup-dir` is recognized, so that it may be beside
-/// `member`.
+/// The file by which a directory of `--backup-dir` is recognized. A start and a restore accept such
+/// a directory beside `member`, where they do not expect other files.
 pub const BACKUPS_MARKER: &str = "METASTORE-BACKUPS";
 /// The names in a data directory that a member, a restore or a repair uses.
 const RESERVED_NAMES: [&str; 6] = [

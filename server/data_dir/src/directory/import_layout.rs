@@ -9,8 +9,9 @@
 //! - `<data-dir>/proxy` is the fence that stays if `member` is replaced.
 //!
 //! Guarantees that `member` is the whole member, as in etcd: once `member` was deleted, renamed or
-//! restored, nothing outside it has an effect. The only exception is a copy of `member` from before
-//! the import has first started, which is refused.
+//! restored, the files that remain outside it do not affect the next start. The only exception is a
+//! copy of `member` from before the import has first started, which is refused because of the
+//! fence.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -36,8 +37,8 @@ pub(super) const FENCE: &str = "proxy";
 const FENCE_TEXT: &str = "This file keeps etcd from starting, because its data lacks the writes since MetaStore imported it.
 Start MetaStore. To return to etcd without these writes, run `metastore import revert` on all members.
 ";
-/// The text of the fence that a repair creates. That fence stays, although the repaired member is
-/// no import.
+/// The text of the fence that a repair creates. A start recognizes that fence by its text, and
+/// keeps it, although the repaired member is not an import.
 const REPAIR_FENCE_TEXT: &str = "This file keeps etcd from starting, because it would take the directory of this repaired member for empty.
 Start MetaStore. To return to etcd, restore a snapshot with etcdutl into a new directory.
 ";
@@ -170,8 +171,9 @@ impl Layout {
     }
 
     /// Creates the placeholder as a link, without which an earlier version would import etcd's
-    /// files again. If a file is in its place, that file stays: it makes such a version fail, and
-    /// `kubeadm upgrade` can copy it.
+    /// files again. If a file is in its place, that file stays. An administrator puts it there
+    /// because `kubeadm upgrade` cannot copy the link, and it makes such a version fail instead of
+    /// importing.
     pub(crate) fn create_placeholder(&self) -> io::Result<()> {
         if self.outside.is_symlink() || self.outside.is_file() {
             return Ok(());
@@ -249,7 +251,7 @@ fn remove_file(path: &Path) -> io::Result<()> {
 
 /// Returns the directory of MetaStore's log for a `--wal-dir` of etcd. That is normally a
 /// subdirectory. It is the given directory itself if that contains such a log, which is the case if
-/// the flag already names the subdirectory.
+/// the flag already names the subdirectory. Only etcd's segments have a `-` in their names.
 pub(crate) fn log_directory(directory: &Path) -> Result<PathBuf, Error> {
     let is_metastore_log = |name: &String| name.ends_with(".wal") && !name.contains('-');
     Ok(if names(directory)?.iter().any(is_metastore_log) {

@@ -53,7 +53,8 @@ pub(super) fn check_log_path(
     }
 
     // The member has had a log, and this path has none. That proves a loss only if the log has been
-    // a plain directory in `member`. A link or a mount may just not be available yet.
+    // a plain directory in `member`, and the path is neither a link nor a mount now. Behind those,
+    // the log may just not be available yet.
     let is_external = relative_log_path(log, member)
         .map_or(log.is_symlink(), |name| name != Path::new(DEFAULT_LOG_DIR));
     if choice == LogChoice::Default && marker.has_log_inside() && !is_external {

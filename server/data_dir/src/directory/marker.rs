@@ -1,6 +1,6 @@
 //! The marker file `METASTORE`, which identifies a member's data directory. It records the format,
 //! the engine, and which log belongs to the member. It is the first file that is written there, and
-//! each start checks it.
+//! each start checks it. It is unrelated to the marker of a member that has exited for good.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -70,8 +70,9 @@ impl LogUser {
     }
 
     /// Returns whether `member` is this directory, in its place or renamed. The inode alone does
-    /// not show that, because an image of a volume has the same inodes on another device. An equal
-    /// path counts in place of the device, because a reboot can give a device another number.
+    /// not show that, because an image of a volume has the same inodes on another device. So the
+    /// device must be the same, too, or else the path, because a reboot can give a device another
+    /// number.
     fn is(&self, member: &Path) -> bool {
         let Some(actual) = Self::of(member) else {
             return false;
@@ -186,8 +187,8 @@ impl Marker {
         }
 
         match write_marker(member, &updated) {
-            // The log has moved out of `member`. With the old record, a start without `--wal-dir`
-            // would later report it as lost.
+            // The log has moved out of `member`. If the marker file still named the old path, a
+            // later start without `--wal-dir` would report the log as lost.
             Err(error) if self.has_log_inside() && !updated.has_log_inside() => Err(error),
             // In all other cases a member must start even if the disk is full.
             Err(error) => {

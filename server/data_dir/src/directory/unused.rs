@@ -32,6 +32,7 @@ impl DataDirectory {
             return Ok(false);
         }
 
+        // An identity that cannot be read may be that of a member that is about to join.
         let may_join = match Identity::load(parent_directory(&self.member)) {
             Ok(Some(identity)) => identity.joins,
             Ok(None) => false,

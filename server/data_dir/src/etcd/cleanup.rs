@@ -1,5 +1,6 @@
-//! The two ways to end the time in which a data directory has both stores.
-//! `metastore import finish` deletes etcd's files, and `metastore import revert` returns to them.
+//! The two ways to end the time in which a data directory has both stores, etcd's files and their
+//! import. `metastore import finish` deletes etcd's files, and `metastore import revert` returns to
+//! them.
 //!
 //! Guarantees that the data of etcd is given up only while that of MetaStore exists, and vice
 //! versa. Both operations are idempotent, so they can be repeated after an interruption.
@@ -25,6 +26,8 @@ use crate::directory::{DataDirectory, Error, names};
 pub fn finish_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<Vec<PathBuf>> {
     let _lock = EtcdFiles::of(&Layout::of(data_dir), wal_dir).lock()?;
     let stores = Stores::read(data_dir, wal_dir)?;
+    // The import must have taken part in raft. If etcd may have run since, too, this command is how
+    // the user chooses the import.
     match stores.state() {
         State::Started | State::Diverged | State::Unverified { has_started: true } => {}
         State::Empty | State::Native | State::Etcd => {
@@ -46,14 +49,16 @@ pub fn finish_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<
         ..
     } = stores;
 
+    // Collect the paths to delete. `member/wal` is deleted as a whole, unless it has the fence.
     let mut paths = Vec::new();
     let inner_wal = layout.member.join("wal");
     let has_wal_dir = files.wal != inner_wal;
     if has_wal_dir || !facts.has_log_fence {
         paths.push(inner_wal);
     }
-    // The directory of the log stays, and only etcd's own files in it are deleted. The fence in it
-    // must stay, because etcd would otherwise vote again, with an empty log.
+    // A `--wal-dir`, or a `member/wal` with the fence, stays, and only etcd's own files in it are
+    // deleted: its segments, and the two files in which it prepares the next one. The fence must
+    // stay, because etcd would otherwise vote again, with an empty log.
     if has_wal_dir || facts.has_log_fence {
         let wal_dir = &files.wal;
         let is_of_etcd = |name: &String| {
@@ -78,8 +83,8 @@ pub fn finish_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<
         deleted.with_context(|| format!("delete {}", path.display()))?;
     }
 
-    // An earlier version has not created this fence. It is created last, because the disk may have
-    // been full before the deletion.
+    // This is the fence beside `member`, which is missing if an earlier version has made the
+    // import. It is created last, because the disk may have been full before the deletion.
     layout.create_fence()?;
     Ok(paths)
 }
@@ -133,7 +138,8 @@ pub fn revert_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<
 
     let can_return = match stores.state() {
         State::Native => false,
-        // `member` was deleted, so that etcd can join as a new member.
+        // `member` was deleted, so that etcd can join as a new member. Only the fence beside it is
+        // still in the way.
         State::Empty if facts.has_outer_fence => true,
         State::Empty => anyhow::bail!(
             "{} holds no member: pass the --data-dir with which etcd was started",

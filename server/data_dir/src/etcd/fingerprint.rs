@@ -25,7 +25,7 @@ use crate::directory::import_layout::FINGERPRINT_FILE;
 /// The number of bytes after the end of the log that are compared. If etcd appends a record, it
 /// begins there.
 const LOG_BYTES: usize = 512;
-/// The term of files that etcdutl has written. The first leader of etcd has the next one.
+/// The term of files that etcdutl has restored. It rises as soon as etcd has elected a leader.
 const RESTORED_TERM: u64 = 1;
 
 /// The state of etcd's files when they were imported.
@@ -92,8 +92,8 @@ impl EtcdFingerprint {
         let member = directory.join("member");
         let imported = Self::load(&member)?;
 
-        // A second restore has the same log, but another time. Times only count if no copy has
-        // changed them.
+        // A second restore has the same log, but another modification time. That is only evidence
+        // if the directory has not been copied without its times.
         let restored = restore_time(&files.wal.join(&imported.segment), imported.term);
         let is_replaced =
             imported.has_times(&member) && restored.is_some() && restored != imported.restored;
@@ -102,7 +102,8 @@ impl EtcdFingerprint {
         let cluster = match open_database(&files.database()) {
             Ok((_, cluster)) => cluster,
             Err(error) if has_same_log => return Err(error),
-            // The log has changed, so etcd may be running, and can reuse a page while it is read.
+            // The log has changed, so etcd may be running. It can then reuse a page of the database
+            // while that page is read here, so the error does not show damage.
             Err(_) => return Ok(EtcdData::Other),
         };
 

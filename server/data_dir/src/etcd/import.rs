@@ -103,6 +103,8 @@ impl EtcdState {
         }
 
         let applied = applied_position(&cluster);
+        // etcdutl writes a log that begins with a snapshot in term 1, and the first election of
+        // etcd raises the term.
         let is_restored = log.hard_state.term == 1 && log.snapshot().is_some();
         Ok(Self {
             database,
@@ -125,7 +127,8 @@ impl EtcdState {
         let entries = self.log.entries.len();
         let applied = self.log.applied;
 
-        // A restored member must not forward its clients to the cluster that it replaces.
+        // A waiting member forwards its clients to the other members. A restored member does not
+        // wait, because those may still be the cluster that it replaces.
         let wait_record = if self.is_restored {
             None
         } else {
@@ -152,8 +155,9 @@ impl EtcdState {
         let fingerprint = self.fingerprint;
         let create_log = |data_directory: &DataDirectory| {
             initial_log::create_log(data_directory.log().to_owned(), log)?;
-            // The feature level begins at that of this binary. The other members look as if they
-            // had run with an unknown level, but only etcd has published their URLs.
+            // Save the level that the member assumes for members that it cannot reach. It is that
+            // of this binary: the other members have published their URLs, and so look as if they
+            // had run MetaStore with an unknown level, but only etcd has published them.
             save_feature_level(data_directory.state(), FeatureLevel::SUPPORTED)?;
             if let Some(record) = &wait_record {
                 waiting::save_record(data_directory.member(), record)?;
@@ -204,7 +208,8 @@ pub(super) fn check_cluster(cluster: &EtcdCluster, files: &EtcdFiles) -> anyhow:
     Ok(())
 }
 
-/// Returns the record with which the member waits for a majority; none if it is the only voter.
+/// Returns the record with which the member waits until a majority runs MetaStore; none if it is
+/// the only voter.
 fn wait_record(
     cluster: &EtcdCluster,
     identity: &Identity,
@@ -297,9 +302,10 @@ fn convert_log(
         .rfind(|entry| entry.index <= hard_state.commit)
         .map(|entry| log_position(entry.term, entry.index));
 
-    // A crash can have lost the hard state that was written after the last entry, so that the
-    // recorded vote is from an earlier term. This member has then accepted a leader in the entry's
-    // term, and must not vote for another one.
+    // A crash can have lost the hard state (term, vote and commit index) that was written after the
+    // last entry, so that the recorded vote is from an earlier term. This member has then accepted
+    // a leader in the entry's term, and must not vote for another one. A vote for the ID 0, which
+    // no member has, prevents that.
     let last_term = entries.last().map_or(applied.term, |entry| entry.term);
     let vote_for = if hard_state.term >= last_term {
         hard_state.vote

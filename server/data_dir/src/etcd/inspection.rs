@@ -43,6 +43,8 @@ impl EtcdInspection {
     /// The directory cannot be imported.
     pub fn of(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<Self> {
         let stores = Stores::read(data_dir, wal_dir)?;
+        // These are the states in which the member has not started on an import: there is none yet,
+        // it waits, or etcd has run since.
         if !matches!(
             stores.state(),
             State::Etcd | State::Waiting | State::Abandoned
@@ -75,8 +77,9 @@ impl EtcdInspection {
         })
     }
 
-    /// Returns the disk space for the import, and for the snapshot that replaces it if the member
-    /// has to wait for others.
+    /// Returns the disk space that the switch needs. A member that has to wait for others needs the
+    /// size of the database twice: for the import, and for a snapshot of the leader that replaces
+    /// it.
     pub fn needed_bytes(&self) -> u64 {
         let copies = if self.record.voters.len() > 1 { 2 } else { 1 };
         self.database_bytes.saturating_mul(copies) + RESERVE_BYTES

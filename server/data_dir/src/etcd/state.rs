@@ -62,8 +62,9 @@ pub(super) enum State {
 
 impl Facts {
     pub(super) fn state(self) -> State {
-        // The record of the wait does not prove that the member still waits. A crash can leave it
-        // beside the fence, and a version that does not wait leaves it beside its mark.
+        // An import has started if it has taken part in raft. The record of the wait alone does not
+        // prove that the member still waits. A crash can leave it beside the fence in etcd's log,
+        // and an earlier version that does not wait leaves it beside its mark.
         let has_started =
             !self.has_wait_record || self.has_log_fence || self.has_mark || self.has_earlier_mark;
 
@@ -79,6 +80,7 @@ impl Facts {
     }
 
     fn state_without_import(self) -> State {
+        // These files show that the member has run on an import, which is gone.
         if self.has_mark || self.has_log_fence {
             return State::Lost;
         }
@@ -88,12 +90,14 @@ impl Facts {
             return State::Empty;
         }
 
-        // If the placeholder exists, the mark of earlier versions may belong to another `member`.
+        // The mark of earlier versions shows a lost import, too. But it is outside `member`, so if
+        // the placeholder exists, it may belong to a `member` that has been replaced since.
         if self.has_earlier_mark && !self.has_placeholder {
             return State::Lost;
         }
 
-        // Beside the fence, only a restore is accepted, because a person has asked for that.
+        // The fence beside `member` shows that an import has run here, so etcd's files are an old
+        // copy. Only a restore is accepted, because a person has asked for that.
         if self.has_outer_fence && self.etcd != EtcdData::Restored {
             return State::Lost;
         }
@@ -112,8 +116,8 @@ impl Facts {
     }
 
     fn state_of_unused_import(self) -> State {
-        // The fence beside `member` is created only after the record is deleted. With both,
-        // `member` is a copy from the time of the wait.
+        // The fence beside `member` is created only after the record of the wait is deleted. If
+        // both exist, `member` was replaced by a copy from the time of the wait.
         if self.has_outer_fence {
             return State::Lost;
         }

@@ -129,6 +129,8 @@ pub fn current_data_dir(data_dir: &Path) -> anyhow::Result<PathBuf> {
     match stores.state() {
         State::Empty | State::Native => Ok(data_dir.to_owned()),
         State::Started => Ok(stores.import),
+        // The import of a waiting member counts as current unless that member has seen a running
+        // etcd, which may have acknowledged writes that the import lacks.
         State::Waiting if !waiting::load_record(&stores.layout)?.has_seen_etcd => Ok(stores.import),
         State::Etcd | State::Abandoned | State::Lost => Err(stores.refusal()),
         State::Waiting | State::Diverged | State::Unverified { .. } => bail!(

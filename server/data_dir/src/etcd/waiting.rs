@@ -50,9 +50,9 @@ pub(super) fn delete_record(layout: &Layout) -> anyhow::Result<()> {
     deleted.with_context(|| format!("delete {}", path.display()))
 }
 
-/// Deletes the import of a waiting member, which contains nothing that etcd's files lack. The
-/// directory with the record is removed last, by a rename, so the next start completes an
-/// interrupted deletion.
+/// Deletes the import of a waiting member, which contains nothing that etcd's files lack. Its
+/// separate log is deleted first. The import itself, which has the record, disappears last and with
+/// one rename, so the next start completes an interrupted deletion.
 pub(super) fn discard_import(layout: &Layout, files: &EtcdFiles) -> anyhow::Result<()> {
     let discarded = discarded_path(layout);
     let discard = || -> io::Result<()> {
