@@ -59,12 +59,15 @@ pub struct Config {
     /// The TLS options for connections from other members and to them.
     pub peer_tls: TlsOptions,
     pub limits: Limits,
+    /// The quotas of groups and prefixes, and whether the store recovers at its own quota.
     pub quota_rules: QuotaRules,
+    /// The groups of keys that the metrics may name.
     pub group_labels: GroupLabels,
     pub grpc: Grpc,
     pub http: Http,
     pub auth: Auth,
     pub compaction: Compaction,
+    /// The checks that compare this member with the others, such as --corrupt-check-time.
     pub checks: ConsistencyChecks,
     /// Interval between progress notifications of a watch that requests them
     /// (--watch-progress-notify-interval).
@@ -135,10 +138,13 @@ pub struct Cluster {
     /// --initial-cluster-token, or --discovery-token if the members are discovered in a registry.
     pub token: String,
     pub state: ClusterState,
+    /// --force-new-cluster.
     pub force_new: bool,
+    /// --auto-repair. It is false if `force_new` is set.
     pub auto_repair: bool,
     /// --force-new-cluster-bump-amount, if it is set.
     pub revision_bump: Option<u64>,
+    /// The rules for changes of the members: --strict-reconfig-check and --max-learners.
     pub member_rules: MemberRules,
 }
 

@@ -54,7 +54,8 @@ impl Error {
 /// dropped, the configuration is unchanged.
 ///
 /// # Errors
-/// The cluster is unknown or full.
+/// The records or the registry do not describe a valid cluster with this member, for example
+/// because the token is unknown or the cluster is full.
 pub async fn find_members(config: &mut Config) -> Result<(), Error> {
     match config.cluster.discovery.clone() {
         None => {}

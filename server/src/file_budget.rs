@@ -64,8 +64,9 @@ impl FileBudget {
         let metrics = (limit / 50).clamp(4, 64);
         let clients = limit - (RESERVED_FILES + log_files + engine_files + peers + metrics);
 
-        // Five eighths of the clients' descriptors form a pool that every port can use, so that no
-        // port rejects connections while the others have unused descriptors.
+        // Five eighths of the clients' descriptors form a pool. Every kind of port takes from it
+        // once it has used up its own number, so that no port rejects connections while the others
+        // have unused descriptors.
         let spare = clients.saturating_sub(8) / 8 * 5;
         let number = |max| {
             let max = usize::try_from(max).unwrap_or(usize::MAX);

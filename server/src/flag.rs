@@ -66,6 +66,7 @@ pub enum Section {
     Features,
     Unsafe,
     /// These flags are accepted for compatibility with old command lines, and are never shown.
+    /// Despite the name, those of the module `experimental` have an effect.
     Ignored,
 }
 

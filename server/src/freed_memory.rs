@@ -3,8 +3,8 @@
 //! allocator, jemalloc, releases its unused pages.
 //!
 //! The allocator keeps freed pages for two seconds, in the arena that they came from. During a
-//! burst of large messages, these pages can amount to as much as the memory in use. No budget
-//! counts them, but the limit does.
+//! burst of large messages, these pages can amount to as much as the memory in use. None of the
+//! member's budgets includes them, but they count towards the memory limit of the process.
 
 use std::fs::File;
 use std::io;
@@ -55,7 +55,8 @@ impl Purger {
 }
 
 fn spawn(limit_bytes: Weak<AtomicU64>) -> io::Result<()> {
-    // The file stays open, because no descriptor may be left when memory is scarce.
+    // The file stays open, because the process may have run out of descriptors by the time that
+    // memory is scarce.
     let statm = File::open("/proc/self/statm")?;
     let thread = std::thread::Builder::new().name("memory-purger".to_owned());
     thread.spawn(move || run(&statm, &limit_bytes))?;
@@ -90,9 +91,9 @@ impl Growth {
         }
     }
 
-    /// Returns whether the process has used up a quarter of the room between its lowest resident
-    /// memory and the limit. So a load that reuses its memory well within the limit causes no
-    /// purge.
+    /// Notes the current resident memory, and returns whether the process has used up a quarter of
+    /// the room between its lowest resident memory and the limit. So a load that reuses its memory
+    /// well within the limit causes no purge.
     fn needs_purge(&mut self, resident: u64, limit: u64) -> bool {
         self.lowest_bytes = self.lowest_bytes.min(resident);
         let room = limit.saturating_sub(self.lowest_bytes);

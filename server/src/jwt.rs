@@ -1,6 +1,6 @@
 //! Signs and verifies JSON web tokens, for `--auth-token=jwt,...` (etcd: `server/auth/jwt.go`; RFC
-//! 7515 and 7519). The client API has a token signed when a user logs in, and has it verified when
-//! a request carries it.
+//! 7515 and 7519). The client API calls `sign` when a user logs in, and `verify` when a request
+//! carries a token.
 //!
 //! etcd's members accept these tokens, and MetaStore accepts theirs. A replaced key file takes
 //! effect within a second. Tokens are not stored, so everyone with the private key can create them.
@@ -69,6 +69,7 @@ struct Claims {
     /// The Unix time before which the token is not valid.
     #[serde(default, deserialize_with = "read_time")]
     nbf: Option<f64>,
+    /// The revision of the users and roles when the token was issued, and not that of the keys.
     revision: f64,
     username: String,
 }

@@ -80,7 +80,8 @@ fn reject_command_line(error: &command_line::Error) -> ExitCode {
     let text = if io::stderr().is_terminal() {
         format!("{error}\n{hint}`metastore --help` lists all flags\n")
     } else {
-        // The order matters, because the operator reports the line before the usage as the error.
+        // The error must directly precede the usage, because the Kubernetes operator reports the
+        // line before the usage as the error.
         format!("{error}\n{}\n{hint}", usage::USAGE)
     };
     write_line(io::stderr(), &text);
@@ -193,7 +194,7 @@ fn reject_config(
         text += &format!("{hint}\n");
     }
 
-    // A log that does not go to the terminal alone gets the error too.
+    // If the log has another destination than standard error, the error is logged there too.
     if log.outputs != [OutputOption::Stderr] {
         log_rejection(events, arguments, invalid, hint);
     }

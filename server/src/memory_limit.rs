@@ -78,9 +78,9 @@ impl MemoryLimit {
         self.group.into_iter().chain(self.machine).min()
     }
 
-    /// Returns the memory budget for the requests of a member or a proxy. Admitted messages get a
-    /// third of this budget, which is as much as fits into the queue of writes. So a burst waits
-    /// for its admission, instead of being rejected by that queue.
+    /// Returns the memory budget for the requests of a member or a proxy. The messages that this
+    /// budget has let in may use a third of it, which is as much as fits into the queue of writes.
+    /// So many simultaneous writes wait for this budget, instead of being rejected by that queue.
     pub fn request_bytes(self) -> usize {
         3 * self.write_queue_bytes()
     }
@@ -101,9 +101,9 @@ impl MemoryLimit {
         }
     }
 
-    /// Returns the size of a cache under this limit. A large machine alone does not enlarge the
-    /// caches, because they are always in use, and the machine's memory is not meant for this
-    /// process alone.
+    /// Returns the size of a cache under this limit. Without a limit of the control group, the
+    /// caches do not grow beyond their defaults even on a large machine, because their memory is
+    /// always in use, and the machine's memory is not meant for this process alone.
     fn cache_bytes(self, size: CacheSize) -> usize {
         let limit = self
             .group

@@ -36,8 +36,8 @@ const ALLOCATOR_OPTIONS: &str = "MALLOC_CONF";
 const SAMPLED: &str = "prof:true,lg_prof_sample:19";
 
 /// Replaces the process with a new one whose allocations are sampled. That is necessary because the
-/// allocator reads its options only before its first allocation. This function returns `Ok` only if
-/// the options already decide about sampling, as they do in the new process.
+/// allocator reads its options only before its first allocation. If `MALLOC_CONF` already turns
+/// sampling on or off, as it does in the new process, this function returns `Ok` and does nothing.
 ///
 /// # Errors
 /// The process cannot be replaced. It continues without memory profiles.

@@ -38,8 +38,9 @@ use member::run_member;
 pub(crate) use read_only::serve_read_only;
 pub(crate) use switch::{check_owner, try_forwarding};
 
-/// The number of threads that are reserved at the start. The store of a received snapshot needs
-/// them, because it starts its persister and its compactor before those of the old store end.
+/// The number of threads that are started in advance, for the case that the operating system later
+/// refuses a new one. They are needed when the member receives a snapshot from the leader, because
+/// the new store starts its persister and its compactor before those of the old store end.
 const SPARE_THREADS: usize = 2;
 
 /// Runs the member and exits the process. The exit code is 1 if the member could not start or has
@@ -99,8 +100,9 @@ async fn run_until_exit(config: Config, files: FileBudget) -> Result<ExitReason,
     if config.cluster.auto_repair {
         repair::run(config, files, &signals).await
     } else {
-        // An earlier run with `--auto-repair` may have prepared new files. They must never replace
-        // the files that this run is about to use.
+        // An earlier run with `--auto-repair` may have prepared the files of a new member, which a
+        // later start with that flag would put in place. They are discarded, because they must
+        // never replace the files that this run is about to use.
         metastore_data_dir::replacement::discard(&config.data.location)
             .map_err(Error::Conversion)?;
         run_member(config, files, &signals, None).await

@@ -107,7 +107,8 @@ impl TcpProxy {
     /// Selects a reachable endpoint with the best priority, or none if all are unreachable.
     /// `random` decides between endpoints with weights.
     fn pick(&self, random: u32) -> Option<&Remote> {
-        // Each flag is read once, because another connection can deactivate an endpoint meanwhile.
+        // The field `active` of each endpoint is read only once, because another connection can
+        // deactivate an endpoint meanwhile.
         let is_active = |remote: &&Remote| remote.active.load(Ordering::Relaxed);
         let mut candidates = Vec::from_iter(self.remotes.iter().filter(is_active));
         let priorities = candidates.iter().map(|remote| remote.endpoint.priority);

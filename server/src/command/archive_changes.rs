@@ -84,6 +84,7 @@ fn archive_changes(arguments: &Arguments) -> anyhow::Result<()> {
     let mut source = SourceCluster::new(access)?;
 
     let progress = ProgressPrinter::install()?;
+    // The archiver calls this several times per second, also when it has nothing to report.
     let mut observe = |update| {
         match update {
             ArchiveProgress::UpToDate(revision) => {

@@ -69,8 +69,9 @@ fn back_up(arguments: &Arguments) -> anyhow::Result<()> {
         max_bytes: arguments.backup_max_bytes,
         reserve_bytes: arguments.backup_reserve_bytes,
     };
-    // This call only reports an invalid flag before any connection is made. The real limits need
-    // the quota of the cluster, which is not known yet.
+    // This call only reports an invalid flag before any connection is made, so it passes a quota of
+    // 0 and drops the result. The real limits need the quota of the cluster, which is not known
+    // yet.
     limit_flags.limits(0)?;
     let access = arguments.cluster.access()?;
 
@@ -93,8 +94,8 @@ async fn keep_backups(
     let metrics_port = arguments.metrics.bind()?;
     let cluster = Cluster::connect(access).await?;
 
-    // `--verify` restores a copy, whose compactions would look like those of the cluster in the
-    // log.
+    // `--verify` restores each backup into a temporary store. That store would log its compactions,
+    // and a reader of the log could mistake them for those of the cluster.
     logging::mute_crate("metastore_mvcc");
     let engine = if cfg!(feature = "rocksdb") {
         Kind::RocksDb

@@ -27,10 +27,12 @@ struct WindowRow {
     backup: String,
     from: String,
     until: String,
+    /// The revision at the end of the range.
     revision: i64,
+    /// The number of the history to which the range belongs, from 1, as `--history` takes it.
     history: usize,
-    /// Whether the row shows its history. Scripts read the revision as the last column, so that
-    /// column is added only if the backups have several histories.
+    /// Whether the printed row has a column for `history`. Scripts expect the revision in the last
+    /// column, so the history is appended only if the backups have several histories.
     #[serde(skip)]
     has_history_column: bool,
 }
@@ -64,6 +66,7 @@ pub(super) fn status(directory: &Path, format: Format) -> anyhow::Result<()> {
     let mut rows = Vec::new();
     for (number, history) in (1..).zip(&histories) {
         rows.extend(history.windows().iter().map(|window| WindowRow {
+            // Each backup has one change archive, and `part.archive` is its index in `backups`.
             backup: backups[window.part.archive].backup.name.clone(),
             from: format_time(window.from_ms),
             until: format_time(window.until_ms),
@@ -90,7 +93,8 @@ pub(super) fn status(directory: &Path, format: Format) -> anyhow::Result<()> {
 /// Selects the backup that can restore a target.
 ///
 /// `bump` and `seen` are the values of `--bump-revision` and `--seen-revision`. Unless `bump` is 0,
-/// the restore will raise the revision above `seen` and above all revisions in the backups.
+/// the restore will raise the revision: it adds `bump` to `seen` or to the highest revision in any
+/// of the backups, whichever is greater.
 pub(super) fn select(
     directory: &Path,
     target: Target,
@@ -142,6 +146,7 @@ pub(super) fn save(
     } else {
         Kind::Memory
     };
+    // `save_built` lets the closure fill a temporary engine, and saves that as the file.
     let restored = save_built(kind, file, snapshot.storage_version(), |engine| {
         recovery.restore(engine, &snapshot, archive, &progress)
     })?;

@@ -72,6 +72,7 @@ fn check(arguments: &Arguments) -> anyhow::Result<()> {
     // results of all endpoints are printed together.
     let mut outcomes = Vec::new();
     let mut first_error = None;
+    // `members` is the number of endpoints that the user has given. Each is checked in turn.
     for _ in 0..remote.members() {
         let result = runtime.block_on(put_and_get(&remote));
         let url = remote.url();

@@ -28,7 +28,9 @@ pub(super) struct DiscoveredEndpoint {
 }
 
 impl ClientDiscovery<'_> {
-    /// Returns the members that the records name. The list is empty if discovery is not requested.
+    /// Returns the members that the records name. Unless `insecure` is set, this connects to each
+    /// member with TLS, and returns only those that are reachable. The list is empty if discovery
+    /// is not requested.
     ///
     /// # Errors
     /// The domain has no records.
@@ -63,6 +65,7 @@ impl ClientDiscovery<'_> {
             trusted_ca_file: ca_file.map(Into::into),
             ..TlsOptions::default()
         };
+        // The result of `open` is not used. The call only checks that the file of CAs is valid.
         if let Err(error) = PeerClientTls::open(&tls) {
             tracing::warn!(%error, "failed to validate discovered endpoints");
             return Ok(Vec::new());

@@ -139,8 +139,10 @@ impl ClusterArgs {
     }
 
     fn tls(&self, variables: &Variables<'_>) -> anyhow::Result<TlsOptions> {
+        // Here and below, "inherited" values are those from etcdctl's variables.
         let inherited = variables.tls()?;
-        // An explicit `--cacert` asks for verification, whatever the variable says.
+        // An explicit `--cacert` asks for verification, even if `ETCDCTL_INSECURE_SKIP_TLS_VERIFY`
+        // is set.
         let inherits_skip = inherited.insecure_skip_verify && self.cacert.is_none();
         let tls = TlsOptions {
             cert_file: self.cert.clone().or(inherited.cert_file),
@@ -166,6 +168,8 @@ impl ClusterArgs {
         let inherited = variables.bool("ETCDCTL_INSECURE_TRANSPORT")?;
         let wants_tls =
             self.insecure_transport.or(inherited) == Some(false) || *tls != TlsOptions::default();
+        // `self.from` is the value of `--endpoints`. Endpoints from a variable, and the default
+        // one, always use TLS if it is wanted.
         let scheme = if !wants_tls {
             DefaultScheme::Http
         } else if self.from.is_empty() || self.insecure_transport == Some(false) {
@@ -196,6 +200,8 @@ impl ClusterArgs {
         let service = service.or_else(|| variables.text("ETCDCTL_DISCOVERY_SRV_NAME"));
         let inherited = variables.bool("ETCDCTL_INSECURE_DISCOVERY")?;
         let allows_plain_text = self.insecure_discovery.or(inherited).unwrap_or(true);
+        // With `insecure`, the lookup returns all records and connects to no member. Members
+        // without TLS are removed below if the user does not allow them.
         let discovery = ClientDiscovery {
             domain,
             service: &service.unwrap_or_default(),

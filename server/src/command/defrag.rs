@@ -45,6 +45,7 @@ fn defragment(data_dir: &Path, timeout: Option<GoDuration>) -> anyhow::Result<Va
 /// Returns the report for `--write-out json`.
 fn reclaim_space(data_dir: &Path, timeout: Option<GoDuration>) -> anyhow::Result<Value> {
     let (directory, engine) = stopped_member::open(data_dir, timeout)?;
+    // This opens the engine that is in use in the directory. The first `engine` is only its kind.
     let (_state, engine) = StateDirectory::open(
         directory.state(),
         directory.log(),

@@ -172,6 +172,8 @@ fn print_parse_error(arguments: &[String], error: &clap::Error) -> ExitCode {
             write_line(io::stdout(), &text);
             ExitCode::SUCCESS
         }
+        // Like etcdutl, the binary prints help and succeeds if a subcommand is missing, or if the
+        // one after `snapshot` is unknown.
         ErrorKind::MissingSubcommand | ErrorKind::InvalidSubcommand if is_snapshot => {
             print_help(&["snapshot".to_owned()])
         }

@@ -94,6 +94,7 @@ async fn serve_until_signal(
 
     let proxy = Proxy::start(options(start).await?)?;
     let stop = CancellationToken::new();
+    // `limit` limits the number of connections, and `budget` the memory of their requests.
     let limit = proxy_clients(file_limit);
     let budget = port::start_budget();
     let port = |listener: BoundListener, router| Port {
@@ -189,6 +190,7 @@ async fn options(start: &Start) -> anyhow::Result<Options> {
         None
     };
 
+    // With `--resolver-prefix`, the proxy registers its address in a key below that prefix.
     let registration = (!start.resolver_prefix.is_empty()).then(|| Registration {
         prefix: start.resolver_prefix.clone(),
         ttl: start.resolver_ttl,

@@ -1,6 +1,6 @@
 //! `metastore history` lists the versions of a key, or the bursts of deletions, from backups. A
-//! burst is a series of related deletions without a long pause. For each line, the command prints
-//! the revision to which a user can go back to undo it.
+//! burst is a series of related deletions without a long pause. Each line also has the revision
+//! before that version or burst, whose state a user can restore to undo it.
 //!
 //! `changes` reads the changes from the backups, the crate `past` collects the versions or bursts
 //! from them, and `report` formats the result.
@@ -148,7 +148,8 @@ fn print_report<R: Row>(
         progress.print(&note);
     }
 
-    // The suggested command must name the same files and the same history as this one.
+    // The command that is suggested below must name the same files as this one, and the same number
+    // in `--history`.
     let mut source = shell_word(&arguments.past.path);
     if let Some(changes) = &arguments.past.changes {
         source += &format!(" --changes {}", shell_word(changes));

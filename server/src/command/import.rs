@@ -1,5 +1,5 @@
 //! `metastore import` concludes a member's import of etcd's data. `finish` deletes the files of
-//! etcd, and `revert` gives up the import so that etcd can start on them again.
+//! etcd, and `revert` gives up the import so that etcd can start on its old files again.
 //!
 //! This file has the flags and the output. The crate `data_dir` changes the files.
 

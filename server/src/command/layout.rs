@@ -147,7 +147,9 @@ pub(super) fn arrange(mut tables: Vec<Table>, columns: usize, rows: usize) -> Ve
 fn share_rows(tables: &[Table], mut remaining: usize) -> Vec<usize> {
     let mut counts = vec![0; tables.len()];
     let rounds = tables.iter().map(Table::row_count).max().unwrap_or(0);
+    // In each round, `at` is first 0 and then the index of every table.
     for at in (0..rounds).flat_map(|_| std::iter::once(0).chain(0..tables.len())) {
+        // The first row of a table also needs the lines above it.
         let needed = if counts[at] == 0 { HEAD_ROWS + 1 } else { 1 };
         if counts[at] < tables[at].row_count() && needed <= remaining {
             counts[at] += 1;

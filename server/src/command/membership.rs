@@ -46,13 +46,14 @@ impl MemberArgs {
     /// Returns the configuration of the described member. The flags are loaded as a member loads
     /// them, so they pass the same checks as at its start.
     pub(super) fn config(&self) -> anyhow::Result<Config> {
-        // This needs a check of its own, because a member takes an empty value for the default.
+        // The loader below would not reject an empty value, but use the default instead.
         anyhow::ensure!(
             !self.initial_advertise_peer_urls.is_empty(),
             "--initial-advertise-peer-urls is empty: set the URLs under which other members reach this one"
         );
 
-        // A member accepts the default cluster regardless of its name, but etcdutl does not.
+        // The loader accepts the default of `--initial-cluster` with any `--name`, but etcdutl does
+        // not. So the name is checked here.
         let has_own_name = |entry: &str| {
             let name = entry.split('=').next();
             name.is_some_and(|name| name.trim() == self.name)

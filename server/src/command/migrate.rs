@@ -93,6 +93,8 @@ fn migrate(arguments: &Arguments) -> anyhow::Result<()> {
     };
 
     let identity = config.identity_in_new_cluster()?;
+    // The closure fills the empty engine, and can keep temporary files in `scratch`. With a size of
+    // 0, `build_data_dir` leaves the check of the disk space to the closure.
     let (revision, hash) =
         build_data_dir(&config.data.location, &identity, 0, |engine, scratch| {
             let migrated =

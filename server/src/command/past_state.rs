@@ -66,6 +66,7 @@ impl PastArgs {
     pub(super) fn select(&self, progress: &ProgressPrinter) -> anyhow::Result<Recovery> {
         let target = self.target.target();
         if self.is_directory()? {
+            // The arguments are a `--bump-revision` of 0, and no `--seen-revision`.
             return backups::select(&self.path, target, Some(0), 0, progress);
         }
 
@@ -78,6 +79,7 @@ impl PastArgs {
             self.path.display()
         );
 
+        // In a directory of backups, the change archive of a snapshot is beside it under this name.
         let archive = self.path.with_extension("changes");
         if self.changes.is_none() && archive.is_dir() {
             progress.print(&format!(
@@ -92,6 +94,7 @@ impl PastArgs {
             changes: self.changes.clone(),
             target,
             bump: None,
+            // The hold is optional. If the file cannot be opened, the restore reports that.
             _hold: Hold::acquire(&self.path).ok(),
         })
     }
@@ -109,9 +112,9 @@ pub(super) fn open_files(
     Ok((snapshot, archive))
 }
 
-/// Completes a restore. If only a snapshot was restored and the target is another revision, this
-/// takes the engine back to that revision. Then it prints which state the engine has, and returns
-/// the revision of that state.
+/// Completes a restore. If only a snapshot was restored, so that `restored.replayed` is `None`, and
+/// the target is another revision, this takes the engine back to that revision. Then it prints
+/// which state the engine has, and returns the revision of that state.
 pub(super) fn reach_target(
     recovery: &Recovery,
     engine: &Arc<dyn Engine>,

@@ -100,8 +100,8 @@ impl Port {
     }
 }
 
-/// Serves one connection until it ends, until the budget needs its memory, or until `stop` is
-/// cancelled.
+/// Serves one connection until it ends, until `stop` is cancelled, or until the budget for requests
+/// evicts it to reclaim its memory.
 async fn serve_connection(
     connection: Connection,
     router: Router,
@@ -115,7 +115,8 @@ async fn serve_connection(
         return;
     };
 
-    // Each request counts towards the budget, which can refuse it.
+    // Each request counts towards the budget, which can refuse it. The handlers find the
+    // connection's part of the budget in the extensions of the request.
     let routes = TowerToHyperService::new(router);
     let request_budget = budget.clone();
     let service = service_fn(move |request: Request<Incoming>| {
@@ -141,6 +142,8 @@ async fn serve_connection(
         keepalive_timeout: options.keepalive_timeout,
     };
     let builder = settings.server();
+    // `MeteredStream` connects the socket to the budget. `AuthorityFilter` replaces an invalid
+    // `:authority`, which some gRPC clients send and the HTTP/2 library would reject.
     let stream = TokioIo::new(MeteredStream::new(
         AuthorityFilter::new(stream),
         budget.clone(),

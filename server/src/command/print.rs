@@ -246,8 +246,9 @@ pub(super) fn fail(code: u8, error: &anyhow::Error) -> ExitCode {
 }
 
 /// Returns whether an error is about the permissions of a file, and has no remedy yet. The text is
-/// searched, because RocksDB reports such an error only as text. A remedy follows a semicolon. An
-/// error about the permissions of a cluster's user already has one, and so does not match.
+/// searched, because RocksDB reports such an error only as text. By convention a semicolon
+/// separates an error from its remedy. A "permission denied" from the cluster's authentication
+/// already has a remedy, and so does not match.
 fn lacks_file_permission(line: &str) -> bool {
     line.to_lowercase().contains("permission denied") && !line.contains("; ")
 }

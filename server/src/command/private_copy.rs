@@ -28,8 +28,8 @@ const NAME_DIGITS: usize = 16;
 /// The default is not `/tmp`, because that is often in memory, which a member on this machine
 /// needs.
 const DEFAULT_PARENT: &str = "/var/tmp";
-/// The space that a copy needs besides its data. A served copy has a raft log, and its member would
-/// not start without some free space.
+/// The disk space that a copy needs besides its data. `snapshot serve` runs a member on the copy,
+/// which creates a raft log and would not start without some free space.
 const FIXED_BYTES: u64 = 192 << 20;
 /// How often the creation and the removal of the directory are tried. Another command, or a thread
 /// of the engine, can be in the way for a moment.
@@ -88,8 +88,8 @@ impl PrivateCopy {
             let path = absolute.join(format!("{NAME_PREFIX}{number:0NAME_DIGITS$x}"));
             let created = DirBuilder::new().mode(0o700).create(&path);
             created.with_context(advice)?;
-            // Until the directory is locked, another command can take it for abandoned and remove
-            // it.
+            // Until the directory is locked, another command can mistake it for an abandoned one
+            // and remove it. Then a new name is tried.
             if let Some(lock) = lock(&path) {
                 return Ok(Self {
                     path,

@@ -66,7 +66,7 @@ impl ProgressPrinter {
         move |read| self.report(|| format!("read {} of {}", size(read), size(total)))
     }
 
-    /// Prints a line at once, whenever the previous one was printed.
+    /// Prints a line at once, even if the previous one is more recent than `PRINT_INTERVAL`.
     pub(super) fn print(&self, text: &str) {
         write_line(io::stderr(), &format!("{text}\n"));
     }

@@ -58,7 +58,7 @@ pub(super) struct Recovery {
     pub(super) target: Target,
     /// Raises the revision of the restored state, if it is set.
     pub(super) bump: Option<RevisionBump>,
-    /// Keeps the retention of a member from deleting the files during the restore.
+    /// As long as this hold exists, the retention of a member does not delete the files.
     pub(super) _hold: Option<Hold>,
 }
 
@@ -125,7 +125,8 @@ fn describe_stage(stage: RestoreStage, bytes: u64) -> String {
 }
 
 /// Describes the revision and the time of the restored state, and what could not be verified.
-/// `replayed` is `None` if only a snapshot was restored, and then `revision` is described.
+/// `replayed` says how far the change archive was applied. It is `None` if only a snapshot was
+/// restored, and then `revision` is described.
 pub(super) fn describe_reached(
     replayed: Option<Replayed>,
     revision: i64,

@@ -161,6 +161,7 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
 /// `--write-out`.
 pub(super) fn execute_as_etcdutl(mut arguments: Arguments) -> ExitCode {
     if !matches!(arguments.act, SnapshotCommand::Status { .. }) {
+        // Without a format, `restore` and `save` print no report, even for `--write-out json`.
         arguments.global.write_out = None;
     }
     execute(&arguments)
@@ -230,6 +231,7 @@ impl Restore {
         }
 
         reject_directory(path)?;
+        // In a directory of backups, the change archive of a snapshot is beside it under this name.
         let archive = path.with_extension("changes");
         if self.changes.is_none() && archive.is_dir() {
             progress.print(&format!(
@@ -249,6 +251,7 @@ impl Restore {
             changes: self.changes.clone(),
             target,
             bump: by.map(|by| RevisionBump { by, seen }),
+            // The hold is optional. If the file cannot be opened, the restore reports that.
             _hold: Hold::acquire(path).ok(),
         })
     }
@@ -266,6 +269,7 @@ fn save(options: &Save, global: &GlobalArgs) -> anyhow::Result<Value> {
     // A salvage can open all table files of the engine at once. If the limit of open files stays
     // too low, the salvage reports what it could not read as lost.
     let _ = crate::process::raise_file_limit();
+    // A gap here is a range of log entries that are lost.
     let at_gap = if options.stop_at_gap {
         AtGap::Stop
     } else {

@@ -108,8 +108,8 @@ fn serve(arguments: &Arguments, format: Format) -> anyhow::Result<()> {
     serve_read_only(&config, announce, interrupted)
 }
 
-/// Returns the URL of the socket. Fails if the path would not survive as part of a URL in a list of
-/// endpoints.
+/// Returns the URL of the socket. Fails if a client would read another path from that URL, for
+/// example because a comma separates endpoints.
 fn endpoint_of(socket: &Path) -> anyhow::Result<Url> {
     let url = Url::parse(&format!("unix://{}", socket.display())).ok();
     let url = url.filter(|url| url.socket_path().as_deref() == Some(socket));
@@ -172,6 +172,7 @@ fn restore(
     let (snapshot, archive) = open_files(&recovery, copy, progress)?;
 
     let identity = config.identity_in_new_cluster()?;
+    // The size of 0 skips the check of the disk space, which `open_files` has already made.
     let revision = build_data_dir(&config.data.location, &identity, 0, |engine, _| {
         let restored = recovery.restore(engine, &snapshot, archive, progress)?;
         // Authentication is disabled in the copy. The user can read the backups anyway, and could

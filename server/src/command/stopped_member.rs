@@ -30,6 +30,7 @@ pub(super) fn open(
     };
 
     loop {
+        // If the member has imported the data of etcd, its current data directory is that import.
         match DataDirectory::open_existing(&current_data_dir(directory)?) {
             Err(Error::InUse(_)) if limit.is_none_or(|limit| start.elapsed() < limit) => {
                 thread::sleep(RETRY_INTERVAL);

@@ -81,7 +81,8 @@ impl Outcome {
         match created_now {
             Some(revision) if revision == past.create_revision => Self::Exists,
             Some(_) => Self::ExistsAgain,
-            // Without its lease, a lock would be held for ever.
+            // The key cannot get its lease back. Without one it would never expire, so a lock, for
+            // example, would be held for ever.
             None if past.lease != 0 => Self::HadLease,
             None => Self::Missing,
         }
@@ -243,6 +244,7 @@ async fn visit_keys(
         let mut outcomes = outcomes.buffered(MAX_CONCURRENT_REQUESTS);
         while let Some((key, outcome)) = outcomes.next().await {
             let outcome = match outcome.with_context(|| format!("the key \"{key}\"")) {
+                // An error that concerns only this key, such as its size, does not end the command.
                 Err(error) if is_about_key(&error) => {
                     progress.print(&explain(&error));
                     Outcome::Rejected
@@ -274,6 +276,7 @@ async fn visit_key(
     if live.create_if_absent(past).await? {
         return Ok(Outcome::Created);
     }
+    // Another client has created the key since the read.
     Ok(Outcome::ExistsAgain)
 }
 

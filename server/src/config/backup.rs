@@ -11,13 +11,13 @@ use super::ConfigError;
 use crate::duration::GoDuration;
 use crate::flag::values::Values;
 
-/// By default the backups may be this many times as large as the store's quota, because a single
-/// snapshot may use only half of their size.
+/// The default of `--backup-max-bytes` is this many times the store's quota, because a single
+/// snapshot is allowed only half of that limit.
 const STORES_BY_DEFAULT: u64 = 4;
 const MIN_DEFAULT_BYTES: u64 = 8 << 30;
 const MIN_BYTES: u64 = 1 << 20;
-/// A shorter retention is rejected, because a number without a unit in a configuration file means
-/// nanoseconds.
+/// A shorter retention is rejected as a probable mistake, because a number without a unit in a
+/// configuration file means nanoseconds.
 const MIN_RETENTION: Duration = Duration::from_secs(1);
 
 /// Returns the options of the backups, or none if `--backup-dir` is not set. `quota` is the store's
@@ -56,6 +56,8 @@ impl LimitFlags {
     /// Returns the limits for a store with this quota.
     pub(crate) fn limits(&self, quota_bytes: u64) -> Result<Limits, ConfigError> {
         let retention = self.retention;
+        // A retention of 0 means no limit. A negative one is converted to `None`, and so is
+        // rejected.
         if retention.0 != 0 && retention.to_std() < Some(MIN_RETENTION) {
             let reason = "it is less than a second; add a unit, as in 72h";
             return Err(invalid("backup-retention", &retention, reason));
@@ -101,7 +103,8 @@ pub(crate) fn check_local(backups: &Path) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Also rejects a path that conflicts with the member's own directories.
+/// Does the check of `check_local`, and also rejects a path that a restore or a repair of the
+/// member's own directories would replace, or that would prevent those operations.
 fn check_place(backups: &Path, data: &Location) -> Result<(), &'static str> {
     check_local(backups)?;
     data.check_backup_path(backups)

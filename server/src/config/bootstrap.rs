@@ -59,6 +59,8 @@ impl Config {
             .iter()
             .map(|(name, urls)| {
                 let peer_urls = url::to_strings(urls);
+                // The last argument is a time, which only members that are added later have in
+                // their ID.
                 let id = member_id(&peer_urls, &self.cluster.token, None);
                 InitialMember {
                     id,
@@ -103,8 +105,9 @@ pub fn parse_members(text: &str) -> Result<Members, ConfigError> {
     let mut members = Members::new();
     for pair in text.split(',').filter(|pair| !pair.is_empty()) {
         let (name, url) = pair.split_once('=').unwrap_or((pair, ""));
-        // A password can contain a comma, so that `url` has only a part of it. Therefore the whole
-        // text is checked for passwords before the error of this URL is returned.
+        // A password can contain a comma, so that `url` has only a part of it, which the error of
+        // this URL would show. Therefore the whole text is checked for passwords first, and that
+        // error takes precedence.
         let url = Url::parse(url).or_else(|error| reject_passwords(text).and(Err(error)));
         let url = url.map_err(ConfigError::InitialCluster)?;
         members.entry(name.to_owned()).or_default().push(url);

@@ -108,6 +108,8 @@ fn path(values: &Values, flag: &str) -> Option<PathBuf> {
 }
 
 fn memory(values: &Values) -> MemoryBudget {
+    // A cache whose flag is set keeps that size. Otherwise the flag's default is scaled with the
+    // memory limit.
     let cache_size = |flag| match size(values, flag) {
         bytes if values.is_set(flag) => CacheSize::Fixed(bytes),
         default => CacheSize::Proportional(default),
@@ -210,6 +212,8 @@ fn cluster(values: &Values, source: Source, addresses: &advertise::Addresses) ->
             bootstrap::format_members(&Members::from([(name, urls)]))
         }
         _ if discovery::has_initial_cluster(values, source) => addresses.initial_cluster.clone(),
+        // Without a registry, the list is that of the flag. It stays empty if SRV records are to
+        // provide it.
         _ => String::new(),
     };
     let token = match &discovery {
@@ -281,8 +285,9 @@ fn shared_tls(values: &Values) -> TlsOptions {
     }
 }
 
-/// Returns the names of which a certificate must have one. `--flag=` on the command line yields one
-/// empty name, which no certificate has. That value means that no names are given.
+/// Returns the allowed names, of which a certificate must have at least one. `--flag=` on the
+/// command line yields one empty name, which no certificate has. That value counts as an empty
+/// list, which allows every name.
 fn allowed(names: &[String], source: Source) -> Vec<String> {
     if source == Source::CommandLine && names == [""] {
         Vec::new()

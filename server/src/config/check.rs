@@ -78,7 +78,8 @@ fn check_urls(values: &Values) -> Result<(), ConfigError> {
 }
 
 /// Checks the flags that say how the member learns the members of its cluster. At most one way may
-/// be chosen: `--initial-cluster`, SRV records, or a discovery service.
+/// be chosen: `--initial-cluster`, SRV records, or a registry, which etcd calls a discovery
+/// service.
 fn check_bootstrap(values: &Values, source: Source) -> Result<(), ConfigError> {
     let endpoints = values.texts("discovery-endpoints");
     let by_dns = values.some_text("discovery-srv").is_some();
@@ -176,7 +177,7 @@ fn check_tls_versions(values: &Values) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Checks what etcd detects when it opens its listeners.
+/// Runs the checks that etcd makes only in `StartEtcd`, mostly when it opens its listeners.
 fn check_start(values: &Values) -> Result<(), ConfigError> {
     if let Some(name) = values
         .list("cipher-suites")

@@ -62,6 +62,8 @@ pub struct Registry {
 pub(super) fn has_initial_cluster(values: &Values, source: Source) -> bool {
     let has_text = |flag: &str| values.some_text(flag).is_some();
     let discovers = has_text("discovery-srv") || !values.texts("discovery-endpoints").is_empty();
+    // On the command line, the flag has its default if it is not set. In a file, it also counts as
+    // the default if it is set to the default's value.
     let is_default_ignored = match source {
         Source::CommandLine => {
             (discovers || has_text("discovery-srv-name")) && !values.is_set("initial-cluster")

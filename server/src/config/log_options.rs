@@ -95,6 +95,7 @@ fn rotation(names: &BTreeSet<String>, json: &str) -> Result<RotationOptions, Err
         .iter()
         .filter(|name| !matches!(name.as_str(), "default" | "stderr" | "stdout"))
         .count();
+    // Having no file is an error only if there is at most one output.
     if files > 1 || (names.len() <= 1 && files == 0) {
         return Err(Error::RotationWithoutFile);
     }

@@ -17,8 +17,9 @@ use crate::logging::DeferredEvent;
 /// all of these prefixes.
 const MAX_PREFIXES: usize = 1024;
 
-/// Returns which groups of keys the metrics may name. Their names are parts of keys. While
-/// authentication is enabled, all of them are shown only if `--group-depth` is set explicitly.
+/// Returns which groups of keys the metrics may name. The name of a group reveals a part of its
+/// keys. So while authentication is enabled, all groups are named only if `--group-depth` is set
+/// explicitly. `Public` names only the resources of Kubernetes, and the prefixes that have a quota.
 pub(super) fn group_labels(values: &Values) -> GroupLabels {
     match values.unsigned("group-depth") {
         0 => GroupLabels::Public,
@@ -40,6 +41,7 @@ pub(super) fn rules(
         ));
     }
 
+    // A negative `--quota-backend-bytes` means that the store has no quota.
     let has_share = group_percent > 0 && values.signed("quota-backend-bytes") >= 0;
     if values.bool("group-quota-enforce") && !has_share {
         events.push(DeferredEvent::warn(

@@ -31,8 +31,8 @@ pub(super) fn warn_replaced_lists(values: &Values, events: &mut Vec<DeferredEven
 }
 
 /// Adds a warning for each of MetaStore's own flags that is set, as an argument or as a variable,
-/// although a configuration file is used. Such flags are ignored, and another tool may have written
-/// the file for etcd.
+/// although a configuration file is used. Such flags are ignored like all others. They get a
+/// warning because another tool may have written the file for etcd, so that it lacks them.
 pub(super) fn warn_flags_beside_file(
     values: &Values,
     environment: &[(String, String)],
@@ -118,6 +118,7 @@ pub(super) fn warn_config(config: &Config, events: &mut Vec<DeferredEvent>) {
 /// Returns a text for each flag and each feature gate that was set and has no effect.
 fn without_effect(values: &Values) -> Vec<String> {
     let flags = values.set_flags().filter_map(|flag| match flag.effect {
+        // The section `Ignored` has the flags that etcd itself has removed.
         Effect::NoEffect(reason) if flag.section != Section::Ignored => {
             Some(format!("--{}: {reason}", flag.name))
         }

@@ -42,7 +42,7 @@ pub(super) async fn register_and_wait(
 ) -> Result<String, DiscoveryError> {
     let mut client = RegistryClient::open(registry, id).await?;
 
-    // A member does not register if the cluster is already full.
+    // This read fails if the cluster is already full, so that the member does not register then.
     client.registered_members().await?;
     client.register(local).await;
 
@@ -204,8 +204,8 @@ impl RegistryClient {
 
 const DEADLINE_MESSAGE: &str = "context deadline exceeded";
 
-/// Checks the credentials once, because a wrong password stays wrong. The connect timeout limits
-/// the whole check.
+/// Logs in once, and fails without a retry, because a wrong password stays wrong. The connect
+/// timeout limits the whole check.
 async fn check_credentials(mut access: ClusterAccess) -> Result<(), DiscoveryError> {
     let limit = access.timeouts.connect;
     // The client's own timeouts are longer, so that `limit` expires first.

@@ -3,7 +3,8 @@
 //!
 //! A flag is written as `-f v`, `--f v`, `-f=v` or `--f=v`, and a boolean one as `--f` or
 //! `--f=false`. The flags end at `--` or at the first argument that is not a flag. The last value
-//! of a flag wins, except that feature gates and limits add up.
+//! of a flag wins, except that feature gates and lists of limits, such as `--prefix-quota-bytes`,
+//! add up.
 
 use metastore_transport::url::redact_passwords;
 

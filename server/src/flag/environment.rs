@@ -113,6 +113,7 @@ pub fn apply(
     environment: &[(String, String)],
     events: &mut Vec<DeferredEvent>,
 ) -> Result<(), Error> {
+    // `--version` is the one flag that no variable can set.
     if let Some((key, value)) = environment
         .iter()
         .find(|(key, value)| key == "ETCD_VERSION" && !value.is_empty())
@@ -132,6 +133,7 @@ pub fn apply(
 
     // The first pass reads the variable of each flag.
     for (position, flag) in flags {
+        // `position` is the flag's index in the table, and not in the sorted list.
         let variable = flag.environment_variable();
         if variable == "ETCD_VERSION" {
             continue;

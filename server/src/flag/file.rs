@@ -34,10 +34,12 @@ const KEYS_WITHOUT_FLAG: [&str; 3] = [
     "client-transport-security.skip-client-san-verification",
 ];
 
-/// The file is limited because the parser needs up to four hundred times its size in memory.
+/// The size of the file is limited because the parser needs up to four hundred times that size in
+/// memory.
 const MAX_FILE_BYTES: u64 = 1 << 20;
-/// A section with a longer path is unknown, and the warning names it as a whole. Otherwise the
-/// warning would repeat that path for each key of the section.
+/// If the path of a section is longer than this, the warning about unknown keys names only the
+/// section. No known section has such a path, and the warning would otherwise repeat it for each
+/// key in the section.
 const MAX_SECTION_PATH_BYTES: usize = 128;
 /// The length up to which a warning lists the unknown keys.
 const MAX_KEY_LIST_BYTES: usize = 4096;

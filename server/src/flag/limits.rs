@@ -43,9 +43,10 @@ pub(super) fn split_element(text: &str) -> Vec<String> {
         .collect()
 }
 
-/// Splits a text only if a separator follows a limit, because otherwise the separators belong to
-/// the prefix. A text that is split is split at all separators, so that the `GiB` of
-/// `/a/=1 GiB /b/=2` is an invalid item, and not the start of a prefix.
+/// Splits a text into items, but only if some part before a separator ends with `=limit`. Otherwise
+/// the text is one item, and the separators belong to its prefix. A text that is split is split at
+/// all separators, so that the `GiB` of `/a/=1 GiB /b/=2` is an invalid item, and not the start of
+/// a prefix.
 fn split_if_list(text: &str, is_separator: fn(char) -> bool) -> Vec<&str> {
     let ends_with_limit = |part: &str| {
         part.trim_end().rsplit_once('=').is_some_and(|(_, limit)| {

@@ -66,7 +66,9 @@ const fn removed_flag(name: &'static str) -> Flag {
     )
 }
 
-/// All flags, in the order in which the help lists them.
+/// All flags, in the order in which the help lists them. The flags of `Section::Ignored` are not
+/// listed. The three `experimental-` ones among them still have an effect, through the module
+/// `experimental`.
 #[rustfmt::skip]
 pub const FLAGS: &[Flag] = {
     use Section::{

@@ -215,6 +215,7 @@ fn read_urls(text: &str, unset_text: &str, current: &Value) -> Result<UrlSet, ur
         _ => UrlSet::default(),
     };
 
+    // A text that the flag already has changes nothing.
     if current.texts.contains(text) {
         return Ok(current);
     }

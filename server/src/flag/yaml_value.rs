@@ -1,9 +1,9 @@
 //! Reads the configuration file into a tree of YAML values, from which the module `file` takes the
 //! flags. The values are interpreted as etcd's YAML library does when it converts them to JSON.
 //!
-//! The last of several equal keys wins, except for the keys of limits, whose values add up. Words
-//! such as `yes` and `off`, which only YAML 1.1 accepts as booleans, count as booleans if a boolean
-//! is expected.
+//! The last of several equal keys wins, except for the keys of flags with limits, such as
+//! `prefix-quota-bytes`, whose values add up. Words such as `yes` and `off`, which only YAML 1.1
+//! accepts as booleans, count as booleans if a boolean is expected.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

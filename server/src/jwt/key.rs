@@ -216,6 +216,8 @@ impl Key {
 impl Private {
     fn read(method: Method, path: &Path) -> Result<Self, Error> {
         let bytes = read(path)?;
+        // `skipped` describes the parts of the file that the parser cannot use. They are added to
+        // an error, or logged as a warning.
         let skipped = Skipped::find(&bytes, Content::PrivateKey);
         let der = PrivateKeyDer::from_pem_slice(&bytes)
             .map_err(|error| content(path, skipped.explain(describe_error(&error))))?;
@@ -265,8 +267,9 @@ impl Private {
     }
 }
 
-/// Returns the bits of the public key in a PEM file. As in `golang-jwt`, the file may also contain
-/// a certificate, or a key in the format of PKCS #1.
+/// Returns the raw public key in a PEM file, without the structure that names its algorithm. The
+/// code calls this the bits. As in `golang-jwt`, the file may also contain a certificate, or a key
+/// in the format of PKCS #1.
 fn public_key(path: &Path) -> Result<Vec<u8>, Error> {
     let bytes = read(path)?;
     let skipped = Skipped::find(&bytes, Content::PublicKey);

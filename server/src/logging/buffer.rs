@@ -75,8 +75,8 @@ impl Buffer {
 
     pub(super) fn push(&self, line: Arc<EncodedLine>) {
         let mut queue = self.queue.lock();
-        // During the exit, the lines of threads that still run must not displace the reason for the
-        // exit.
+        // During the exit, new lines below the level `panic` are discarded. Otherwise the lines of
+        // threads that still run could displace the reason for the exit.
         if queue.closed_at.is_some() && line.level < Level::Panic {
             return;
         }
@@ -96,6 +96,7 @@ impl Buffer {
 
     /// The loop of the writing thread. It does not hold the lock while it writes.
     fn write_lines(&self, format: Format, mut write: impl FnMut(&EncodedLine) -> io::Result<()>) {
+        // This is the number of dropped lines that a warning in the output has already reported.
         let mut reported = 0;
         let mut queue = self.queue.lock();
         loop {

@@ -38,7 +38,7 @@ impl LogSubscriber {
 /// The crate whose lines of the level `info` are dropped.
 static MUTED_CRATE: OnceLock<&str> = OnceLock::new();
 
-/// Drops the routine lines of one crate from now on. Its warnings and errors stay.
+/// Drops the lines of the level `info` of one crate from now on. Only the first call has an effect.
 pub fn mute_crate(name: &'static str) {
     let _ = MUTED_CRATE.set(name);
 }

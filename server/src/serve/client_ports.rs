@@ -28,8 +28,8 @@ use crate::jwt::{self, Jwt};
 use crate::profiles::ProcessProfiler;
 use crate::trace_export::TraceExporter;
 
-/// The time in which a client must read one MiB of a large response or a snapshot, if other clients
-/// are waiting for it.
+/// The time in which a client must read one MiB of a large response or a snapshot, as long as other
+/// requests wait for the memory of that response.
 const RESPONSE_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The ports that are bound but not served yet. As with etcd, clients can connect before the member
@@ -106,6 +106,7 @@ pub(super) async fn serve_clients(
     stop.run_until_cancelled(node.wait_ready(&config.name, &advertised))
         .await;
 
+    // If HTTP has ports of its own, the ordinary client ports serve only gRPC.
     let client_role = if bound_ports.client_http.is_empty() {
         ListenerRole::Both
     } else {
@@ -275,7 +276,7 @@ fn client_api_options(
 }
 
 /// Returns the feature gates of the etcd version that the member reports, and whether they are
-/// enabled.
+/// enabled. The gates of etcd 3.8 are accepted in the flag, but are left out here.
 fn features(config: &Config) -> Vec<Feature> {
     let feature = |gate: &Gate| Feature {
         name: gate.name.to_owned(),

@@ -3,9 +3,10 @@
 //! repaired.
 //!
 //! Data counts as corrupt only if files that MetaStore has written have changed since. A restart
-//! does not help then, and an operator may replace the data directory if the other members have a
-//! quorum. These causes are not corruption: a full, read-only or failing disk, missing permissions,
-//! inconsistent flags, a directory in use, and data of a later version or of another program.
+//! does not help then, and the operator or an administrator may replace the data directory if the
+//! other members have a quorum. These causes are not corruption: a full, read-only or failing disk,
+//! missing permissions, inconsistent flags, a directory in use, and data of a later version or of
+//! another program.
 
 use std::path::Path;
 
@@ -27,10 +28,14 @@ pub(super) fn log_advice(error: &Error, data_dir: &Path) -> u8 {
     let Some(data) = error.data_state() else {
         return ERROR_CODE;
     };
+    // The message of such an error already says what to do.
     if error.is_without_data() {
         return ERROR_CODE;
     }
 
+    // The special code says that another start cannot help. That is not certain for `Missing`,
+    // where a volume may not be mounted yet, or for `Rejected`, where the cluster does not accept
+    // the member's ID or flags.
     let code = match data {
         DataState::Corrupt | DataState::Outdated => DATA_CORRUPT_CODE,
         DataState::MayBeOnlyCopy | DataState::Missing | DataState::Rejected => ERROR_CODE,
@@ -51,8 +56,9 @@ pub(super) fn log_advice(error: &Error, data_dir: &Path) -> u8 {
     code
 }
 
-/// Returns the cause for which `--auto-repair` may cure an error, or none if a repair is no remedy
-/// for it.
+/// Returns the cause for which `--auto-repair` may cure an error: `Files` if they are damaged,
+/// rolled back or gone, and `Rejected` if the cluster does not accept the member. Returns none if
+/// new files would not help, or might cost the only copy of a write.
 pub(super) fn repair_cause(error: &Error) -> Option<Cause> {
     Cause::of(error.data_state()?)
 }

@@ -24,7 +24,8 @@ pub(super) enum Error {
     Discovery(#[from] discovery::Error),
     #[error(transparent)]
     LostData(LostData),
-    /// An import or a repair has failed. Its error may wrap an error of the data directory.
+    /// An import, the wait for a switch, or a repair has failed. The error may wrap an error of the
+    /// data directory.
     #[error("{0:#}")]
     Conversion(anyhow::Error),
     /// The cause is not the member's data, but for example a port, a certificate or a flag.
@@ -43,8 +44,10 @@ impl Error {
         match self {
             Self::Directory(error) => Some(error.data_state()),
             Self::Identity(identity::Error::File(error)) => Some(error.data_state()),
-            // These errors need not be a mistake, because the flags of a member are outdated once
-            // other members have joined.
+            // The member has no data, and its `--initial-` flags do not let it found or join a
+            // cluster. That need not be the user's mistake, because these flags become out of date
+            // when other members join. `Rejected` lets `--auto-repair` wait for an offer from the
+            // cluster.
             Self::Identity(identity::Error::Joining(_) | identity::Error::Flags(_)) => {
                 Some(DataState::Rejected)
             }

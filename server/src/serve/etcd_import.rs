@@ -27,6 +27,7 @@ pub(super) async fn use_etcd_data(
     config: &mut Config,
     signals: &Signals,
 ) -> anyhow::Result<ControlFlow<Signal, Option<EtcdDirectory>>> {
+    // This rejects a `--data-dir` that names the folder `member` inside a data directory.
     wrong_directory::check_level(&config.data.location.directory)?;
     let Some(mut directory) = EtcdDirectory::open(&config.data.location)? else {
         return Ok(ControlFlow::Continue(None));
@@ -73,8 +74,8 @@ pub(super) async fn use_etcd_data(
     Ok(ControlFlow::Continue(Some(directory)))
 }
 
-/// Makes the import the current store. This is the last step before raft starts, so that a member
-/// that fails earlier can return to etcd.
+/// Ends the wait for the switch, and creates the fences that make etcd refuse the directory. This
+/// is the last step before raft starts, so that a member that fails earlier can return to etcd.
 pub(super) fn start(directory: &mut EtcdDirectory) -> anyhow::Result<()> {
     directory.start()?;
     if let Some(database) = directory.database() {

@@ -11,7 +11,7 @@ pub(super) enum ExitReason {
     Signal(Signal),
     /// The member was removed from its cluster.
     Removed,
-    /// A repair has prepared new files.
+    /// A repair has prepared the files of a new member, and the process restarts to use them.
     Restart,
 }
 

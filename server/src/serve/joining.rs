@@ -57,8 +57,9 @@ pub(super) async fn join_existing_cluster(
         .collect();
     urls.sort();
 
-    // A list that does not match the flags is final only if a leader has confirmed it as the
-    // newest.
+    // The member that responds may not know this one yet. So if its list does not match the flags,
+    // the request is repeated until a leader has confirmed the list as the newest, or until
+    // `LEADER_WAIT` has passed.
     let started = Instant::now();
     let (existing, identity) = loop {
         let existing = fetch_existing_cluster(connect, &urls).await;

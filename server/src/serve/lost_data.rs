@@ -1,5 +1,6 @@
-//! Keeps a member that has lost its data from founding an empty cluster beside its own backups. The
-//! module `member` calls [`detect`] at each start, after it has opened the data directory.
+//! Keeps a member that has lost its data from founding a new, empty cluster although its backups
+//! show that it has had data. The module `member` calls [`detect`] at each start, after it has
+//! opened the data directory.
 //!
 //! If a cluster has several founders, an emptied member learns from the others that it has run
 //! before. A member that founds its cluster alone can learn that only from its backups.

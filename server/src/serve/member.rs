@@ -44,6 +44,8 @@ pub(super) async fn run_member(
         listen::bind_all(&config.listen.peer, config.listen.reuse_port).map_err(Error::other)?;
     let clients = BoundPorts::open(&config).map_err(Error::other)?;
 
+    // `etcd` is the directory of etcd if the member runs on an import, now or since an earlier
+    // start. Otherwise it is none.
     let imported = etcd_import::use_etcd_data(&mut config, signals).await;
     let mut etcd = match imported.map_err(Error::Conversion)? {
         ControlFlow::Continue(directory) => directory,
@@ -51,6 +53,8 @@ pub(super) async fn run_member(
     };
 
     let data = DataDirectory::open(&config.data.location)?;
+    // A member that has data but no identity must not start, because its flags could give it other
+    // IDs than it has had.
     data.check_identity()?;
     if let Some(signal) = find_members(&mut config, signals).await? {
         return Ok(ExitReason::Signal(signal));
@@ -74,7 +78,8 @@ pub(super) async fn run_member(
     let client_tls = tls("client", &config.client_tls, &client_urls(&config))?;
     let tokens = tokens(&config).map_err(Error::other)?;
 
-    // A member that has imported the data of etcd may have to wait for the other members.
+    // A member that has imported the data of etcd has a wait record as long as it must wait for a
+    // majority to run MetaStore.
     if let Some(directory) = etcd.as_mut().filter(|etcd| etcd.wait_record().is_some()) {
         // `metastore import revert` needs this path to find the log.
         data.record_log_path()?;
@@ -94,6 +99,8 @@ pub(super) async fn run_member(
     }
 
     let dialer = node_options::dialer(&config).map_err(Error::Other)?;
+    // With an import, this is the point from which etcd refuses the directory. Without one, the
+    // member must not found a cluster in which it has already run as etcd.
     match &mut etcd {
         Some(directory) => etcd_import::start(directory).map_err(Error::Conversion)?,
         None => switch::check_founder(&config, &dialer, &peers, peer_tls.as_ref(), &files)
@@ -103,6 +110,7 @@ pub(super) async fn run_member(
 
     let node = match start_node(&config, &data, dialer.clone(), &files).await {
         Ok(node) => node,
+        // If the start has failed because the cluster to join runs etcd, the error says so instead.
         Err(error) => return Err(switch::reject_join_of_etcd(&config, &dialer, data, error).await),
     };
     let _peer_tasks = serve_peers(&node, peers, peer_tls, etcd.is_some(), repairer, &files);
@@ -121,7 +129,8 @@ pub(super) async fn run_member(
     supervise(&node, &name, &stop, serving, signals).await
 }
 
-/// Completes the origin of a directory that an earlier version has restored. A failure is only a
+/// Earlier versions have stored only a part of the origin in a restored directory. This adds the
+/// checksum of all restored data, if no member has run on the directory yet. A failure is only a
 /// warning, because the start of the node itself reports a state that cannot be opened.
 fn complete_origin(config: &Config, data: &DataDirectory) {
     if let Err(error) = metastore_data_dir::complete_origin(data, config.data.location.engine) {
@@ -203,6 +212,8 @@ async fn supervise(
         }
     };
 
+    // If this member was removed and its vote still counts, the stop is delayed for a limited time,
+    // because the remaining member could not lead without that vote.
     if matches!(reason, ExitReason::Signal(_)) {
         node.membership().wait_safe_to_stop().await;
     }
@@ -271,7 +282,9 @@ async fn start_node(
         return Err(error);
     }
 
-    // These changes are safe only now that the member has started with these files.
+    // Files that an earlier version has written get checksums, and the fence of a deleted or
+    // replaced import is removed. Both are safe only now that the member has started with these
+    // files.
     directory.add_checksums();
     directory.remove_stale_fence();
     Ok(node)

@@ -58,6 +58,7 @@ pub(super) async fn node_options(
                 .max_request_bytes
                 .min(metastore_raft::MAX_COMMAND_BYTES),
             max_txn_ops: config.limits.max_txn_ops,
+            // For the node, 0 means that there is no quota.
             quota_backend_bytes: config.limits.quota_backend_bytes.unwrap_or(0),
         },
         quota_rules: config.quota_rules.clone(),
@@ -138,6 +139,7 @@ pub(super) fn dialer(config: &Config) -> anyhow::Result<Dialer> {
 
 /// Wraps a dialer in the function with which the node opens a connection to a peer URL.
 pub(super) fn connector(dialer: Dialer) -> metastore_node::Connect {
+    // The dialer remembers the addresses to which host names have resolved.
     let dialer = dialer.with_known_addresses();
     Arc::new(move |url: String| {
         let dialer = dialer.clone();

@@ -54,6 +54,7 @@ pub(super) fn router(node: &Node) -> Router {
             "/version",
             get(move || async move { version_response(&version) }),
         )
+        // This route tells waiting members which members have already switched from etcd.
         .merge(switched_members_route(move || switch.switched_members()))
         .fallback(async |request: axum::extract::Request| {
             let redirect = redirect_to_clean_path(&request, &[]);
@@ -65,6 +66,7 @@ pub(super) fn router(node: &Node) -> Router {
 /// `server/etcdserver/api/etcdhttp/peer.go`.
 fn members_page(node: &Node) -> Response {
     let members = Vec::from_iter(node.view().members().iter().map(Member::from));
+    // Only the cluster ID of this response header is needed, so its revision is 0.
     let cluster = format!("{:x}", node.header(0).cluster_id);
     let headers = [
         ("X-Etcd-Cluster-ID", cluster),
@@ -114,8 +116,7 @@ pub(super) async fn serve(
     serving.await;
 }
 
-/// Serves a connection until it ends, or until `usage` shows that it has to make room because no
-/// member uses it.
+/// Serves a connection until it ends, or until `usage` shows that no member has used it in time.
 async fn serve_until_closed(
     limit: Arc<ConnectionLimit>,
     usage: Arc<Usage>,

@@ -47,6 +47,7 @@ pub(crate) fn serve_read_only(
             }
         };
 
+        // Despite its name, this also serves for a normal end. It stops the node within a timeout.
         stop_after_error(&node).await;
         result
     });

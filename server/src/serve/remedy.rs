@@ -1,8 +1,9 @@
 //! Suggests remedies for everyday causes of a failed start, such as a port that is in use. The
 //! parent module logs such a remedy instead of the general advice about the member's data.
 //!
-//! The causes are recognised by the text of the error, because RocksDB reports nothing else. A text
-//! is weak evidence, so it selects only the advice, and never an exit code or a repair.
+//! The causes are recognised by the text of the error. The errors come from several sources, and
+//! those of RocksDB consist only of a text. A text is weak evidence, so it selects only the advice,
+//! and never an exit code or a repair.
 
 use metastore_node::DataState;
 
@@ -16,6 +17,9 @@ pub(super) fn find(error: &Error) -> Option<String> {
     if matches!(error, Error::Discovery(_)) {
         return None;
     }
+    // `MayBeOnlyCopy` is the default for an error of the data directory that proves nothing about
+    // the files, such as missing permissions. So it can have an everyday cause. Every other data
+    // state names a specific cause, whose advice and exit code must stay.
     match error.data_state() {
         None | Some(DataState::MayBeOnlyCopy) => for_text(&error.to_string()),
         Some(_) => None,

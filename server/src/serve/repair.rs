@@ -44,6 +44,8 @@ pub(super) async fn run(
         location: config.data.location.clone(),
         flags: flags(&config),
         connect: connect_on_demand(config.clone()),
+        // This is true if every caller of the peer port must present a certificate from a trusted
+        // CA.
         has_peer_certificates: config.peer_tls.trusted_ca_file.is_some()
             && !config.peer_tls.is_self_signed()
             && config.listen.peer.iter().all(Url::is_secure),
@@ -52,6 +54,8 @@ pub(super) async fn run(
 
     let member = run_member(config.clone(), files.clone(), signals, Some(&repairer));
     let cause_of = |ended: &Result<ExitReason, Error>| match ended {
+        // A member that was removed counts as rejected. It is repaired only if the cluster still
+        // lists its peer URLs.
         Ok(ExitReason::Removed) => Some(Cause::Rejected),
         Ok(_) => None,
         Err(error) => {
@@ -83,6 +87,7 @@ fn flags(config: &Config) -> Flags {
 
     let id_of = |urls: &Vec<Url>| member_id(&url::to_strings(urls), &config.cluster.token, None);
     let ids: Vec<u64> = members.values().map(id_of).collect();
+    // This is the ID of the cluster that the process would found if it had no data.
     let founded_cluster = match config.cluster.state {
         ClusterState::New => Some(cluster_id(&ids)),
         ClusterState::Existing => None,

@@ -74,9 +74,13 @@ pub(super) async fn wait_for_majority(
     ports: Ports<'_>,
     files: &FileBudget,
 ) -> anyhow::Result<ControlFlow<ExitReason>> {
+    // The record is the stored state of the wait. Without one, the member has nothing to wait for.
     let Some(record) = directory.wait_record().cloned() else {
         return Ok(ControlFlow::Continue(()));
     };
+    // With `--force-new-cluster` the member continues alone, and so does not wait. That is refused
+    // if it has seen etcd running since its import, because etcd may have acknowledged later
+    // writes.
     if config.cluster.force_new {
         anyhow::ensure!(
             !record.has_seen_etcd,
@@ -95,6 +99,8 @@ pub(super) async fn wait_for_majority(
             Ok(ControlFlow::Continue(()))
         }
         Outcome::Removed => Ok(ControlFlow::Break(ExitReason::removed())),
+        // This member has run raft with MetaStore before, and has then returned to the data of
+        // etcd. So it has forgotten votes and entries, and must not start.
         Outcome::Returned(found) => Err(found.into()),
         Outcome::OtherEngine(found) => anyhow::bail!(
             "{found}. Run `metastore import revert` on this member only, and start it with that engine; or start etcd on it again"
@@ -246,6 +252,9 @@ pub(crate) async fn try_forwarding(
     let urls = urls.filter(|url| url.is_secure());
     let hosts: Vec<_> = urls.map(|url| url.host().to_owned()).collect();
 
+    // The trial also checks the certificates that forwarded clients would see against the host
+    // names of this member. Its dialer accepts any certificate, because only the clients may have
+    // the CA.
     let unverified = TlsOptions {
         insecure_skip_verify: true,
         ..config.client_tls.clone()
@@ -286,6 +295,8 @@ fn options(config: &Config) -> anyhow::Result<Options> {
         peer_dialer: node_options::dialer(config)?,
         client_dialer: client_dialer(config, config.client_tls.clone())?,
         client_urls: config.listen.client.clone(),
+        // Like a proxy, a waiting member needs a second connection for each client that it
+        // forwards.
         client_limit: proxy_clients(process::file_limit()),
         http2: ListenerSettings {
             flow_control: FlowControl::CLIENT_REQUESTS,

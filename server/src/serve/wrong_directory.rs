@@ -21,6 +21,7 @@ pub(super) fn check_level(data_dir: &Path) -> anyhow::Result<()> {
         .iter()
         .any(|name| data_dir.join(name).is_file());
 
+    // If the directory has a folder `member` of its own, it is a data directory after all.
     anyhow::ensure!(
         !(has_import || has_files) || data_dir.join("member").exists(),
         "{0} holds files that belong in {0}/member: pass the directory that contains `member` as --data-dir, or move the files there",
@@ -35,6 +36,8 @@ pub(super) fn check_level(data_dir: &Path) -> anyhow::Result<()> {
 pub(super) fn check_owner(config: &Config, node: &Node, member_id: u64) -> anyhow::Result<()> {
     let members = node.view().members();
     let urls = url::to_strings(&config.advertise.peer);
+    // The flags are those of another member if that member has the same peer URLs and the same
+    // name.
     let is_other = members.iter().any(|member| {
         // A member that has never served clients has no name yet.
         let has_name = member.name.is_empty() || member.name == config.name;

@@ -29,8 +29,8 @@ const CONNECTION_OPTIONS: ConnectionOptions = ConnectionOptions {
     keepalive_timeout: Duration::from_secs(20),
     logs_requests: false,
 };
-/// The clients of the port get a share of at most this many file descriptors, so that enough of
-/// them remain for the backups.
+/// The limit for connections to the port is computed from at most this many file descriptors, even
+/// if the process may open more, so that enough of them remain for the backups.
 const MAX_OPEN_FILES: u64 = 1024;
 
 #[derive(Args)]
@@ -85,7 +85,8 @@ impl MetricsArgs {
         let urls = &self.listen_metrics_urls;
         let mut tls = None;
         if let Some(options) = self.tls_options()? {
-            // Only a generated certificate needs a directory.
+            // The directory is needed only for a generated certificate. This port never generates
+            // one, so the path is empty.
             let opened = ServerTls::open("metrics TLS", &options, urls, Path::new(""));
             tls = Some(Arc::new(opened.context("the metrics port")?));
         }
@@ -152,6 +153,7 @@ impl MetricsPort {
             .route("/metrics", get(render))
             .with_state(metrics);
         let limit = proxy_clients(Some(file_limit.unwrap_or(u64::MAX).min(MAX_OPEN_FILES)));
+        // The budget limits the memory of the requests to all listeners together.
         let budget = port::start_budget();
 
         for listener in self.listeners {

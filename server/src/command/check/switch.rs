@@ -41,6 +41,8 @@ pub(super) fn check(data_dir: &Path, flags: &[String], output: &OutputArgs) -> a
     let wal_dir = location.and_then(|location| location.log_directory.as_deref());
     let mut results = vec![("flags", flags)];
 
+    // The inspection reads etcd's files. If it fails, the failure is reported under "version", and
+    // the checks that need those files are left out.
     match EtcdInspection::of(&data_dir, wal_dir) {
         Ok(etcd) => {
             results.extend([
@@ -131,7 +133,8 @@ fn load_config(invocation: &Invocation) -> anyhow::Result<Config> {
     let (config, _) = loaded.map_err(|error| anyhow!("{}", error.invalid))?;
 
     for (port, options) in [("client", &config.client_tls), ("peer", &config.peer_tls)] {
-        // A port without files is skipped, because opening it would generate a certificate.
+        // A port without certificate files is skipped, because opening it would generate a
+        // certificate, and this command must change nothing.
         if options.has_files() {
             ServerTls::open(port, options, &[], Path::new(""))?;
         }
@@ -158,11 +161,13 @@ fn check_disk_space(etcd: &EtcdInspection) -> anyhow::Result<String> {
 /// Tries what the member would do with its clients after the import, and describes the result.
 /// Fails if the clients would not be served.
 fn check_clients(config: &Config, etcd: EtcdInspection) -> anyhow::Result<String> {
+    // The record has the members of etcd's cluster, as a waiting member would store them.
     let record = etcd.record;
     ensure!(
         !config.cluster.force_new || record.members.len() == 1,
         "with --force-new-cluster the member would leave the others, and serve its own copy of the data. Remove the flag"
     );
+    // The flags must not be those of another member than the one that owns the data.
     check_owner(config, &record)?;
 
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -173,10 +178,12 @@ fn check_clients(config: &Config, etcd: EtcdInspection) -> anyhow::Result<String
         |error| anyhow!("{error:#}. Correct that, or stop all members and switch them together");
     let outcome = outcome.map_err(advise)?;
 
+    // In these two cases the member would become a waiting member, instead of starting raft.
     let waits = matches!(
         outcome,
         TrialOutcome::Forwards | TrialOutcome::PassesTls { .. }
     );
+    // These are the flags of this member that would not apply to connections in passthrough.
     let mut unenforced = Vec::new();
     let text = match outcome {
         TrialOutcome::Refuses(found) => return Err(found.into()),
@@ -195,6 +202,7 @@ fn check_clients(config: &Config, etcd: EtcdInspection) -> anyhow::Result<String
         }
     };
 
+    // The files count as restored if etcdutl has restored them, and etcd has not used them since.
     ensure!(
         !(waits && etcd.is_restored),
         "a restored member does not work with members that run etcd: start etcd on this one first, or stop and restore them, too"

@@ -231,8 +231,8 @@ impl Start {
             key_file: path(&self.key),
             trusted_ca_file: path(&self.cacert),
             insecure_skip_verify: self.insecure_skip_tls_verify,
-            // A member with `--client-cert-auth` takes the common name for a user. Every client of
-            // the proxy would then have the permissions of that user.
+            // A member with `--client-cert-auth` treats the common name as the name of a user.
+            // Every client of the proxy would then have the permissions of that user.
             forbids_common_name: true,
             ..TlsOptions::default()
         }

@@ -29,8 +29,9 @@ pub(super) trait Visitor {
     /// Kubernetes have stored their objects.
     fn visit(&mut self, change: &Change<'_>, roots: &Roots) -> anyhow::Result<()>;
 
-    /// Is called between the changes that only a snapshot has and the changes of an archive. The
-    /// time that has passed between them is unknown.
+    /// Is called at each transition between changes that only a snapshot has and changes from an
+    /// archive. The time that has passed there is unknown, so it counts as a pause, which ends
+    /// bursts.
     fn pause(&mut self) {}
 }
 
@@ -54,7 +55,8 @@ impl Visitor for Deletions {
 /// Where the changes that were read begin.
 #[derive(Clone, Copy)]
 pub(super) enum Beginning {
-    /// The changes begin at the compaction of a snapshot file that the user has named.
+    /// The user has named a snapshot file. The changes begin at the oldest revision that
+    /// compactions have left in it.
     Snapshot { oldest_revision: i64 },
     /// The changes begin with one of the backups in a directory.
     Backup(SelectionStart),
@@ -63,6 +65,7 @@ pub(super) enum Beginning {
 /// The times and revisions whose changes were read.
 pub(super) struct Range {
     pub(super) beginning: Beginning,
+    /// The time of the last state that was read. It is unknown without a change archive.
     pub(super) end: ReachedTime,
     /// The number of the history, if the files have several.
     pub(super) history: Option<usize>,
@@ -155,6 +158,7 @@ pub(super) fn read_changes(
     Ok(reader.range)
 }
 
+/// Reads one backup after another, and extends `range` by the revisions of each.
 struct Reader<'a> {
     copy: PrivateCopy,
     range: Range,
@@ -174,17 +178,23 @@ impl Reader<'_> {
 
         let changes = archive.map(|archive| (archive, recovery.target));
         let mut observe = |stage| progress.report(|| describe_stage(stage));
+        // `all` has every record of the snapshot and the archive, including those that the cluster
+        // has compacted since the snapshot. The engine itself may lack those.
         let restored = restore_all_revisions(&engine, &file, changes, &mut observe);
         let name = || recovery.snapshot.display().to_string();
         let (restored, mut all) = restored.with_context(name)?;
         self.copy.check_reserve()?;
 
         let revision = reach_target(recovery, &engine, restored, progress)?;
-        // If a snapshot was taken back to an earlier revision, its state must be read again.
+        // If `reach_target` has taken the engine back to an earlier revision, `all.state` still has
+        // the later records, and must be read again.
         if revision < restored.revision {
             all.state = state_of(&engine)?;
         }
 
+        // `replayed` is set if an archive was applied after the snapshot. `snapshot` is the
+        // revision of the snapshot, and `last` the one at which the previous backup has ended,
+        // or 0.
         let snapshot = restored.replayed.map_or(revision, |it| it.snapshot);
         let last = self.range.last_revision();
         if last > 0 && snapshot > last {
@@ -196,6 +206,8 @@ impl Reader<'_> {
         self.visit_records(&all.state, snapshot, &all.times)?;
 
         let oldest = oldest_revision(&all.state)?;
+        // A restore with an archive starts at the snapshot's revision. Only a snapshot on its own
+        // can be taken back to an older one.
         match restored.replayed {
             Some(replayed) => {
                 self.range.extend(snapshot..=revision);

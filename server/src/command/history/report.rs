@@ -19,6 +19,7 @@ pub(super) struct Report<R> {
     history: Option<usize>,
     /// The first and the last revision of each range that can be restored.
     revisions: Vec<[i64; 2]>,
+    /// The period that the command has searched.
     pub(super) searched: Searched,
     /// The number of earlier rows that are left out because of `--limit`.
     omitted: u64,
@@ -148,8 +149,10 @@ pub(super) struct VersionRow {
     revision: i64,
     go_back_to: Option<i64>,
     event: &'static str,
+    /// The lease of this version, or 0 if it has none.
     lease: i64,
     value_bytes: Option<usize>,
+    /// Why the value, as an object of Kubernetes, could not be decoded.
     unreadable: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "base64")]
     value: Option<Vec<u8>>,
@@ -168,6 +171,7 @@ impl VersionRow {
             event: match version.event {
                 Event::Created => "created",
                 Event::Changed => "changed",
+                // An object of Kubernetes is marked when it is written with a `deletionTimestamp`.
                 Event::Marked => "marked",
                 Event::Deleted => "deleted",
             },
@@ -226,9 +230,13 @@ pub(super) struct BurstRow {
     kind: &'static str,
     /// The namespace, or the name of the CustomResourceDefinition, if the burst has one.
     name: Option<String>,
+    /// The number of deletions.
     keys: u64,
+    /// The longest common prefix of the deleted keys. If there is only one key, it is that key.
     prefix: String,
+    /// The number of deleted objects for each resource of Kubernetes.
     resources: BTreeMap<String, u64>,
+    /// The resources whose values could not be decoded, each with the reason.
     unreadable: BTreeMap<String, &'static str>,
     #[serde(skip)]
     subject: Subject,

@@ -1,5 +1,5 @@
 //! Describes the period that `metastore history` has searched. The command prints this last, so
-//! that the user does not take an empty list for a statement about any other time.
+//! that the user does not conclude from an empty list that nothing has happened at other times.
 
 use metastore_change_archive::{ReachedTime, format_time};
 use serde::Serialize;
@@ -26,6 +26,8 @@ impl Searched {
     pub(super) fn new(range: &Range, since_ms: Option<i64>) -> Self {
         let (from_ms, older_backups) = match range.beginning {
             Beginning::Snapshot { .. } => (since_ms, 0),
+            // `start.time_ms` is the first confirmed time of the backups that were read. The search
+            // begins then or at `--since`, whichever is later.
             Beginning::Backup(start) => (since_ms.max(start.time_ms), start.older_backups),
         };
         let from = from_ms.map(format_second);
@@ -82,6 +84,8 @@ fn describe_earlier(beginning: Beginning, from_ms: Option<i64>) -> Option<String
         Beginning::Backup(start) => start,
     };
 
+    // `oldest_time_ms` is the first confirmed time of all backups of this history, including those
+    // that were not read.
     let oldest_ms = start.oldest_time_ms.unwrap_or_default();
     let has_earlier_times = start.oldest_time_ms.is_some() && Some(oldest_ms) < from_ms;
     if start.older_backups == 0 && !has_earlier_times {

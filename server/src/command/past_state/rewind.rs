@@ -25,6 +25,7 @@ const BATCH_BYTES: usize = 1 << 20;
 
 /// Returns the oldest revision that a compaction has left readable.
 pub(in crate::command) fn oldest_revision(state: &Snapshot) -> anyhow::Result<i64> {
+    // `scheduled` is the revision of the last requested compaction. No older one can be read.
     Ok(state.compactions()?.scheduled.max(FIRST_REVISION))
 }
 
@@ -36,6 +37,7 @@ pub(super) fn rewind(engine: &Arc<dyn Engine>, newest: i64, revision: i64) -> an
     let to = Revision::start_of(i64::MAX).to_key();
     let mut batch = Batch::new();
     batch.delete_range(Keyspace::Record, &from, &to);
+    // `Meta` has a row for each record, under the same revision. The key index is loaded from it.
     batch.delete_range(Keyspace::Meta, &from, &to);
     engine.write(&batch)?;
 
@@ -75,6 +77,7 @@ fn add_ended_leases(engine: &Arc<dyn Engine>) -> anyhow::Result<()> {
             let lease = Lease {
                 id,
                 ttl: ENDED_LEASE_TTL,
+                // A remaining TTL of 0 means that the lease has no checkpoint.
                 remaining: 0,
             };
             put_lease(&mut batch, lease);

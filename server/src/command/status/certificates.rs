@@ -59,6 +59,7 @@ pub(super) fn of_files(
 ) -> Vec<(String, Validity)> {
     let mut found = Vec::new();
     if let Some(file) = &tls.cert_file
+        // The client certificate matters only if some member was reached with TLS.
         && !servers.is_empty()
         && let Some(validity) = chain_validity(&read(file))
     {
@@ -87,6 +88,7 @@ pub(super) fn of_files(
 fn read(file: &Path) -> Vec<CertificateDer<'static>> {
     let bytes = metastore_files::read(file).unwrap_or_default();
     let certificates = CertificateDer::pem_slice_iter(&bytes).flatten();
+    // The file can also have CAs under other PEM labels, such as `TRUSTED CERTIFICATE`.
     certificates.chain(pem::relabelled_cas(&bytes)).collect()
 }
 

@@ -36,6 +36,8 @@ struct Diagnosis<'o> {
 }
 
 pub(super) fn diagnose(observation: &Observation) -> Report {
+    // The first endpoint that has given a status determines which cluster is diagnosed. An endpoint
+    // without a status is assumed to belong to it.
     let cluster_id = observation::cluster_id(&observation.endpoints);
     let is_own = |endpoint: &&Endpoint| {
         endpoint
@@ -103,7 +105,8 @@ impl<'o> Diagnosis<'o> {
     }
 
     /// Returns the endpoint at which a member has responded. Among several, it prefers one with a
-    /// status, and then one with the member's own metrics.
+    /// status, and then one whose metrics are those of this member, and not of a proxy or of
+    /// another member behind the same URL.
     fn endpoint(&self, id: u64) -> Option<&'o Endpoint> {
         let endpoints = self.endpoints.iter().copied();
         let own = endpoints.filter(|endpoint| endpoint.member_id() == Some(id));
@@ -116,7 +119,7 @@ impl<'o> Diagnosis<'o> {
     }
 
     /// Returns the name of the leader of the newest term. Returns `None` if the quorum is lost,
-    /// because a member may still name the leader that has just lost it.
+    /// because a member may still name a leader that no longer has a quorum.
     fn leader(&self, has_quorum: Option<bool>) -> Option<String> {
         let led = self.statuses().filter(|status| status.leader != 0);
         let newest = led.max_by_key(|status| status.raft_term)?;
@@ -132,8 +135,9 @@ impl<'o> Diagnosis<'o> {
         };
         let endpoint = self.endpoint(id);
         if let Some(endpoint) = endpoint {
-            // Only members with a leader tell how far the log is committed. Without a leader, a
-            // member that does not respond may know of later entries.
+            // The lag is measured from the highest committed position in the log. Only members that
+            // know a leader count for it: without a leader, a member that does not respond may know
+            // of later entries.
             let led = self.statuses().filter(|status| status.leader != 0);
             let committed = led.map(StatusResponse::committed_position).max();
             member::describe(&mut member, endpoint, committed);
@@ -309,8 +313,10 @@ impl<'o> Diagnosis<'o> {
             return None;
         }
 
-        // A member that refuses even a local list of the members has rejected the request, for
-        // example for its user. Its failed read then says nothing about the quorum.
+        // No read has succeeded at this point, so each `read` that is set is an error. If the
+        // member has refused even its local list of members, which needs no quorum, it has rejected
+        // the request itself, for example because of the user. Its failed read then says nothing
+        // about the quorum.
         let has_failed = |one: &Endpoint| one.has_leader() == Some(false) || one.read.is_some();
         let is_rejected = |one: &Endpoint| one.read.is_some() && one.members.is_err();
         let rejected = responding.iter().find(|(_, one)| is_rejected(one));
@@ -353,6 +359,7 @@ impl<'o> Diagnosis<'o> {
 
         let name = self.name(id);
         // After a majority has switched to MetaStore, a member that still runs etcd is left behind.
+        // A member is known to run etcd only if its own metrics were read.
         let is_left_behind = endpoint.own_metrics().is_some()
             && !endpoint.is_metastore()
             && self

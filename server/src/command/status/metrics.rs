@@ -23,7 +23,7 @@ pub(super) async fn fetch(url: &str, stream: Stream) -> anyhow::Result<Metrics> 
     };
 
     // With TLS, the connection has negotiated HTTP/2. Without TLS it must use HTTP/1, because etcd
-    // then takes all HTTP/2 for gRPC.
+    // then treats every HTTP/2 connection as gRPC.
     let stream = TokioIo::new(stream);
     let response = if url.is_secure() {
         let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;

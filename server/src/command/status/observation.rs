@@ -60,8 +60,11 @@ pub(super) struct Metrics {
     pub(super) is_metastore: bool,
     pub(super) is_waiting_to_switch: bool,
     pub(super) is_disk_full: bool,
+    /// Whether heartbeats pass between this member and another one, but entries do not.
     pub(super) is_replication_blocked: bool,
+    /// For how long the current sync of the member's log has been in progress.
     pub(super) running_sync_seconds: Option<u64>,
+    /// The time since the member's backups were last up to date.
     pub(super) backup_lag_seconds: Option<u64>,
     pub(super) backup_bytes: Option<u64>,
     pub(super) backup_errors: Option<u64>,
@@ -85,7 +88,7 @@ impl Endpoint {
         Some(self.status.as_ref().ok()?.header?.cluster_id)
     }
 
-    /// Returns the ID of the member that has responded.
+    /// Returns the ID of the member that has responded, from its status, or else from its metrics.
     pub(super) fn member_id(&self) -> Option<u64> {
         match &self.status {
             Ok(status) => Some(status.header?.member_id),
@@ -93,7 +96,8 @@ impl Endpoint {
         }
     }
 
-    /// Returns the metrics, unless they are those of a proxy or of another member.
+    /// Returns the metrics, unless they are those of a proxy, or of another member than the one
+    /// that has given the status. The latter happens behind a load balancer.
     pub(super) fn own_metrics(&self) -> Option<&Metrics> {
         let metrics = self.metrics.as_ref().ok()?;
         (metrics.member.is_some() && metrics.member == self.member_id()).then_some(metrics)
@@ -161,6 +165,7 @@ pub(super) fn listed_members(endpoints: &[Endpoint]) -> Option<&[Member]> {
     let lists = endpoints.iter().filter_map(|endpoint| {
         let applied = endpoint.status.as_ref().ok()?.applied_position();
         let members = endpoint.members.as_deref().ok()?;
+        // Despite its name, a greater `age` means a newer list.
         let age = (endpoint.has_confirmed_read(), applied);
         (endpoint.cluster_id() == cluster).then_some((age, members))
     });

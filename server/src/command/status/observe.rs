@@ -89,8 +89,9 @@ fn is_list_of_proxy(members: &[Member]) -> bool {
     members.iter().all(|member| member.id == 0)
 }
 
-/// Returns the URLs of the members that have not responded yet. A member that has responded through
-/// a load balancer is asked again, if the metrics there were those of another member.
+/// Returns the client URLs of the members that have not responded yet, except for URLs that were
+/// already asked or that contain a password. A member that has given its status through a load
+/// balancer counts as missing if the metrics there were those of another member.
 fn advertised_urls<'m>(members: &'m [Member], asked: &[Endpoint]) -> Vec<&'m String> {
     let is_direct = |one: &&Endpoint| one.metrics.is_err() || one.own_metrics().is_some();
     let has_responded = |id| {
@@ -229,8 +230,8 @@ impl Session {
         fetched.context("no response in time")?
     }
 
-    /// Sends a request. The session logs in only if the member rejects the request for its user,
-    /// because a login needs a quorum.
+    /// Sends a request, and repeats it after a login if the member rejects it with an error of
+    /// authentication. The session does not log in earlier, because a login needs a quorum.
     async fn call<T>(
         &self,
         send: impl AsyncFn(Token) -> Result<Response<T>, Status>,

@@ -43,6 +43,7 @@ pub(super) struct Member {
     pub(super) is_damaged: Option<bool>,
     /// Whether the member keeps backups in its `--backup-dir`.
     pub(super) has_backups: Option<bool>,
+    /// The time since the member's backups were last up to date.
     pub(super) backup_age_seconds: Option<u64>,
     /// Whether the member's client port or peer port uses TLS.
     pub(super) has_tls: Option<bool>,

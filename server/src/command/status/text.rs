@@ -88,6 +88,8 @@ fn members(report: &Report) -> Table {
             Some(quota) => format!("{}/{}", size(bytes), size(quota)),
             None => size(bytes),
         });
+        // If the version of the binary is unknown, the cell has the version of etcd that the member
+        // reports.
         let api_version = || Some(format!("API {}", member.version.as_ref()?));
 
         let cells = [
@@ -130,8 +132,8 @@ fn certificate(member: &Member) -> Option<String> {
 fn advice(report: &Report) -> Vec<String> {
     let mut steps = Vec::<&String>::new();
     for advice in report.findings.iter().flat_map(|one| &one.advice) {
-        // Comparing the beginning finds more repetitions, because the advice for an alarm begins
-        // with the advice for its cause.
+        // An advice is also left out if an earlier one merely begins with it. For example, the
+        // advice for the alarm NOSPACE begins with the advice for a store near its quota.
         if !steps.iter().any(|step| step.starts_with(advice)) {
             steps.push(advice);
         }

@@ -89,8 +89,9 @@ impl Member {
 
         match usage {
             Ok(mut usage) => {
-                // The share of the quota applies only to the groups that the member maintains, and
-                // not to those of `--depth`.
+                // `group_quota` is the share of the store's quota that one group may use. It
+                // applies only to the member's usual groups, and not to those that `--depth` forms.
+                // 0 means none.
                 if request.depth > 0 {
                     usage.group_quota = 0;
                 }

@@ -58,12 +58,15 @@ pub(super) struct Group {
     /// Whether this row is the sum of the groups that are not listed separately.
     pub(super) is_other: bool,
     pub(super) keys: u64,
+    /// The size of the current revisions.
     pub(super) bytes: u64,
     /// The size of the old revisions, which a compaction frees.
     pub(super) history_bytes: u64,
+    /// The number of revisions that are not compacted. It is set only for a snapshot file.
     pub(super) revisions: Option<u64>,
     pub(super) writes_per_second: Option<f64>,
     pub(super) watchers: Option<u64>,
+    /// Whether the current and the old revisions together exceed `Report::group_quota`.
     pub(super) is_above_share: bool,
 }
 
@@ -107,6 +110,7 @@ impl Report {
     pub(super) fn of_file(file: &Path, file_size: u64, usage: &UsageResponse) -> Self {
         let mut report = Self::new(file.as_os_str().as_bytes(), usage);
         report.file_size = Some(file_size);
+        // For a file, `writes` counts the revisions that are not compacted.
         for (group, usage) in report.groups.iter_mut().zip(&usage.groups) {
             group.revisions = Some(usage.writes);
         }
@@ -177,6 +181,8 @@ impl Report {
                     MemberError::Alarm { name, .. } => {
                         alarms.insert(printable_key(name.as_bytes()));
                     }
+                    // If no member has a leader, `has_leader` says so once, without a note for
+                    // each.
                     MemberError::NoLeader if !has_leader => {}
                     _ => note(format!("{url}: {text}")),
                 }
@@ -270,13 +276,15 @@ fn group_id(group: &GroupUsage) -> GroupId<'_> {
 const OTHER: GroupId<'static> = (true, &[]);
 
 /// Returns the watchers of each group, summed over all members. `shown` is the response whose
-/// groups the report lists. If it has put a group into its [`OTHER`] row, the watchers of that
-/// group are counted in that row too.
+/// groups the report lists. If that response has put a group into its [`OTHER`] row, the watchers
+/// of that group are counted in that row too.
 fn sum_watchers<'u>(members: &[&'u Sample], shown: &UsageResponse) -> BTreeMap<GroupId<'u>, u64> {
     let listed: HashSet<_> = shown.groups.iter().map(group_id).collect();
     let mut sums = BTreeMap::new();
     for group in members.iter().flat_map(|member| &member.usage.groups) {
         let id = group_id(group);
+        // A group that has keys and is not listed must be part of the row `OTHER`. An empty group
+        // is not, and keeps its own row.
         let is_summed = group.keys > 0 && !listed.contains(&id) && listed.contains(&OTHER);
         *sums.entry(if is_summed { OTHER } else { id }).or_default() += group.watchers;
     }

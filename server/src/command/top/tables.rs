@@ -1,5 +1,6 @@
 //! Formats the report of `metastore top` as text: a summary, and then tables of the groups, the
-//! quotas of prefixes, the keys and the clients.
+//! quotas of prefixes, the keys and the clients. In the tables, "current" is the size of the
+//! current revisions, and "history" that of the old ones, which a compaction frees.
 
 use std::cmp::Reverse;
 
@@ -139,6 +140,7 @@ fn keys(title: &str, keys: &[Key]) -> Table {
     for key in keys {
         let cells = vec![
             key.key.clone(),
+            // A current size of 0 means that the key is deleted.
             or_none((key.bytes > 0).then(|| size(key.bytes))),
             size(key.history_bytes),
             key.revisions.to_string(),

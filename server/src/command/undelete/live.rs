@@ -19,10 +19,11 @@ use tonic::{Code, Status};
 
 use crate::command::progress::ProgressPrinter;
 
-/// A token is reused for this long. It expires after five minutes by default, and each login costs
-/// a member the hash of a password.
+/// A token is reused for this long, because each login makes a member hash the password. The time
+/// is well below the five minutes after which a token expires by default.
 const MAX_TOKEN_AGE: Duration = Duration::from_secs(20);
-/// etcd counts all later keys for each page, so small pages are expensive.
+/// The number of keys that one request reads. etcd counts all remaining keys of the range for each
+/// request, so small pages are expensive.
 const KEYS_PER_PAGE: i64 = 10_000;
 
 pub(super) struct LiveCluster {
@@ -63,7 +64,8 @@ impl LiveCluster {
         Err(failure.context("no endpoint")?)
     }
 
-    /// Fails unless the current endpoint is a member that serves a linearizable read.
+    /// Logs in, and saves the header of a linearizable read. Fails if that read fails, or if the
+    /// current endpoint is a gRPC proxy, which may show other keys than the members have.
     async fn probe(&mut self) -> anyhow::Result<()> {
         self.renew_token().await?;
         self.header = self.read_keys(get("\0")).await?.header.unwrap_or_default();
@@ -117,6 +119,7 @@ impl LiveCluster {
             self.renew_token().await?;
             let page = self.read_keys(request.clone()).await;
             let page = page.context("read all keys, to check that Kubernetes has none")?;
+            // The values are not read, so only the name of a key can reveal Kubernetes.
             if let Some(found) = page.kvs.iter().find(|it| is_of_kubernetes(&it.key, &[])) {
                 return Ok(Some(found.key.to_vec()));
             }
@@ -125,6 +128,7 @@ impl LiveCluster {
                 Some(last) if page.more => last,
                 _ => return Ok(None),
             };
+            // The next page begins directly after the last key.
             request.key = [&last.key[..], b"\0"].concat().into();
             let flow = progress.report(|| format!("{} live keys are left to check", page.count));
             ensure!(flow.is_continue(), "interrupted");

@@ -45,6 +45,7 @@ impl Field<'_> {
                 _ => Value::Unsigned(self.integer()?),
             },
             Kind::Limits => {
+                // The reader of the YAML has collected all occurrences of such a key in `Repeated`.
                 let YamlValue::Repeated(nodes) = self.node else {
                     return Err(self.mismatch());
                 };
@@ -64,6 +65,8 @@ impl Field<'_> {
             },
             Kind::List => Value::List(self.texts()?),
             Kind::SomeOf(_) => Value::List(self.text()?.split(',').map(str::to_owned).collect()),
+            // In etcd's struct `configJSON`, a set is one string with commas, which the next arm
+            // reads. Any other set is a YAML list.
             Kind::Set if flag.file != FileKey::ConfigJson => {
                 Value::Set(self.texts()?.into_iter().collect())
             }

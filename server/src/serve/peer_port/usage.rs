@@ -1,5 +1,5 @@
-//! Tracks whether a member uses a connection to the peer port, and decides when any other
-//! connection is closed. The parent module keeps one [`Usage`] for each connection.
+//! Tracks whether a connection to the peer port comes from another member, and decides when a
+//! connection that does not is closed. The parent module keeps one [`Usage`] for each connection.
 //!
 //! The port has a connection limit. This module guarantees that the connections of other clients do
 //! not keep members from connecting for long.
@@ -24,7 +24,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub(super) struct Usage {
     has_request: AtomicBool,
-    /// Whether a request contained the id of a member.
+    /// Whether a request had the header in which a member names itself as the sender.
     is_member: AtomicBool,
 }
 

@@ -10,11 +10,11 @@ use super::findings::{Findings, fact_of};
 use crate::command::member_error::MemberError;
 use crate::command::print::size;
 
-/// The lag from which etcd rejects writes as too many requests.
+/// With a lag of more log entries than this, etcd rejects writes with "too many requests".
 const MAX_LAG_ENTRIES: u64 = 5_000;
 const QUOTA_WARNING_PERCENT: u64 = 80;
 const QUOTA_PROBLEM_PERCENT: u64 = 95;
-/// This limit and the next one are those of the recommended alerts.
+/// This limit and the next one are the same as in the recommended Prometheus alerts.
 const MAX_BACKUP_LAG_SECONDS: u64 = 60;
 const MAX_SYNC_SECONDS: u64 = 5;
 
@@ -24,6 +24,7 @@ pub(super) fn describe(member: &mut Member, endpoint: &Endpoint, committed: Opti
     member.endpoint = Some(printable_line(&endpoint.url).into_owned());
 
     // The metrics are used first, so that the status overwrites their figures if there is one.
+    // `own_metrics` leaves out metrics that come from a proxy or from another member.
     if let Some(metrics) = endpoint.own_metrics() {
         member.is_metastore = Some(metrics.is_metastore);
         member.version.clone_from(&metrics.version);
@@ -38,6 +39,7 @@ pub(super) fn describe(member: &mut Member, endpoint: &Endpoint, committed: Opti
             member.has_backups = metrics.backup_bytes.map(|bytes| bytes > 0);
         }
         if member.has_backups == Some(true) {
+            // The age of the backups is the time since they were last up to date.
             member.backup_age_seconds = metrics.backup_lag_seconds;
         }
     }
@@ -48,6 +50,7 @@ pub(super) fn describe(member: &mut Member, endpoint: &Endpoint, committed: Opti
     if endpoint.is_metastore() {
         member.is_metastore = Some(true);
     }
+    // Only MetaStore reports damage. For another server, the lack of a report proves nothing.
     if endpoint.status.is_ok() && (endpoint.is_metastore() || endpoint.is_damaged()) {
         member.is_damaged = Some(endpoint.is_damaged());
     }
@@ -159,7 +162,7 @@ fn check_errors(name: &str, status: &StatusResponse, findings: &mut Findings) {
     }
 }
 
-/// Returns whether a sync of the member's log has been running for too long.
+/// Returns whether a sync of the member's log to the disk has been in progress for too long.
 pub(super) fn is_disk_hung(metrics: &Metrics) -> bool {
     metrics.running_sync_seconds.unwrap_or(0) > MAX_SYNC_SECONDS
 }
