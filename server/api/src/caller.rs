@@ -30,8 +30,9 @@ pub(crate) struct Credentials {
     pub(crate) token: Option<HeaderValue>,
     /// The common name of the connection's verified client certificate.
     pub(crate) common_name: Option<Arc<str>>,
-    /// Whether the call must be refused while authentication is disabled. A proxy asks for this if
-    /// only authentication protects the port on which it has received the call.
+    /// Whether the call must be refused as long as authentication is disabled. A proxy asks for
+    /// this if only authentication protects the port on which it has received the call, as on the
+    /// operator's password port.
     pub(crate) requires_auth: bool,
     pub(crate) connection: Arc<ConnectionState>,
 }
@@ -59,7 +60,7 @@ pub(crate) struct Authorizer {
 }
 
 impl Authorizer {
-    /// Rejects a call that requires authentication while that is disabled.
+    /// Rejects a call with `Credentials::requires_auth` if authentication is disabled.
     pub(crate) fn check_auth_enabled(&self, credentials: &Credentials) -> Result<(), RpcError> {
         if credentials.requires_auth && !self.node.view().is_auth_enabled() {
             // The text differs from etcd's `authentication is not enabled` on purpose: after that
@@ -70,7 +71,8 @@ impl Authorizer {
         Ok(())
     }
 
-    /// Resolves when [`Self::check_auth_enabled`] fails.
+    /// Resolves when [`Self::check_auth_enabled`] fails. The interceptor uses this to end a stream
+    /// that was opened before authentication was disabled.
     pub(crate) async fn wait_auth_disabled(&self, credentials: &Credentials) -> RpcError {
         if !credentials.requires_auth {
             return std::future::pending().await;
@@ -111,13 +113,14 @@ impl Authorizer {
         Ok(name.map(|name| self.caller_for_user(name)))
     }
 
-    /// Rejects callers without the role root.
+    /// Rejects callers without the role root. If authentication is disabled, every caller passes.
     pub(crate) async fn require_root(&self, credentials: &Credentials) -> Result<(), RpcError> {
         let caller = self.caller(credentials).await?;
         Ok(self.node.view().auth().check_root(caller.as_ref())?)
     }
 
-    /// Rejects requests without valid credentials.
+    /// Rejects requests without valid credentials. If authentication is disabled, every request
+    /// passes.
     pub(crate) async fn require_authenticated(
         &self,
         credentials: &Credentials,
@@ -163,7 +166,8 @@ impl Authorizer {
         }
     }
 
-    /// Returns the caller for the user `name`, at the current auth revision.
+    /// Returns the caller for the user `name`, at the current auth revision. That number counts the
+    /// changes of users and roles, so a later check can tell that they have changed.
     pub(crate) fn caller_for_user(&self, name: &str) -> Caller {
         Caller {
             user: name.to_owned(),
@@ -185,7 +189,8 @@ impl Authorizer {
     }
 
     /// Returns the user of a token, for the log and for the counters of clients. This function does
-    /// not wait for a token that another member has just issued.
+    /// not wait for a token that another member has just issued. Like any use of a simple token, it
+    /// restarts the token's TTL.
     pub(crate) fn known_user(&self, token: &HeaderValue) -> Option<Arc<str>> {
         let token = token::text(token)?;
         match &self.tokens {

@@ -46,12 +46,13 @@ pub struct Options {
     /// Interval of progress notifications for idle watches that request them
     /// (`--watch-progress-notify-interval`).
     pub watch_progress_interval: Duration,
-    /// The size of the budget for requests: memory for those that are being received, wait, or are
-    /// being executed.
+    /// The size of the budget for requests: the memory for requests that are being received, wait,
+    /// or are being executed.
     pub request_memory_bytes: usize,
     /// Memory for large responses that are not sent yet (`--response-memory-bytes`).
     pub response_memory_bytes: u64,
-    /// Maximum memory for one response that is built as a whole.
+    /// Maximum memory for one response that is built as a whole, that is, completely before its
+    /// first byte is sent.
     pub max_response_memory_bytes: u64,
     /// The time in which a client must read one MiB of a large response or a snapshot while other
     /// requests wait for the memory of that response.
@@ -173,7 +174,8 @@ impl ClientApi {
     }
 }
 
-/// Creates the metrics and the two budgets, which the exporter holds for the whole API.
+/// Creates the exporter of the metrics. The budgets for requests and for responses are created with
+/// it: it reports them, and the rest of the API reaches them through it.
 fn exporter(node: &Node, options: &Options) -> Exporter {
     Exporter {
         requests: RequestBudget::new(options.request_memory_bytes, REQUEST_WINDOWS),

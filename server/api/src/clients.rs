@@ -13,8 +13,9 @@ use metastore_metrics::Counter;
 use metastore_proto::metastorepb::ClientUsage;
 use parking_lot::Mutex;
 
-/// Maximum number of clients in the table. A further client replaces the least busy one that has no
-/// connection. If all have a connection, it is counted in `Clients::other`.
+/// Maximum number of clients in the table. A further client replaces, among those without an open
+/// connection, the one whose calls have taken the least time. If all have an open connection, the
+/// further client is counted in `Clients::other`.
 const MAX_CLIENTS: usize = 4096;
 
 /// What distinguishes one client from another.

@@ -32,7 +32,7 @@ pub(crate) use state::ConnectionState;
 pub(crate) use write_buffer::buffer_writes;
 
 /// The flow-control windows of HTTP/2 on the client port. The budget for requests needs them to
-/// estimate how much a client can send before it is read.
+/// estimate how much data a client can send that the server has not read yet.
 pub(crate) const REQUEST_WINDOWS: Windows = Windows {
     stream_bytes: FlowControl::CLIENT_REQUESTS.stream_window as usize,
     connection_bytes: FlowControl::CLIENT_REQUESTS.connection_window as usize,

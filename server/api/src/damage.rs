@@ -1,7 +1,8 @@
 //! Rejects the calls that a member cannot serve because its files are damaged or gone.
 //!
-//! Such a member reports that it has no leader, so the interceptor calls [`check_damage`] only
-//! while there is none. The client may not be authenticated yet, so the errors name no path.
+//! Such a member reports that it has no leader, so the interceptor calls [`check_damage`] only when
+//! the member reports none. The client may not be authenticated yet, so the errors name no file or
+//! directory.
 
 use metastore_grpc::Code;
 use metastore_node::{Node, Severity};
@@ -13,11 +14,15 @@ use crate::rpc::Method;
 #[cold]
 pub(crate) fn check_damage(node: &Node, method: Method) -> Result<(), RpcError> {
     match (severity(node), method) {
-        // If the files are gone, a snapshot can still save the data.
+        // An administrator can always ask for the status and the members. If the files are gone, a
+        // snapshot can still save the data.
         (_, Method::Status | Method::MemberList) | (Severity::Gone, Method::Snapshot) => Ok(()),
+        // The only voter, whose files are gone, is the last copy of the data. A client must be able
+        // to log in there, because a snapshot needs the role root.
         (_, Method::Authenticate) if node.is_last_copy() => Ok(()),
-        // After `Unavailable`, etcdctl would ask the same member for a snapshot again without end.
-        // A snapshot that meets a bad block fails with `Unknown`, too.
+        // A snapshot is rejected with `Unknown`, because after `Unavailable` etcdctl would ask the
+        // same member again without end. A snapshot that fails at a corrupt block of a file has
+        // that code, too.
         (severity, Method::Snapshot) => reject(severity, Code::Unknown),
         (severity, _) => reject(severity, Code::Unavailable),
     }

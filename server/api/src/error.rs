@@ -153,8 +153,8 @@ table! {
 
     UNKNOWN_METHOD = Unknown, "etcdserver: unknown method";
 
-    // The next error has no specific code: etcd returns its client-side error here, which gRPC does
-    // not recognise.
+    // The next errors have no specific code. For the first, the reason is that etcd returns its
+    // client-side error, which gRPC does not recognise.
     TOO_MANY_REQUESTS = Unknown, "etcdserver: too many requests";
     NOT_ENOUGH_STARTED_MEMBERS = Unknown, "etcdserver: re-configuration failed due to not enough started members";
     LEADER_TRANSFER_TIMEOUT = Unknown, "etcdserver: request timed out, leader transfer took too long";

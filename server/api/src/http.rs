@@ -68,6 +68,7 @@ impl Endpoints {
         connection_info: ConnectionInfo<'_>,
     ) -> Response<Body> {
         let access = &self.access;
+        // Without TLS, only the allowed hosts are served. This protects against DNS rebinding.
         if served == EndpointSet::All
             && !connection_info.secure
             && let Some(rejection) = access.check_host(&request)
@@ -105,8 +106,8 @@ impl Endpoints {
         response
     }
 
-    /// Returns the paths that have endpoints below them. They are needed for the redirects to clean
-    /// paths.
+    /// Returns the paths that have endpoints below them. A request for such a path without its
+    /// final slash is redirected to the path with the slash.
     fn directories(&self, served: EndpointSet) -> Vec<&'static str> {
         let gateway = self.gateway.as_ref().map(|_| gateway::PATH);
         let profiles = self.profiles.as_ref().map(|_| pprof::PATH);
@@ -140,8 +141,8 @@ impl Endpoints {
         }
     }
 
-    /// Returns whether a client may expect to be authenticated by its certificate. The gateway
-    /// cannot do that, because it accepts only tokens.
+    /// Returns whether a client may expect to be authenticated by its certificate, whose common
+    /// name is `client`. The gateway cannot do that, because it accepts only tokens.
     fn sends_ignored_certificate(&self, client: Option<&Arc<str>>) -> bool {
         self.users_by_certificate
             && client.is_some_and(|name| !name.is_empty())

@@ -43,7 +43,7 @@ pub(crate) struct Interceptor {
     pub(crate) tracing: Tracing,
     pub(crate) slow_log: SlowLog,
     pub(crate) status: watch::Receiver<Status>,
-    /// The number of consecutive checks that have found no leader.
+    /// The number of consecutive election timeouts after which this member had no leader.
     pub(crate) leaderless_checks: watch::Receiver<u64>,
     /// The token that is cancelled when the server stops. It ends the streams that have no end of
     /// their own.
@@ -108,8 +108,8 @@ impl Interceptor {
     /// Executes an accepted gRPC request of a unary method.
     ///
     /// The future of a request contains all futures that it awaits, and is moved to the heap once
-    /// for each request. To keep it small, the large futures of rare requests are boxed. The others
-    /// borrow their arguments, and are pinned where they are created.
+    /// for each request. To keep it small, the large futures of rare requests are boxed. The
+    /// futures of frequent requests borrow their arguments, and are pinned where they are created.
     pub(crate) async fn respond_unary(
         &self,
         call: &mut AcceptedCall,
@@ -189,6 +189,8 @@ impl Interceptor {
             .count_version(method.kind(), metadata.client_version);
         connection.count_request(metadata.token, |token| self.authorizer.known_user(token));
 
+        // A member whose files are too damaged to serve also reports that it has no leader. A
+        // client that does not require a leader is therefore checked against the damage here.
         if !status.has_leader() {
             if !metadata.requires_leader {
                 check_damage(&self.authorizer.node, method)?;
@@ -306,6 +308,7 @@ impl Interceptor {
             .services
             .stream(method, &call_metadata.credentials, request_stream, sink);
         let stream = trace::with_span(request_metrics.span(), stream);
+        // A range and a snapshot end by themselves, so they may finish while the server stops.
         let is_endless = !matches!(method, Method::RangeStream | Method::Snapshot);
         let result = tokio::select! {
             biased;
@@ -321,8 +324,8 @@ impl Interceptor {
     }
 
     /// Resolves when a stream must end, so that its client moves to another member. That is the
-    /// case if the member has had no leader for some time, and either the stream requires one or
-    /// the member's files are damaged.
+    /// case if the member has had no leader for some time, and either the stream requires a leader
+    /// or the member's files are damaged.
     async fn wait_unavailable(&self, method: Method, requires_leader: bool) -> RpcError {
         loop {
             leader_monitor::wait_leader_lost(self.leaderless_checks.clone()).await;

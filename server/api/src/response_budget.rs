@@ -6,11 +6,12 @@
 //! reservation lasts until the response is sent.
 //!
 //! Half of the budget, the pool `pages`, is for responses that need little memory at a time: pages
-//! of a list, and lists that are sent while they are read. The other half, the pool `whole`, is for
-//! responses that are built as a whole. So a huge response never blocks the first kind.
+//! of a list (ranges with a limit), and long ranges that are sent while they are read. The other
+//! half, the pool `whole`, is for larger responses that are built completely before they are sent.
+//! So a huge response never blocks the first kind.
 //!
-//! Guarantees: a response is cut off only if its client is slow, and another request or the member
-//! needs what the response has reserved.
+//! Guarantees: a response is cut off, that is, its request is cancelled, only if its client reads
+//! slowly and, in addition, another request or the member needs what the response has reserved.
 
 mod pool;
 mod progress;
@@ -35,7 +36,7 @@ pub(crate) const MAX_UNCOUNTED_BYTES: usize = 64 << 10;
 /// A reservation up to this size comes from the pool `pages`, and a larger one from `whole`.
 const MAX_PAGE_MEMORY: u64 = 4 << 20;
 /// A connection that already has a reservation in a pool gets another one only if this multiple of
-/// its memory remains free there.
+/// all its reservations there, including the new one, remains free in that pool.
 const PAGES_FREE_FACTOR: u64 = 2;
 const WHOLE_FREE_FACTOR: u64 = 1;
 /// Maximum number of snapshots that are sent at a time. Each has a thread.
@@ -60,26 +61,29 @@ pub(crate) struct ResponseBudget {
     whole: Pool,
     /// A pool that counts snapshots instead of bytes.
     snapshots: Pool,
-    /// The size of the large responses that do not wait for the budget.
+    /// The total size of the large responses that do not wait for a pool: values of single keys,
+    /// and responses that were built without a reservation.
     exempt_bytes: AtomicU64,
     max_response_memory: AtomicU64,
     /// One permit for each thread that large reads may use.
     readers: Arc<Semaphore>,
     stall_timeout: Duration,
-    /// Returns whether the member needs the space of old data, which unfinished lists and snapshots
-    /// retain.
+    /// Returns whether the member urgently needs the space of old data. The store must keep such
+    /// data as long as a list or a snapshot that reads it is unfinished.
     needs_retained_space: Box<dyn Fn() -> bool + Send + Sync>,
     metrics: BudgetMetrics,
 }
 
 impl ResponseBudget {
     /// Creates a budget without memory, which [`Self::resize`] must give it. Large reads use at
-    /// most `readers` threads. Slow clients are cut off while `needs_retained_space` returns true.
+    /// most `readers` threads. As long as `needs_retained_space` returns true, slow clients are cut
+    /// off even if no other request waits.
     pub(crate) fn new(
         readers: usize,
         stall_timeout: Duration,
         needs_retained_space: impl Fn() -> bool + Send + Sync + 'static,
     ) -> Self {
+        // This pool requires no free room, so one connection can use all snapshots.
         let snapshots = Pool::new(0);
         snapshots.resize(MAX_SNAPSHOTS, MAX_SNAPSHOTS);
 
@@ -100,6 +104,8 @@ impl ResponseBudget {
     /// rejected.
     pub(crate) fn resize(&self, bytes: u64, max_response_memory: u64) {
         self.max_response_memory.store(max_response_memory, Relaxed);
+        // In `whole`, the largest response may exceed the half of the budget, as long as all
+        // responses together stay within `max_response_memory`.
         self.pages.resize(bytes / 2, bytes / 2);
         self.whole.resize(bytes / 2, max_response_memory);
     }
@@ -158,7 +164,8 @@ impl Reservation {
         }
     }
 
-    /// Returns a function that tells who currently needs what this response has reserved.
+    /// Returns a function that tells who currently needs what this response has reserved. The
+    /// member's own need for space counts like a request of another connection.
     fn demand(&self) -> Box<dyn Fn() -> Demand + Send> {
         let budget = self.budget.clone();
         match &self.resource {
@@ -175,10 +182,13 @@ impl Reservation {
             Resource::Exempt(_, value) => {
                 let values = value.as_ref().map(|permit| permit.semaphore().clone());
                 Box::new(move || match &values {
+                    // No request waits for exempt bytes. They are treated as needed by others when
+                    // their total exceeds a quarter of the budget.
                     _ if budget.exempt_bytes.load(Relaxed) > budget.pages.capacity() / 2 => {
                         Demand::Others
                     }
-                    // A request that waits has taken the remaining permits.
+                    // No permit is left, which means that a further read of this connection waits
+                    // for some.
                     Some(values) if values.available_permits() == 0 => Demand::SameConnection,
                     _ => Demand::None,
                 })
@@ -223,7 +233,8 @@ impl ResponseShare {
     }
 
     /// Waits until a response may use `bytes` of memory. The caller must not have another
-    /// reservation, and must be polled while it waits.
+    /// reservation. It must also keep polling this future, because the other requests of the
+    /// connection wait behind it.
     pub(crate) async fn reserve(&self, bytes: u64) -> Reservation {
         let share = if bytes <= MAX_PAGE_MEMORY {
             &self.pages
@@ -259,8 +270,8 @@ impl ResponseShare {
         Ok(self.reserve(bytes).await)
     }
 
-    /// Counts a write of `size` bytes as waiting, until the returned permit is dropped. Rejects the
-    /// write if too many writes of this connection wait.
+    /// Counts a write of `size` bytes as waiting for the memory of its response, until the returned
+    /// permit is dropped. Rejects the write if too many writes of this connection wait.
     pub(crate) fn count_waiting_write(
         &self,
         size: usize,
@@ -329,10 +340,11 @@ impl ResponseShare {
         }
     }
 
-    /// Runs `read` on a thread for blocking work, when it is this connection's turn.
+    /// Runs `read` on a thread for blocking work, when it is this connection's turn: no other large
+    /// read of the connection runs, and one of the member's threads for large reads is free.
     ///
     /// A separate task waits for the turn. The caller cannot do that itself: a stream is not polled
-    /// while its client does not read, so it could hold a turn without using it.
+    /// as long as its client does not read, so it could hold a turn without using it.
     pub(crate) fn read<T, F>(
         &self,
         read: F,

@@ -32,6 +32,7 @@ pub enum Listener {
 pub struct ClientListener {
     pub listener: Listener,
     pub tls: Option<Arc<dyn TlsSource>>,
+    /// The protocols and endpoints that this port serves.
     pub traffic: ListenerRole,
     /// Limits the number of open connections.
     pub limit: Arc<ConnectionLimit>,
@@ -81,6 +82,7 @@ impl ClientListener {
         api.interceptor.stop_streams();
         tasks.close();
 
+        // Requests in progress get more time if a large response or a snapshot is being sent.
         let drain = if api.exporter.responses.is_used() {
             options.transfer_drain
         } else {

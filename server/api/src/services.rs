@@ -47,8 +47,8 @@ use crate::unary_response::UnaryResponse;
 pub use cluster::ReadPeerUrls;
 pub(crate) use reply::LargeReply;
 
-/// The settings and handles that only single services need. [`crate::Options`] describes the
-/// settings.
+/// The settings and handles that are each needed by only one or two services. [`crate::Options`]
+/// describes the settings.
 pub(crate) struct Options {
     pub(crate) watch_progress_interval: Duration,
     pub(crate) read_peer_urls: ReadPeerUrls,
@@ -172,8 +172,8 @@ impl Services {
 
             // A large request counts in the budget for requests as long as its message exists. The
             // decoded request can be a copy, so the message is kept until the handler returns. The
-            // three exceptions can wait for long, and their handlers drop the request and its
-            // message before they wait.
+            // exceptions are the three methods whose calls can wait for a long time: their handlers
+            // drop the request and its message before they wait.
             let _counted = match method {
                 Method::Authenticate | Method::Lock | Method::Campaign => None,
                 _ => Some(message.clone()),

@@ -128,7 +128,7 @@ impl Drop for SlowRequestGuard<'_> {
 
 impl SlowLog {
     /// Logs a range or a read-only transaction that took longer than `--warning-apply-duration`.
-    /// `took` includes the wait for the leader.
+    /// `took` includes the wait for the read barrier.
     #[cold]
     pub(crate) fn warn_slow_read(
         &self,
@@ -183,7 +183,8 @@ enum KvRequest {
     Txn(TxnRequest),
 }
 
-/// The counts and sizes of a request and its response, as etcd logs them.
+/// The counts and sizes of a request and its response, as etcd logs them. They are -1 for a request
+/// that is not of the KV service, or was not received or decoded.
 struct Stats {
     request_count: i64,
     request_size: i64,
@@ -268,6 +269,7 @@ fn user(authorizer: &Authorizer, credentials: &Credentials) -> impl Display {
 /// Writes the number of key-values and the size of a range's response, in etcd's format.
 fn write_range_response(f: &mut fmt::Formatter<'_>, response: &UnaryResponse) -> fmt::Result {
     let kvs = response_fields(response).filter(|field| field.tag == RANGE_KVS);
+    // A large response still has keys to read while it is sent. They are counted, too.
     let unread = response.unread().map_or(0, |unread| unread.count);
     let count = kvs.count() + unread;
     let size = response.len();

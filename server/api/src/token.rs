@@ -32,8 +32,8 @@ pub enum TokenProvider {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenClaims {
     pub user: String,
-    /// The auth revision at which the token was issued. The token is invalid after that revision
-    /// has changed.
+    /// The auth revision, which counts the changes of users and roles, at the time when the token
+    /// was issued. The token is invalid after the next such change.
     pub auth_revision: u64,
 }
 

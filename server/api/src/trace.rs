@@ -1,8 +1,8 @@
 //! Creates the OpenTelemetry spans of requests, with etcd's names (`--enable-distributed-tracing`).
 //!
 //! The interceptor starts one span for each gRPC call, like `otelgrpc`. That span contains one for
-//! the operation, such as `put`, which in turn contains a span for each step that the operation has
-//! waited for.
+//! the operation, such as `put`. The steps of the operation, such as the proposal to raft, are
+//! events in the current span.
 //!
 //! Guarantees: disabled tracing costs one check of an `Option`. The span of a call is a child of
 //! the client's span in the header `traceparent`. Spans contain keys, truncated to

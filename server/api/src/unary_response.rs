@@ -2,7 +2,8 @@
 //!
 //! A handler returns a [`UnaryResponse`], and the interceptor or the JSON gateway turns it into an
 //! HTTP body. A small response is just an encoded message. A large one also has a reservation in
-//! the budget for responses, and can be a list whose keys are still being read.
+//! the budget for responses, and can be a list (the result of a range) whose keys are still being
+//! read from the store. In this file, "unread" refers to these keys, and not to the client.
 //!
 //! Guarantees: a large response keeps its reservation until the connection has written its last
 //! byte, or until it is cut off because others wait for its slow client.
@@ -102,7 +103,7 @@ impl UnaryResponse {
     }
 
     /// Returns the message or its start, the unread keys, and the reservation for both. A response
-    /// that has no reservation is counted from now on.
+    /// that has no reservation gets one without waiting, because its memory is already in use.
     pub(crate) fn into_parts(
         self,
         connection: &ConnectionState,
@@ -128,7 +129,7 @@ impl UnaryResponse {
         };
 
         // The whole message needs a larger reservation. The old one is released first, so that this
-        // request does not block the pages of other requests while it waits.
+        // request does not keep other large responses from being built while it waits.
         drop(reservation);
         let reservation = connection
             .responses
@@ -142,8 +143,9 @@ impl UnaryResponse {
         Ok((whole, reservation))
     }
 
-    /// Creates the gRPC response. The future of the request itself must call this, because that
-    /// future is cancelled if other requests wait for its slow client.
+    /// Creates the gRPC response for a large message. This must be called within the future of the
+    /// request itself, because it arranges that the calling future is cancelled if other requests
+    /// wait for its slow client.
     pub(crate) async fn into_large_grpc(
         self,
         encoding: Encoding,
@@ -180,7 +182,8 @@ impl<G> AsRef<[u8]> for Slice<G> {
 /// Cuts `parts` into the slices of a body, and keeps `reservation` while they are sent.
 ///
 /// The stream ends only after the connection has written all slices, so that the request can be
-/// cancelled until then. The future of that request must call this function.
+/// cancelled until then. This function must be called within the future of that request, because
+/// `cancel_when` applies to the calling future.
 pub(crate) fn send_reserved(
     parts: impl Stream<Item = Result<Bytes, RpcError>> + Send + 'static,
     reservation: Reservation,

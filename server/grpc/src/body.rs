@@ -30,7 +30,7 @@ enum BodyState {
     Trailers,
     /// The messages and the status of a streaming method.
     Stream(Box<StreamBody>),
-    /// An HTTP document that is produced in pieces.
+    /// An HTTP document that is produced in several buffers while it is sent.
     Pieces(BoxStream<'static, Bytes>),
     Done,
 }
@@ -124,6 +124,7 @@ impl hyper::body::Body for Body {
             BodyState::Stream(stream) => match stream.poll_chunk(context) {
                 Poll::Pending => return Poll::Pending,
                 Poll::Ready(Ok(chunk)) => Frame::data(chunk),
+                // Here `Err` means that the stream has ended. `result` can be a success.
                 Poll::Ready(Err(result)) => self.end(trailers(result)),
             },
         };

@@ -47,7 +47,7 @@ impl ReceivedBytes {
     }
 
     /// Adds a chunk. If the prefix of the next message was already complete, this allocates the
-    /// memory for the whole message.
+    /// memory for the whole message. So the caller must have checked that length with `prefix`.
     #[inline]
     pub(crate) fn add(&mut self, data: Bytes) {
         if self.bytes().is_empty() {

@@ -1,8 +1,9 @@
 //! Reads the messages in the body of a gRPC request, within the budget for requests. A member and
 //! the proxy create a [`MessageReader`] for each call.
 //!
-//! A large message needs a [`Reservation`], and waits until the budget admits it. A small message
-//! never waits, but is counted with a [`Charge`] while it is incomplete.
+//! A large message, one with more than `MAX_SMALL_BYTES`, needs a [`Reservation`]. It waits for its
+//! admission, that is, until the budget has granted its memory. A small message never waits, but is
+//! counted with a [`Charge`] as long as it is incomplete.
 //!
 //! Guarantees: a large message counts until it is freed, and so does the large content of a
 //! compressed message. While a message waits for its admission, its request counts with all the
@@ -34,7 +35,7 @@ const UNEXPECTED_EOF: Status = Status::new(Code::Internal, "unexpected EOF");
 
 /// If the only message of a request has at most this size, it is read while it waits for its
 /// admission, and counts only with its length. A message that is not read counts with the whole
-/// window of its stream, because the client can send more data after it.
+/// flow-control window of its stream, because the client can send more data after it.
 const MAX_READ_AHEAD_BYTES: usize = 256 << 10;
 
 /// Reads messages with at most `limit` bytes.
@@ -127,8 +128,9 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
 
     /// Adds the next chunk to the received bytes. Returns false at the end of the body.
     ///
-    /// While no chunk has arrived, the bytes of the incomplete request are counted, and the budget
-    /// can end the request. These bytes include `taken_bytes`, which the caller has already taken.
+    /// As long as no chunk has arrived, the bytes of the incomplete request are counted, and the
+    /// budget can end the request with an error. These bytes include `taken_bytes`: the size of a
+    /// message that the caller has already taken, and holds until the body ends.
     fn poll_chunk(
         &mut self,
         context: &mut Context<'_>,
@@ -176,8 +178,8 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
 
         let reads_ahead = self.is_single && prefix.length <= MAX_READ_AHEAD_BYTES;
         let while_waiting = if reads_ahead {
-            // A compressed message can be tiny. The minimum then stands for the other memory of its
-            // request.
+            // A compressed message can be tiny and still need a reservation. It then counts with
+            // `MAX_SMALL_BYTES`, to cover the other memory of its request.
             let max_bytes = prefix.length.max(MAX_SMALL_BYTES);
             WhileWaiting::Read { max_bytes }
         } else {
@@ -205,7 +207,7 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
     }
 
     /// Reads the only message of a request while that message waits for its admission. The result
-    /// is ready only if the request fails.
+    /// is ready only if the request fails, for example because data follows the message.
     fn poll_read_ahead(&mut self, context: &mut Context<'_>, prefix: Prefix) -> Poll<Status> {
         while self.received.bytes().len() <= PREFIX_BYTES + prefix.length {
             match ready!(self.poll_chunk(context, 0)) {
@@ -225,7 +227,9 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
     ) -> Poll<Result<Bytes, Status>> {
         if self.is_compressed(prefix) {
             let message = self.received.message(prefix).unwrap_or_default();
-            // Small content needs no reservation. That is tried first, with a low limit.
+            // Small content needs no reservation, so decompressing is first tried with a low limit.
+            // If the content exceeds that limit, the message reserves memory and is decompressed
+            // again.
             if self.reservation.is_none() {
                 match decompress(message, MAX_SMALL_BYTES.min(self.limit)) {
                     Err(status) if status.code() == Code::ResourceExhausted => {}

@@ -67,8 +67,8 @@ pub fn status_response(status: &Status) -> Response<Body> {
 }
 
 /// Creates the response to a request of any protocol that the budget for requests has refused. It
-/// has HTTP status 429, which a gRPC client takes for `Unavailable` unless it reads the gRPC status
-/// in the headers.
+/// has HTTP status 429 as well as the gRPC status in its headers. A gRPC client that looks only at
+/// the HTTP status reports `Unavailable`.
 pub fn refusal_response(status: &Status) -> Response<Body> {
     let mut response = status_response(status);
     *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;

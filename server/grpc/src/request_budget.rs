@@ -10,14 +10,16 @@
 //! half of the memory for messages and buffers. `docs/decisions/0091-request-budget.md` gives the
 //! reasons.
 //!
-//! The budget has three equal parts:
+//! A message is large if it has more than [`MAX_SMALL_BYTES`]. It is admitted when the budget
+//! grants its memory. The budget has three equal parts:
 //!
-//! - **Admitted:** large messages count with their whole length. When this part is used up,
-//!   further messages wait, and stalled ones are reset.
-//! - **Waiting:** messages that wait count with the windows that HTTP/2 has granted to them. When
-//!   this part is used up, some of these messages are refused.
-//! - **Buffered:** unread data, long headers and small incomplete messages count. When this part
-//!   is used up, connections are not read, and stalled ones are closed.
+//! - **Admitted:** large messages count with their whole length. When this part is used up, further
+//!   messages wait, and the requests of messages that have stopped arriving fail ("reset").
+//! - **Waiting:** messages that wait count with the flow-control windows that HTTP/2 has granted to
+//!   them, because the client can send that much. When this part is used up, some of these messages
+//!   are refused.
+//! - **Buffered:** data that no request has read yet, long headers and small incomplete messages
+//!   count. When this part is used up, connections are not read, and stalled ones are closed.
 
 mod charge;
 mod client;
@@ -112,6 +114,7 @@ pub struct ConnectionBudget(Arc<Connection>);
 
 struct Connection {
     budget: Arc<RequestBudget>,
+    /// The flags that this connection shares with the ledger.
     client: Arc<Client>,
     /// If both the meter and the ledger are locked, the meter is locked first.
     meter: Mutex<Meter>,
@@ -129,6 +132,8 @@ impl ConnectionBudget {
     /// its memory. Logs a warning then, with `remote` as the address of the client.
     pub async fn wait_evicted(&self, remote: Option<SocketAddr>) {
         let client = &self.0.client;
+        // The future is created before the flag is read, so that no notification is missed in
+        // between.
         let closing = pin!(client.closing.notified());
         if !client.must_close() {
             closing.await;

@@ -154,7 +154,7 @@ pub struct StreamBody {
     queue: Arc<Mutex<MessageQueue>>,
     /// The rest of the message that is being sent.
     chunks: MessageChunks,
-    /// The result of `future`, while messages before it are still unsent.
+    /// The result of `future` after it has ended. It is kept until the queued messages are taken.
     ended: Option<Result<(), Status>>,
 }
 

@@ -4,8 +4,8 @@
 //! the cache, and invalidates entries after each write that it has forwarded.
 //!
 //! Guarantees: after a write through this proxy, no response from before that write is returned.
-//! Writes elsewhere are seen after [`MAX_AGE`] at the latest. A client gets only responses to
-//! requests with the same token. The number and the size of the entries are limited.
+//! Writes that bypass this proxy are seen after [`MAX_AGE`] at the latest. A client gets only
+//! responses to requests with the same token. The number and the size of the entries are limited.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -98,7 +98,8 @@ impl Cache {
         Ok(None)
     }
 
-    /// Adds a response, unless it is older than the last write.
+    /// Adds a response, unless it is too large or older than the last write. A read that was in
+    /// progress during a write can return after that write has invalidated the cache.
     pub(crate) fn add(&self, mut key: CacheKey, response: &RangeResponse) {
         let record_bytes = response.kvs.len() * size_of::<KeyValue>();
         let bytes = response.encoded_len() + record_bytes + key.request.encoded_len();

@@ -45,8 +45,8 @@ impl Caller {
         }
     }
 
-    /// Creates a request with the token that fails at a member without a leader, so that the proxy
-    /// switches to another member.
+    /// Creates a request with this caller's token. The request requires a leader: it fails at a
+    /// member without one, so that the proxy switches to another member.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = self.local_request(message);
         let metadata = request.metadata_mut();
@@ -54,7 +54,7 @@ impl Caller {
         request
     }
 
-    /// Creates a request with the token that a member also executes without a leader.
+    /// Creates a request with this caller's token. A member executes it even if it has no leader.
     pub(crate) fn local_request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         if let Some(token) = &self.token {

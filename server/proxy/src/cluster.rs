@@ -50,6 +50,7 @@ impl ClusterProxy {
 }
 
 /// Sends a request to a member with the client's metadata, and returns the member's response.
+/// `plain` removes the metadata of that response from an error.
 macro_rules! forward {
     ($self:ident, $request:ident, $method:ident) => {{
         let (metadata, _, request) = $request.into_parts();
@@ -99,6 +100,7 @@ impl Cluster for ClusterProxy {
 
         let registered = self.registry.as_ref().map(|registry| registry.proxies());
         let mut members = registered.unwrap_or_default();
+        // If this proxy knows no list of proxies, or the list is empty, it names only itself.
         if members.is_empty() {
             members.push(Member {
                 name: self.host_name.clone(),

@@ -24,7 +24,7 @@ const ENCODING_HEADERS: [&str; 2] = ["grpc-encoding", "grpc-accept-encoding"];
 /// Sends a request to a member, and returns its response as it arrives.
 pub(crate) async fn forward(State(members): State<MemberChannel>, request: Request) -> Response {
     // The two streaming methods use other connections. A client that reads a stream slowly must not
-    // fill the window of the connection that all requests share.
+    // fill the flow-control window of the connection that all requests share.
     let mut members = match request.uri().path() {
         "/etcdserverpb.Maintenance/Snapshot" => members.with_traffic(Traffic::Snapshots),
         "/v3electionpb.Election/Observe" => members.with_traffic(Traffic::Observers),

@@ -1,8 +1,9 @@
 //! The KV service of the proxy (`server/proxy/grpcproxy/kv.go`).
 //!
-//! It adds the prefix of the namespace to the keys of a request, sends the request to a member, and
-//! removes the prefix from the response. Serializable reads may be answered from a cache, whose
-//! entries the writes invalidate.
+//! It adds the prefix of the namespace (`--namespace`) to the keys of a request, sends the request
+//! to a member, and removes the prefix from the response. Serializable reads may be answered from a
+//! cache, whose entries the writes invalidate. Errors of the member are passed on without the
+//! metadata of its response (`plain`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -37,8 +38,8 @@ struct KvProxyInner {
     metrics: Arc<Metrics>,
     /// Maximum size of a request to a member.
     max_send_bytes: usize,
-    /// The highest revision that a read has returned. It is kept only if the revisions of reads
-    /// must not decrease.
+    /// The highest revision that a read has returned. It is `None` unless the proxy is configured
+    /// so that the revisions of reads never decrease (`orders_reads`).
     last_read: Option<AtomicI64>,
 }
 
@@ -74,7 +75,8 @@ impl KvProxy {
         let mut members = self.0.members.clone();
         let result = members.range(forwarded(metadata, request.clone())).await;
         let mut response = result.map_err(plain)?.into_inner();
-        // The member is behind an earlier read, so the read is repeated as a linearizable one.
+        // If the member has not yet reached the revision of an earlier read, the read is repeated
+        // as a linearizable one.
         if revision(&response) < last_read {
             request.serializable = false;
             let result = members.range(forwarded(metadata, request)).await;
@@ -157,7 +159,7 @@ impl Kv for KvProxy {
         let key = CacheKey::new(Caller::new(&metadata), &request);
 
         if request.serializable {
-            // An error from the cache also counts as a hit.
+            // The cache rejects a read of a compacted revision. That also counts as a hit.
             let cached = cache.get(&key).inspect_err(|_| metrics.cache_hits.inc())?;
             if let Some(response) = cached.filter(|cached| revision(cached) >= self.last_read()) {
                 metrics.cache_hits.inc();

@@ -58,6 +58,7 @@ impl Lease for LeaseProxy {
         let (metadata, _, request) = request.into_parts();
         let mut members = self.members.clone();
         let result = members.lease_revoke(forwarded(&metadata, request)).await;
+        // Later renewals must not reuse a response from before the revocation.
         self.renewals.forget(request.id);
         Ok(Response::new(result.map_err(plain)?.into_inner()))
     }
@@ -67,7 +68,8 @@ impl Lease for LeaseProxy {
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let (metadata, extensions, _) = request.into_parts();
-        // The check of requests has taken the messages out of the body that tonic sees.
+        // The middleware `request_check` has taken the messages out of the body that tonic sees,
+        // and passes them in the extensions.
         let requests = take_requests::<LeaseKeepAliveRequest>(&extensions);
         let caller = Caller::new(&metadata);
         let renewals = self.renewals.clone();
@@ -81,6 +83,7 @@ impl Lease for LeaseProxy {
             .buffer_unordered(MAX_CONCURRENT_RENEWALS)
             .take_until(self.stopping.clone().cancelled_owned());
 
+        // If the client requires a leader, its stream ends when the cluster has none.
         let responses = self.leader.guard(&metadata, responses.boxed())?;
         Ok(Response::new(responses))
     }

@@ -39,7 +39,9 @@ use pool::{ReservedStream, SendError};
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A channel to the members for one kind of requests. Clones share the same connections.
+/// A channel to the members for one kind of requests. Each kind (`Traffic`) has its own
+/// connections, so that slow or large responses do not delay others. Clones share the same
+/// connections.
 #[derive(Clone)]
 pub(crate) struct MemberChannel {
     members: Arc<Members>,
@@ -72,7 +74,7 @@ impl MemberChannel {
         Monitor::new(self.members, leader).run().await;
     }
 
-    /// Replaces the endpoints. The current member remains in use.
+    /// Replaces the endpoints. The current member remains in use, even if it is not among them.
     pub(crate) fn set_endpoints(&self, endpoints: &[String]) {
         self.members.set_endpoints(endpoints);
     }
@@ -96,6 +98,7 @@ impl MemberChannel {
     /// tried again until [`WAIT_TIMEOUT`].
     async fn send(self, mut request: http::Request<Body>) -> Result<http::Response<Body>, Status> {
         if self.members.access.requires_auth {
+            // With this header, the member refuses the call as long as authentication is disabled.
             let value = http::HeaderValue::from_static("true");
             request.headers_mut().insert(REQUIRE_AUTH_KEY, value);
         }
@@ -106,6 +109,7 @@ impl MemberChannel {
             match stream.send(request).await {
                 Ok(response) => {
                     if is_unavailable(&response) {
+                        // This wakes the monitor, which looks for a better member.
                         member.report_failure();
                     }
                     return Ok(response);

@@ -10,13 +10,13 @@ use crate::call_metrics::CallMetrics;
 /// The metrics of one proxy.
 pub(crate) struct Metrics {
     registry: Registry,
-    /// The number of clients' watches that share a watch at a member, without the first client of
-    /// each.
-    /// The requests of clients.
-    /// The number of responses that clients have got from a shared watch, without the first client
-    /// of each.
+    /// The counters of the clients' calls.
     pub(crate) calls: Arc<CallMetrics>,
+    /// The number of clients' watches that share a watch at a member, without the first client of
+    /// each shared watch.
     pub(crate) coalesced_watchers: IntGauge,
+    /// The number of responses that clients have got from a shared watch, without those to the
+    /// first client of each shared watch.
     pub(crate) coalesced_events: IntCounter,
     pub(crate) cached_keys: IntGauge,
     pub(crate) cache_hits: IntGauge,

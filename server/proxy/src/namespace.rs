@@ -27,7 +27,8 @@ impl Namespace {
     /// Adds the prefix to a key.
     ///
     /// # Errors
-    /// The key is empty. With the prefix, the members could no longer detect that error.
+    /// The key is empty. A member would reject that, but could no longer detect it after the prefix
+    /// was added.
     pub(crate) fn add_to_key(&self, key: &mut Bytes) -> Result<(), Status> {
         if self.0.is_empty() {
             return Ok(());

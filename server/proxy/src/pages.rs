@@ -44,8 +44,8 @@ pub(crate) struct Pages {
     pub(crate) kv: KvProxy,
     pub(crate) watches: Watches,
     pub(crate) metrics: Arc<Metrics>,
-    /// Whether the proxy has an address for clients. Without one it counts as unhealthy, as in
-    /// etcd.
+    /// Whether the proxy advertises an address to its clients. Without one, `/proxy/health` fails,
+    /// as in etcd.
     pub(crate) is_advertised: bool,
 }
 

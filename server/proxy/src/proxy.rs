@@ -61,7 +61,7 @@ pub struct Options {
     pub host_name: String,
     /// The list of proxies in which this proxy registers, if any.
     pub registration: Option<Registration>,
-    /// Whether the revisions of reads must not decrease.
+    /// Whether a read must never return a lower revision than an earlier read through this proxy.
     pub orders_reads: bool,
     /// Maximum size of a request to a member.
     pub max_send_bytes: usize,
@@ -72,9 +72,13 @@ pub struct Options {
 pub struct Proxy {
     router: Router,
     pages: Router,
+    /// The list of all proxies that is stored in the cluster, if this proxy registers in one.
     registry: Option<Arc<Registry>>,
     stopping: CancellationToken,
+    /// The tasks that keep the proxy in that list and update the endpoints.
     tasks: Vec<AbortOnDropHandle<()>>,
+    /// The task that switches to another member when the current one fails. It is not among
+    /// `tasks`, so it still runs while `stop` removes the proxy from the list.
     _monitor: AbortOnDropHandle<()>,
 }
 
@@ -87,6 +91,8 @@ impl Proxy {
         let members = MemberChannel::new(options.members)?;
         let max = options.max_receive_bytes;
         let kv_client = KvClient::new(members.clone()).max_decoding_message_size(max);
+        // Watches and renewals use their own connections, which are closed as soon as their member
+        // fails, because the proxy repeats them at another member.
         let repeatable = members.with_traffic(Traffic::Repeatable);
         let leases = LeaseClient::new(members.clone()).max_decoding_message_size(max);
         let metrics = Arc::new(Metrics::new()?);
@@ -158,8 +164,9 @@ impl Proxy {
         })
     }
 
-    /// Returns the routes of the port for clients. The caller must add the `ConnectionBudget` of
-    /// its connection to each request, as an extension.
+    /// Returns the routes of the port for clients. The caller must add to each request, as an
+    /// extension, the `ConnectionBudget` of its connection, which is the connection's access to the
+    /// budget for requests.
     pub fn router(&self) -> Router {
         self.router.clone()
     }

@@ -2,7 +2,8 @@
 //! (`server/proxy/grpcproxy/register.go`).
 //!
 //! One background task keeps this proxy's key in the list, and another one watches the list. The
-//! Cluster service of the proxy returns the list to clients in place of the members.
+//! Cluster service of the proxy returns the list to clients in place of the members. This registry
+//! is unrelated to that of discovery.
 //!
 //! Guarantees: a proxy is listed while it runs. Its key has a lease, so the key disappears with the
 //! proxy. Keys and values are those of etcd, so etcd's proxies can be in the same list.
@@ -106,7 +107,7 @@ impl Registry {
         }
     }
 
-    /// Removes this proxy from the list.
+    /// Removes this proxy from the list, by revoking the lease of its key.
     pub(crate) async fn unregister(&self) {
         let Some(id) = self.state.lock().lease.take() else {
             return;

@@ -3,8 +3,8 @@
 //!
 //! Guarantees: concurrent renewals of a lease with the same token become one request to a member,
 //! and renewals that follow soon reuse its response. A client gets no response that a member has
-//! given for another token. The TTL in a response is never longer than the remaining TTL of the
-//! lease.
+//! given for another token. The TTL in a reused response is the remaining TTL of the lease, rounded
+//! up to whole seconds.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -81,6 +81,7 @@ impl Renewals {
             let at = Instant::now();
             match self.request(id, caller).await {
                 Ok(response) => {
+                    // A TTL of 0 means that the lease is gone. Such a response is not reused.
                     *last = (response.ttl > 0).then(|| Renewal {
                         caller: caller.clone(),
                         response,

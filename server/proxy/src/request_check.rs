@@ -72,8 +72,9 @@ pub(crate) async fn check_request(
     let response =
         result.unwrap_or_else(|status| status.into_http::<tonic::body::Body>().map(Body::new));
 
-    // A successful request for keys gives the connection priority in the budget. The status of a
-    // success follows its message, so it is not in the headers.
+    // A successful request for keys gives the connection priority in the budget for requests. A
+    // response with `grpc-status` in its headers is an error, because a success has its status in
+    // the trailers.
     if method.service == "etcdserverpb.KV" && !response.headers().contains_key("grpc-status") {
         connection.mark_served();
     }
@@ -93,6 +94,8 @@ async fn run_checked(
     let encoding = head.headers.get(GRPC_ENCODING).map(Encoding::parse);
     let encoding = encoding.transpose().map_err(convert)?.unwrap_or_default();
     if handling == Handling::Decode {
+        // The route gets the decompressed message. A forwarded request keeps the header, so that
+        // the member still compresses its response.
         head.headers.remove(GRPC_ENCODING);
     }
 

@@ -34,7 +34,8 @@ pub(crate) fn status_of(error: &(dyn Error + 'static)) -> Status {
     Status::new(Code::Unavailable, text)
 }
 
-/// Removes the metadata of the member's response from a status.
+/// Returns only the code and the text of a member's status, so that the metadata of the member's
+/// response is not passed on to the client.
 pub(crate) fn plain(status: Status) -> Status {
     Status::new(status.code(), status.message())
 }

@@ -3,8 +3,8 @@
 //!
 //! The module follows `checkIntervals` in `server/etcdserver/api/v3rpc/key.go`, including the order
 //! of the checks. Only one branch of a nested transaction is executed, so both of its branches may
-//! write the same key. The deletions of a nested transaction are not compared with the puts of the
-//! nested transactions before it.
+//! write the same key. As in etcd, the deletions of a nested transaction are not compared with the
+//! puts of the nested transactions before it.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -138,6 +138,8 @@ impl<'a> Deletes<'a> {
 
         let mut begin = begin;
         let mut end = end;
+        // If the previous range reaches the new one, the merged range starts with the previous one.
+        // The loop below then removes it, and all further ranges that the merged one touches.
         if let Some((&previous_start, &previous_end)) = self.ranges.range(..=begin).next_back()
             && previous_end >= begin
         {

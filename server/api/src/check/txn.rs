@@ -11,9 +11,9 @@ use crate::error::{self, RpcError};
 /// For each operation that `--max-txn-ops` allows, a transaction may contain this many protobuf
 /// messages, counted over all levels of nesting. An operation consists of two messages.
 const MESSAGES_PER_OP: usize = 100;
-/// A transaction may contain more messages than that if they have at least this size on average.
-/// Nested transactions can have far more operations than a flat list, and messages of this size do
-/// not need much more memory when they are decoded.
+/// A transaction may exceed the limit of `MESSAGES_PER_OP` if its messages have at least this size
+/// on average. Nested transactions can have far more operations than a flat list, and messages of
+/// this size do not need much more memory when they are decoded.
 const USUAL_MESSAGE_BYTES: usize = 8;
 
 /// Rejects an encoded transaction with far too many operations, before it is decoded. An encoded
@@ -66,6 +66,7 @@ fn operation(operation: &RequestOp, max_ops: usize) -> Result<(), RpcError> {
         Some(Request::RequestPut(put)) => kv::put(put),
         Some(Request::RequestDeleteRange(delete)) => kv::delete_range(delete),
         Some(Request::RequestTxn(nested)) => check_shape(nested, max_ops),
+        // etcd returns this error for an operation that is empty.
         None => Err(error::KEY_NOT_FOUND),
     }
 }

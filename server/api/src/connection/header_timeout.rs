@@ -46,7 +46,8 @@ impl Timer for HeaderTimer {
 }
 
 /// A future that checks once in each period of [`HEADER_READ_TIMEOUT`] whether a request has begun.
-/// It resolves between one and two periods after the first byte.
+/// It resolves between one and two periods after the first byte of the request. hyper drops it when
+/// the headers are complete, and otherwise closes the connection when it resolves.
 struct HeaderTimeout {
     sleep: Pin<Box<tokio::time::Sleep>>,
     has_received: Arc<AtomicBool>,

@@ -1,8 +1,9 @@
 //! Delays the acknowledgements of the pings with which grpc-go measures a connection.
 //!
 //! A grpc-go client sends a ping whenever it receives data and has no ping outstanding. So each
-//! watch event would cost both sides another wake-up, read and write. The client uses the
-//! measurement to enlarge its window, which only matters if the data can fill that window.
+//! watch event would cost both sides another wake-up, read and write. As long as the
+//! acknowledgement is delayed, the client sends no further ping. The client uses the measurement to
+//! enlarge its flow-control window, which only matters if the data can fill that window.
 //!
 //! [`PingPacer`] wraps the byte stream of each client connection, directly below hyper, and
 //! recognizes the acknowledgements among the bytes that hyper writes.
@@ -21,8 +22,9 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 /// Minimum time between two acknowledgements on a connection with little data.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// Half of the client's initial window. The client enlarges its window if two thirds of it arrive
-/// within one measurement.
+/// After this many sent bytes, an acknowledgement is not delayed. It is half of the client's
+/// initial window; the client enlarges its window if two thirds of it arrive within one
+/// measurement.
 const BULK_BYTES: usize = 32 << 10;
 /// The frame that acknowledges a measuring ping (`bdpPing` in grpc-go's
 /// `internal/transport/bdp_estimator.go`).
@@ -60,6 +62,8 @@ impl FramePosition {
     /// Moves the position past `bytes`, which can begin and end anywhere in a frame.
     fn advance(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() && !self.is_other_protocol {
+            // The three cases are: inside a payload, at a head that is complete in `bytes`, and at
+            // a head that is spread over several writes.
             if self.remaining_payload > 0 {
                 let count = self.remaining_payload.min(bytes.len());
                 self.remaining_payload -= count;
@@ -84,6 +88,7 @@ impl FramePosition {
         self.remaining_payload = u32::from_be_bytes([0, high, middle, low]) as usize;
         self.is_in_header_block =
             matches!(kind, HEADERS | CONTINUATION) && flags & END_HEADERS == 0;
+        // `CONTINUATION` is the highest type of frame that HTTP/2 defines.
         self.is_other_protocol = kind > CONTINUATION;
     }
 }
@@ -162,7 +167,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for PingPacer<S> {
             } else {
                 self.release_ack();
             }
-            // The caller takes the acknowledgement for written, but this stream sends it later.
+            // The caller is told that the acknowledgement was written. This stream sends it with a
+            // later write or flush.
             return Poll::Ready(Ok(ACK.len()));
         }
 

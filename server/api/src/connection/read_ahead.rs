@@ -1,8 +1,8 @@
 //! A byte stream that reads more than its caller asks for while a client sends much data. It wraps
 //! the socket of each client connection, below TLS.
 //!
-//! rustls reads 4 KiB at a time, and h2 at most 8 KiB. Without this stream, about each request of
-//! Kubernetes would cost a system call of its own.
+//! rustls reads 4 KiB at a time, and h2 at most 8 KiB. A request of Kubernetes has roughly that
+//! size, so without this stream nearly each one would cost a system call of its own.
 //!
 //! Guarantees: the buffer exists only while it has unread data.
 

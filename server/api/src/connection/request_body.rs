@@ -26,7 +26,8 @@ const DISCARD_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A body that, when it is dropped, spawns a task to discard its unread rest.
 pub(crate) struct RequestBody {
-    /// The wrapped body, or `None` after it has ended or failed.
+    /// The wrapped body, or `None` after it has ended or failed. A `MeteredBody` is a body whose
+    /// unread data counts towards the budget for requests.
     body: Option<MeteredBody>,
     /// Whether the client sends the body. This is false while the client waits for `100 Continue`,
     /// which hyper sends at the first read of the body.
@@ -86,7 +87,8 @@ impl Drop for RequestBody {
     }
 }
 
-/// Reads a body until it ends, fails or pauses.
+/// Reads and drops a body until it ends or fails, or until the client has sent nothing for
+/// `DISCARD_IDLE_TIMEOUT`.
 async fn discard(mut body: MeteredBody) {
     loop {
         let frame = poll_fn(|context| Pin::new(&mut body).poll_frame(context));

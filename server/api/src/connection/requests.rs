@@ -1,9 +1,10 @@
 //! Executes the requests of a connection in the connection's own task. Each client connection gives
 //! a [`RequestExecutor`] to hyper, and then runs in [`RequestExecutor::run`].
 //!
-//! Guarantees: a batch of responses needs one wake-up and one write; long responses are written one
-//! by one. When the client disconnects, its requests are cancelled. With [`cancel_when`], a request
-//! can also be cancelled while its client prevents it from being polled.
+//! Guarantees: short responses that are ready together are written as one batch, with one wake-up
+//! and one write; long responses are written one by one. When the client disconnects, its requests
+//! are cancelled. With [`cancel_when`], a request can also be cancelled although it is not polled
+//! because its client does not read.
 //!
 //! A handler must do long work on another thread, because it would block the whole connection.
 
@@ -164,7 +165,8 @@ impl RequestExecutor {
 
     /// Runs `connection`, which spawns its requests on this executor, together with these requests.
     /// Calls `stop` at [`ConnectionEvent::Stop`]. Calls `send` after each poll of the connection,
-    /// which may have written data. Returns `None` if the connection was killed or cancelled.
+    /// so that the caller can send the data that the poll has put into a buffer. Returns `None` if
+    /// the connection was killed or cancelled.
     pub(crate) async fn run<C: Future>(
         self,
         mut connection: Pin<&mut C>,
@@ -175,6 +177,8 @@ impl RequestExecutor {
         // Over HTTP/1.1 the connection polls its only request itself, so it can have a
         // cancellation, too.
         let mut cancellation = None;
+        // The connection is polled only if it was woken itself, and not whenever a request wakes
+        // the task.
         let woken = WakeFlag::default();
 
         let combined = poll_fn(move |context| {
@@ -212,8 +216,8 @@ impl RequestExecutor {
             Poll::Pending
         });
 
-        // The future is unconstrained, because a batch of responses exceeds the budget that tokio
-        // gives a task for one poll.
+        // The future is exempt from tokio's cooperative scheduling, because a batch of responses
+        // needs more operations than tokio allows a task in one poll.
         tokio::task::unconstrained(handle_own_wakeups(pin!(combined))).await
     }
 }

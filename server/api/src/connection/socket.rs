@@ -25,8 +25,9 @@ impl Socket {
         }
     }
 
-    /// Returns whether the client starts a TLS handshake, on a port that has TLS. A Unix domain
-    /// socket never accepts both TLS and plaintext, so the answer for it is always yes.
+    /// Returns whether the client starts a TLS handshake. This is asked only on a port that has
+    /// TLS. A TCP port can accept plaintext as well, so the client's first data decides. A Unix
+    /// domain socket with TLS accepts nothing else, so the result for it is always true.
     pub(crate) async fn begins_tls(&self) -> Result<bool> {
         match self {
             Self::Tcp(stream) => starts_with_tls(stream).await,

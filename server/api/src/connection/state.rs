@@ -25,18 +25,20 @@ pub(crate) struct ConnectionState {
     pub(crate) requests: ConnectionBudget,
     /// The connection's access to the budget for responses.
     pub(crate) responses: ResponseShare,
-    /// Connects the ranges of a kube-apiserver on this connection with the watch of its cache,
-    /// which then gets early progress notifications.
+    /// A kube-apiserver may read a key only to learn the current revision, and then waits until its
+    /// cache has reached that revision. Through this slot, such a read makes the cache's watch on
+    /// the same connection send a progress notification early.
     pub(crate) cache: CacheSlot,
     /// The member's table of clients, from which the counters come.
     clients: Arc<Clients>,
-    /// The name of the client without a user.
+    /// The client's certificate name and address, without a user. The user of a token is added to a
+    /// copy of it.
     name: ClientName,
     client: Mutex<CurrentClient>,
 }
 
-/// The client for which a connection counts. If several users share a connection, this is the
-/// latest one.
+/// The client to whose counters the requests of a connection are added. If several users share a
+/// connection, this is the one who has last sent a valid token.
 struct CurrentClient {
     /// The last valid token on the connection.
     token: Option<HeaderValue>,
@@ -81,7 +83,7 @@ impl ConnectionState {
     }
 
     /// Counts a request. If its token differs from the last one, `user` is called to find the
-    /// token's user, and the connection counts for that user from now on.
+    /// token's user, and this and all further requests are counted for that user.
     pub(crate) fn count_request(
         &self,
         token: Option<&HeaderValue>,

@@ -20,8 +20,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The maximum size of a frame with its header, unless the client requests larger ones.
 const MAX_FRAME_BYTES: usize = 9 + (16 << 10);
-/// Maximum size of buffered data, which is enough for a page of a list and some small responses.
-/// With a smaller buffer, each page would cause one more wake-up of the client.
+/// Maximum size of buffered data, which is enough for a page of a list (the response to one range
+/// with a limit) and some small responses. With a smaller buffer, each page would cause one more
+/// wake-up of the client.
 const MAX_BUFFERED_BYTES: usize = 32 * MAX_FRAME_BYTES + (2 << 10);
 /// A write of at least this size gives the buffer its maximum capacity at once, because more writes
 /// usually follow.

@@ -46,12 +46,15 @@ async fn call_route(
     let metadata = metadata::of(headers)?;
     let messages = RequestMessages::new(text, route.request, interceptor.message_limit);
     let counters = interceptor.metrics.method(route.method).clone();
+    // This holds the error of a message of a client's stream that could not be read or converted.
     let request_error = Arc::new(Mutex::new(None));
 
     // A unary method is answered here. The other kinds get a stream of requests.
     let request_stream = match route.method.kind() {
         Kind::Unary => {
             let message = messages.into_first().await?;
+            // No certificate name is passed to `intercept`, because the gateway identifies users
+            // only by tokens.
             let mut call = interceptor.intercept(route.method, &metadata, None, connection)?;
             let response = interceptor
                 .run_unary(&mut call, async { Ok(message) })
@@ -74,6 +77,8 @@ async fn call_route(
         }
     };
 
+    // If the interceptor rejects the call, that error becomes the result of the stream, so it has
+    // the JSON format of a stream's error.
     let admitted = interceptor.intercept(route.method, &metadata, None, connection);
     let interceptor = interceptor.clone();
     let responses = StreamBody::new(counters, Encoding::Identity, move |sink| async move {

@@ -2,7 +2,8 @@
 //! the handlers of the services expect. The body comes over HTTP or over a WebSocket.
 //!
 //! Guarantees: the size of each message and of its text is limited, and both count towards the
-//! budget for requests.
+//! budget for requests. A JSON value with more than `MAX_SMALL_BYTES` is called large: it must wait
+//! until the budget has reserved its memory. A small one never waits, and is only counted.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -77,6 +78,8 @@ impl BodyText {
 impl RequestMessages {
     /// Reads messages of the type `descriptor`, each with at most `limit` encoded bytes.
     pub(super) fn new(text: BodyText, descriptor: &'static Message, limit: usize) -> Self {
+        // The text is added in steps of `MAX_SMALL_BYTES`, so it can exceed its limit by one step
+        // before it is rejected.
         let longest = max_text_bytes(limit) + MAX_SMALL_BYTES;
         Self {
             pieces: text.pieces,
@@ -139,6 +142,7 @@ impl RequestMessages {
     fn poll_reserve(&mut self, context: &mut Context<'_>) -> Poll<Result<(), RpcError>> {
         self.charge.clear();
         let reservation = self.reservation.get_or_insert_with(|| {
+            // While the request waits, its body is not read, and at most `max_bytes` can arrive:
             // hyper rejects a body that is longer than its header says.
             let max_bytes = self.reservation_bytes;
             let while_waiting = WhileWaiting::Unread { max_bytes };
@@ -150,8 +154,9 @@ impl RequestMessages {
         Poll::Ready(Ok(()))
     }
 
-    /// Returns the next piece of the text. While none has arrived, the incomplete value is counted,
-    /// and the budget can end the request.
+    /// Returns the next piece of the text. As long as none has arrived, the incomplete value is
+    /// counted in the budget for requests. The result is an error if the budget ends the request,
+    /// because it is used up or because the client has stalled.
     fn poll_piece(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, RpcError>> {
         if let Poll::Ready(piece) = self.pieces.poll_next_unpin(context) {
             return Poll::Ready(piece.transpose());

@@ -28,17 +28,20 @@ const OFFLOAD_BYTES: usize = 1 << 20;
 const NOT_READABLE: RpcError =
     RpcError::new(Code::Internal, "the response cannot be written as JSON");
 
-/// Creates the response of a unary method. A large list is still being read while it is sent, so it
-/// is converted part by part.
+/// Creates the response of a unary method. The keys of a large range may still be read while the
+/// response is sent, so they are converted part by part.
 pub(super) async fn unary(
     descriptor: &'static Message,
     response: UnaryResponse,
     connection: &Arc<ConnectionState>,
 ) -> Result<Response<Body>, RpcError> {
+    // `start` is the whole message, or its beginning if `unread` has further keys. `reservation` is
+    // the response's memory in the budget for responses.
     let (start, unread, reservation) = response.into_parts(connection);
     let message = start.message();
     drop(start);
     let mut json = if message.len() > OFFLOAD_BYTES {
+        // `read` runs the closure on a thread for large reads, when it is this connection's turn.
         connection
             .responses
             .read(move || to_json(descriptor, &message))
@@ -73,8 +76,8 @@ pub(super) async fn unary(
         if let Ok(slice) = slice {
             return slice;
         }
-        // The HTTP status is already sent. The request is cancelled, so that the client does not
-        // take the body for complete.
+        // A part could not be read or converted, but the HTTP status is already sent. The request
+        // is cancelled, so that the client does not mistake the body for a complete one.
         cancel_when(async {});
         std::future::pending().await
     });

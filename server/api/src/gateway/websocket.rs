@@ -92,6 +92,8 @@ pub(super) fn accept(
         let headers = forwarded(request.headers());
         tokio::select! {
             biased;
+            // The WebSocket is closed if the budget for requests needs the memory of this
+            // connection.
             () = connection.wait_evicted() => {}
             () = run_socket(&interceptor, &path, &headers, &connection, socket) => {}
         }
@@ -159,6 +161,7 @@ async fn run_socket<S>(
 
     let reading = async {
         while let Some(Ok(message)) = receiver.next().await {
+            // The received bytes no longer count as unread data in the budget for requests.
             connection.requests.mark_consumed();
             if message.is_close() {
                 return;
@@ -188,6 +191,8 @@ async fn run_socket<S>(
             // response of a unary method ends without a line break.
             let mut text = match poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
                 Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
+                // If the body ends in the middle of a message, an empty last fragment completes
+                // that message.
                 None if kind == Data::Continue => Bytes::new(),
                 _ => break,
             };
@@ -196,7 +201,8 @@ async fn run_socket<S>(
             text.truncate(text.len() - usize::from(is_line));
             let is_final = is_line || body.is_end_stream();
 
-            // For the budget for responses, the slice counts as unread as long as `text` exists.
+            // The budget for responses regards the slice as not yet taken by the client as long as
+            // `text` exists. So a clone is sent, and `text` lives until the sending has ended.
             let fragment = Frame::message(text.clone(), OpCode::Data(kind), is_final);
             if sender.send(Message::Frame(fragment)).await.is_err() {
                 return;

@@ -51,13 +51,15 @@ impl Check {
     }
 }
 
-/// The additional check that syncs of the raft log return.
+/// The additional check that no sync of the raft log hangs while the other members keep up.
 const LOG_SYNC: &str = "log_sync";
-/// The additional check that the member's files are not damaged. Liveness probes ignore it, because
-/// a restart would cost a vote, or the last copy of the data.
+/// The additional check that the member's files are not damaged. `/livez` does not have it, because
+/// a failed liveness probe restarts the member, and that would cost the cluster a vote, or the last
+/// copy of the data.
 const DATA_FILES: &str = "data_files";
-/// The additional check that large messages pass between the members. It affects readiness, because
-/// an operator does not make a member the leader while that member is not ready.
+/// The additional check that large messages pass between the members. It fails on a member that has
+/// given up its leadership because they did not. It affects readiness, because an operator does not
+/// make a member the leader as long as that member is not ready.
 const REPLICATION: &str = "replication";
 
 const LIVEZ: &[Check] = &[Check::SerializableRead];
@@ -142,7 +144,8 @@ pub(super) async fn run(member: &MemberHealth, checks: Checks, query: &str) -> R
     plain(report)
 }
 
-/// Returns the name of the first failed check that etcd lacks, and the reason.
+/// Runs the three checks that etcd lacks, and returns the name of the first that fails, with the
+/// reason.
 fn first_own_failure(member: &MemberHealth, excluded: &[String]) -> Option<(&'static str, String)> {
     let is_checked = |check: &str| !excluded.iter().any(|name| name == check);
     if let Some(damage) = damage(member, excluded) {
@@ -256,6 +259,7 @@ async fn first_failure(
     excluded: &[String],
     serializable: bool,
 ) -> Option<String> {
+    // `AlarmType::None` selects the alarms of all types.
     for alarm in member.node.view().alarms(AlarmType::None) {
         let name = alarm.alarm().as_str_name();
         if excluded.iter().any(|excluded| excluded == name) {
@@ -271,6 +275,8 @@ async fn first_failure(
         });
     }
 
+    // Liveness probes use `serializable=true`. They must not restart a member that is damaged or
+    // has no leader.
     if !serializable && let Some(damage) = damage(member, excluded) {
         return Some(damage.to_string());
     }

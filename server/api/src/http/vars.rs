@@ -26,9 +26,12 @@ pub(super) fn to_json(node: &Node, command_line: &[String]) -> String {
 
 fn raft_status(node: &Node) -> serde_json::Value {
     let status = node.status();
+    // These are the indexes for etcd's tools, to which the revision is added. They are not
+    // positions in the log.
     let indexes = node.reported_indexes(&status);
     let state = match status.leader {
         leader if leader == status.member_id => "StateLeader",
+        // The leader 0 means that this member knows no leader.
         0 => "StateCandidate",
         _ => "StateFollower",
     };

@@ -50,9 +50,9 @@ async fn wait_next_check(status: &mut watch::Receiver<Status>, election_timeout:
 /// Returns whether there is a leader. If the leader was just lost, this function first waits until
 /// another one is elected, or until the first check has found none.
 ///
-/// The clients of a leader that has exited reconnect during that election, and would end their
-/// watches after a rejection. etcd accepts these clients, because its followers notice the exit
-/// only after an election timeout.
+/// The reason for the wait: when a leader exits, its clients reconnect to the other members during
+/// the election, and would end their watches if they were rejected. etcd accepts these clients,
+/// because its followers notice the exit only after an election timeout.
 pub(crate) async fn wait_for_election(
     mut status: watch::Receiver<Status>,
     mut checks: watch::Receiver<u64>,

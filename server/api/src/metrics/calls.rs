@@ -11,8 +11,8 @@ use parking_lot::RwLock;
 use crate::rpc::{Kind, Method};
 use crate::trace::{self, Span};
 
-/// The metrics of these services appear only after their first use, so that a new member shows the
-/// same series as etcd.
+/// The metrics of these services appear only after their first use, so that a member that has just
+/// started shows the same series as etcd.
 const SERVICES_SHOWN_WHEN_USED: [&str; 3] = [
     "v3lockpb.Lock",
     "v3electionpb.Election",
@@ -48,8 +48,9 @@ impl CallMetrics {
         &self.methods[method as usize]
     }
 
-    /// Counts a call of a client that has this version.
+    /// Counts a call of a client with this `version` (its header `client-api-version`).
     pub(crate) fn count_version(&self, kind: Kind, version: &str) {
+        // The index is 0 for a unary call, and 1 for a stream.
         let kind = usize::from(kind != Kind::Unary);
         let versions = self.versions.read();
         if let Some((_, calls)) = versions.iter().find(|(name, _)| name == version) {

@@ -53,8 +53,8 @@ impl Collect for Exporter {
 }
 
 impl Collector for Exporter {
-    /// Returns no descriptions. The registry needs them only to find duplicate names, and the test
-    /// that compares the metrics with the documentation finds those, too.
+    /// Returns no descriptions. The Prometheus registry needs them only to find duplicate names,
+    /// and the test that compares the metrics with the documentation finds those, too.
     fn desc(&self) -> Vec<&Desc> {
         Vec::new()
     }

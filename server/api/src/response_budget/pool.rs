@@ -3,8 +3,12 @@
 //! which its requests wait for a [`Permit`].
 //!
 //! Guarantees: connections take turns, and each leaves room for the others. The reservations
-//! without the largest one stay within the capacity, and all reservations together stay within the
-//! ceiling. As an exception, a request of any size is served when it is alone.
+//! without the largest one stay within the capacity. The largest one may exceed it, as long as all
+//! reservations together stay within a second limit, the ceiling. As an exception, a request of any
+//! size is served when it is alone.
+//!
+//! In this file, a share is the handle of one connection, and a request is admitted when it gets
+//! its amount.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -60,7 +64,8 @@ pub(super) struct Permit {
     share: u64,
 }
 
-/// Whose requests need what a response has reserved.
+/// Whose requests need what a response has reserved. The variants are ordered from the weakest
+/// demand to the strongest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Demand {
     None,
@@ -211,8 +216,8 @@ impl PoolState {
         }
     }
 
-    /// Admits the waiting requests in their order. Stops at the first one that does not fit, unless
-    /// later ones may overtake it.
+    /// Admits the waiting requests in their order. Skips a request whose connection already has too
+    /// much. Stops at the first one that does not fit, unless later ones may overtake it.
     fn admit(&mut self) {
         let mut at = 0;
         while let Some(waiter) = self.waiting.get(at) {
@@ -225,7 +230,8 @@ impl PoolState {
                     let _ = waiter.admitted.send(());
                 }
             } else if self.ceiling > self.capacity && !self.fits(waiter.amount, waiter.id) {
-                // Smaller requests overtake a huge one while it must wait for earlier ones anyway.
+                // This request would not fit even without the requests that came after it, so it
+                // must wait for earlier ones anyway. Smaller requests may overtake it meanwhile.
                 at += 1;
             } else {
                 return;
@@ -242,7 +248,7 @@ impl PoolState {
     }
 
     /// Returns whether `amount` fits beside the reservations of the requests whose id is lower than
-    /// `before`.
+    /// `before`. With `u64::MAX`, these are all reservations.
     fn fits(&self, amount: u64, before: u64) -> bool {
         if self.used + amount <= self.capacity {
             return true;

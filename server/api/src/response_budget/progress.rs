@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 use super::pool::Demand;
 
-/// Number of checks within the timeout.
+/// Number of times that the client's progress is checked within the `timeout` of [`wait_stalled`].
 pub(super) const CHECKS_PER_TIMEOUT: u32 = 30;
 /// The number of bytes that a client must read within the timeout while other connections wait.
 const MIN_BYTES_PER_TIMEOUT: u64 = 1 << 20;
@@ -79,9 +79,10 @@ impl Pace {
     }
 }
 
-/// Resolves when the client is slow while other connections wait, or when it reads nothing while
-/// requests of its own connection wait. The second rule is more lenient, because the responses of
-/// one connection slow each other down.
+/// Resolves when the response must be cut off. That is the case if, within `timeout`, the client
+/// has read less than `MIN_BYTES_PER_TIMEOUT` and other connections wait, or if it has read nothing
+/// and requests of its own connection wait. `demand` tells who waits. The second rule is more
+/// lenient, because the responses of one connection slow each other down.
 pub(super) async fn wait_stalled(
     progress: Weak<Progress>,
     timeout: Duration,
@@ -97,6 +98,7 @@ pub(super) async fn wait_stalled(
             return std::future::pending().await;
         };
 
+        // A client that has read nothing is also slow, so the last condition covers both rules.
         let min_demand = if stopped.check(&progress, 1) {
             Demand::SameConnection
         } else {

@@ -54,7 +54,8 @@ pub(super) struct ConnectionContext {
     pub(super) traffic: ListenerRole,
     /// The token that tells the connections to finish their requests in progress.
     pub(super) stop: CancellationToken,
-    /// The token that tells the connections to close immediately.
+    /// The token that tells the connections to close immediately. It is cancelled when the time for
+    /// finishing their requests is over.
     pub(super) kill: CancellationToken,
     pub(super) upgrades: UpgradedConnections,
 }
@@ -139,6 +140,7 @@ impl ConnectionContext {
                     .map(Arc::from);
                 return Some((Box::new(stream), ClientIdentity { secure: true, name }));
             }
+            // A client that just disconnects during the handshake is not logged.
             Ok(Err(error)) if error.kind() == std::io::ErrorKind::UnexpectedEof => return None,
             Ok(Err(error)) => tls.handshake_text(&error),
             Err(_) => "TLS handshake timed out".to_owned(),
@@ -206,7 +208,9 @@ impl ConnectionContext {
         let mut builder = builder(&self.options, requests.clone(), header_timer.clone());
         builder.http2().timer(keepalive_timer.clone());
 
-        // The wrappers are listed from the socket towards hyper.
+        // The wrappers are listed from the socket towards hyper. They replace an invalid
+        // `:authority`, count the data for the budget for requests, restart the timeouts, count the
+        // client's bytes, buffer the writes, and delay the acknowledgements of pings.
         let stream = MeteredStream::new(AuthorityFilter::new(stream), state.requests.clone());
         let reader = state.clone();
         let stream = InspectReader::new(stream, move |bytes: &[u8]| {
@@ -235,7 +239,9 @@ impl ConnectionContext {
         }
     }
 
-    /// Adds the events that end a connection to its executor.
+    /// Adds the events that end a connection to its executor. The connection stops gracefully when
+    /// the port stops. It is closed at once when the port kills it, or when the budget for requests
+    /// needs its memory.
     fn add_events(&self, requests: &RequestExecutor, state: Arc<ConnectionState>) {
         let stop = self.stop.clone();
         requests.add(async move {

@@ -2,7 +2,7 @@
 //! etcd's `server/etcdserver/api/v3rpc/auth.go` and `server/etcdserver/v3_server.go`.
 //!
 //! A change is proposed to raft, and the state machine checks the caller's permission when it
-//! applies the change. A query reads this member's state after a linearizable read.
+//! applies the change. A query reads this member's state after a read barrier.
 //!
 //! Guarantees: a change is one log entry. The log contains only hashes of passwords and tokens.
 
@@ -193,7 +193,7 @@ impl AuthService {
         Ok(auth)
     }
 
-    /// Returns users and roles after a linearizable read, and the caller.
+    /// Waits for a read barrier, and returns the users and roles, and the caller.
     async fn auth_state_and_caller(
         &self,
         credentials: &Credentials,
@@ -301,14 +301,16 @@ impl AuthService {
         let AuthenticateRequest { mut name, password } = decode(message.clone())?;
         let password = Password::new(password);
 
-        // Raft has stopped on the last copy, whose state cannot change any more.
+        // The only voter, whose files are gone, is the last copy of the data. Raft has stopped
+        // there, and the state cannot change any more, so no read barrier is needed.
         if !self.node.is_last_copy() {
             self.node.read_barrier().await?;
         }
 
-        // The message has kept the name counted in the budget for requests. The check of the
-        // password can wait for long, so the message is dropped now. Below, the name is shortened
-        // unless it belongs to an existing user.
+        // The name can be very long, and so far the message has kept it counted in the budget for
+        // requests. The check of the password can wait for a long time, so the message is dropped
+        // now. To limit the memory that is no longer counted, the name is shortened below unless it
+        // belongs to an existing user.
         drop(message);
 
         for _ in 0..MAX_AUTH_RETRIES {
@@ -322,6 +324,8 @@ impl AuthService {
                 name = name[..name.floor_char_boundary(MAX_UNKNOWN_NAME_BYTES)].to_owned();
             }
 
+            // A failed check is made to last as long as one against the most expensive hash of any
+            // user. `highest_cost` finds the bcrypt cost of that hash.
             let highest_cost = self.highest_cost.clone();
             let users = auth.clone();
             let matches =
@@ -375,7 +379,8 @@ impl AuthService {
             TokenProvider::None => return Err(error::AUTH_FAILED),
         };
 
-        // The last copy cannot write to the log, so only this member stores the token.
+        // The last copy (see `authenticate`) cannot write to the log, so only this member stores
+        // the token. The index 0 in the token stands for no log entry.
         if self.node.is_last_copy() {
             let auth = self.node.view().auth();
             if auth.revision() != auth_revision {
@@ -387,7 +392,8 @@ impl AuthService {
             return Ok(secret.into_token(0));
         }
 
-        // A simple token is published to all members through the log.
+        // A simple token is published to all members through the log. The command is proposed
+        // without a caller, so it does not depend on any token that the client may have sent.
         let request = SimpleTokens::new_authentication(user, &secret.hash(), auth_revision);
         let request = Request::Authentication(request);
         let anonymous = Credentials {

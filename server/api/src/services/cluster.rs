@@ -33,10 +33,14 @@ pub(super) struct ClusterService {
 }
 
 impl ClusterService {
-    /// Lists the members. As in etcd, the header has no revision.
+    /// Lists the members. As in etcd, the header of this and all other responses of the service has
+    /// the revision 0.
     pub(super) async fn member_list(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let request: MemberListRequest = decode(message)?;
-        // Raft has stopped on the last copy, whose state cannot change any more.
+        // The only voter, whose files are gone, is the last copy of the data. Raft has stopped
+        // there, and the state cannot change any more, so no read barrier is needed. Any other
+        // member that is too damaged to apply entries fails at once, because its barrier would
+        // never end.
         if request.linearizable && !self.node.is_last_copy() {
             check_can_catch_up(&self.node)?;
             self.node.read_barrier().await?;

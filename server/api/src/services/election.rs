@@ -67,6 +67,8 @@ impl ElectionService {
 
         // The wait has no time limit, so the request must not stay in the budget for requests.
         drop(request);
+        // `wait_for_turn` returns `None` if the caller's key was deleted while it waited, for
+        // example with its lease.
         if !enqueued.is_first
             && queue_client
                 .wait_for_turn(&enqueued.queue_key)
@@ -76,6 +78,8 @@ impl ElectionService {
             return Err(error::ELECTION_NOT_LEADER);
         }
 
+        // Without this call, dropping `enqueued` would delete the key, as it does after each error
+        // above.
         enqueued.queue_key.keep_until_lease_expires();
         Ok(EncodedMessage::encode(&CampaignResponse {
             header: enqueued.header,
@@ -152,6 +156,8 @@ impl ElectionService {
                 // budget for requests.
                 drop(request.take());
 
+                // If there is no candidate, the first one that arrives is the leader. If events
+                // were missed, the loop reads the queue again.
                 let leader = match response.kvs.into_iter().next() {
                     Some(leader) => Some((response.header, leader)),
                     None => self.first_put(&queue, revision(response.header)).await?,

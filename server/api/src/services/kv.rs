@@ -1,10 +1,10 @@
 //! The handlers of the KV service, which follow etcd's `server/etcdserver/api/v3rpc/key.go` and
 //! `server/etcdserver/v3_server.go`. This file has `Put`, `DeleteRange` and `Compact`: each
-//! validates its request, proposes it to raft and encodes the result. Ranges and transactions are
-//! in the submodules.
+//! proposes its request to raft and encodes the result, and the first two validate it before.
+//! Ranges and transactions are in the submodules.
 //!
-//! Guarantees: a put, or a range of one key, costs one decoding, one call of the node and one
-//! buffer for the response.
+//! Guarantees: for a put, or a range of one key, the request is decoded once, the node is asked
+//! once to write or read, and the response needs one buffer.
 
 mod memory;
 mod range;
@@ -53,6 +53,8 @@ impl KvService {
         let size = message.len();
         let put = decode(message)?;
         if let Err(error) = check::put(&put) {
+            // `reject` proposes nothing. It returns `error`, unless the store is too full for the
+            // put: as in etcd, that error comes first.
             return Err(self.proposer.reject(Request::Put(put), error).await);
         }
 
@@ -77,9 +79,12 @@ impl KvService {
     ) -> LargeReply {
         let size = message.len();
         let request = decode(message)?;
+        // A deletion needs no space in the store, so unlike a put it does not go through `reject`.
         check::delete_range(&request)?;
 
-        // The previous values of a whole range can be large, so their memory is reserved first.
+        // With `prev_kv`, the response contains the deleted key-values, and `deleted_keys` returns
+        // the query that finds them. For a whole range they can be large, so their memory is
+        // reserved first. A query without an end is for a single key, and needs no reservation.
         let query = memory::deleted_keys(&request).filter(|query| !query.end.is_empty());
         let request = Request::DeleteRange(request);
         let reservation = match query {
@@ -94,6 +99,8 @@ impl KvService {
         match applied.response {
             Response::DeleteRange { deleted, prev_kvs } => {
                 let writer = ResponseWriter::new(&header).int(DELETED, deleted);
+                // The previous key-values are already encoded. Their buffers are appended to the
+                // response as they are.
                 let message =
                     writer.finish_with_pieces(prev_kvs.into_iter().map(Bytes::from).collect());
                 Ok(UnaryResponse::reserved(message, reservation))
@@ -118,6 +125,8 @@ impl KvService {
         };
 
         if physical {
+            // Watches that still need old events can delay a compaction. Now that a client waits,
+            // they may do so only briefly.
             self.node
                 .store()
                 .hurry_compactions(CompactionWaiter::Client);
@@ -135,6 +144,8 @@ impl KvService {
     /// Waits until this member has applied every change that any member had acknowledged to a
     /// client before. A read that follows is linearizable.
     async fn read_barrier(&self) -> Result<(), RpcError> {
+        // A member that is alone in its cluster can know that no client has seen a newer state, and
+        // then does not have to ask raft.
         if !self.node.has_newest_state() {
             self.node.read_barrier().await?;
         }
@@ -161,6 +172,7 @@ impl KvService {
         let took = self.metrics.record_request(kind, result.is_ok(), since);
 
         if took > self.slow_log.slow_read {
+            // The metric `etcd_server_slow_apply_total` counts slow reads as well as slow writes.
             self.node.metrics().slow_applies.inc();
             self.slow_log
                 .warn_slow_read(credentials, method, message, result, took);

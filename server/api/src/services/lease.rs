@@ -34,11 +34,13 @@ use crate::trace::{self, Tracing};
 /// The TTL in responses for a lease that does not exist.
 const LEASE_NOT_FOUND_TTL: i64 = -1;
 
-/// Maximum number of renewals of one stream that are executed together with one that already waits.
+/// When a renewal has to wait, up to this many further renewals of the same stream are executed
+/// together with it, as a batch.
 const MAX_BATCHED_RENEWALS: usize = 512;
 
-/// Maximum number of batched renewals of all streams of this member. It is the number of requests
-/// of one follower that a leader handles at the same time.
+/// Maximum number of batched renewals of all streams of this member. The value equals
+/// `MAX_CONCURRENT_CALLS` in the crate `peer`, the number of requests of one follower that a leader
+/// handles at the same time.
 pub(super) const MAX_CONCURRENT_RENEWALS: usize = 1024;
 
 #[derive(Clone)]
@@ -82,6 +84,9 @@ impl LeaseService {
 
         let request = Request::LeaseGrant(request);
         if let Err(error) = self.authorizer.require_authenticated(credentials).await {
+            // `reject` proposes nothing. It returns `error`, unless the store is too full for a new
+            // lease: as in etcd, that error comes first. A revocation needs no space, so `revoke`
+            // returns its error directly.
             return Err(self.proposer.reject(request, error).await);
         }
 
@@ -136,7 +141,8 @@ impl LeaseService {
 
     /// Executes the `received` requests while the `first` one waits, so that they share its round
     /// trips to the leader and to the quorum. The responses are sent only when all renewals have
-    /// ended, so that a client that does not read cannot keep the permits.
+    /// ended. So a client that does not read cannot keep the permits of the semaphore `renewals`,
+    /// which all streams share.
     async fn renew_batch(
         &self,
         credentials: &Credentials,
@@ -213,8 +219,10 @@ impl LeaseService {
             ..Default::default()
         };
         if request.keys {
-            // A deletion detaches its keys from their leases one after another. The response must
-            // show either all of these changes or none, so the pending entries are applied first.
+            // A deletion that is being applied detaches its keys from their leases one after
+            // another, so the response could list only some keys although all of them still exist.
+            // Therefore the entries that are already committed are applied first. This does not
+            // wait for a deletion that is committed later.
             self.node.wait_all_applied().await?;
         }
 
@@ -246,8 +254,8 @@ impl LeaseService {
         let keys = view.lease_keys(id).unwrap_or_default();
         let auth = view.auth();
 
-        // The check uses exactly the keys that are returned, because others may have been attached
-        // to the lease since they were read.
+        // The permission is checked for exactly the `keys` that are returned. A check by the id of
+        // the lease would read its keys again, and they may have changed meanwhile.
         if auth.check_root(caller.as_ref()).is_err() {
             let allowed = |key: &[u8]| auth.check_read(caller.as_ref(), key, &[]);
             keys.iter().try_for_each(|key| allowed(key))?;

@@ -41,6 +41,8 @@ impl LockService {
             header: Some(header.ok_or(error::MUTEX_SESSION_EXPIRED)?),
             key: enqueued.queue_key.key.clone(),
         };
+        // Without this call, dropping `enqueued` would delete the key, as it does after each error
+        // above.
         enqueued.queue_key.keep_until_lease_expires();
         Ok(EncodedMessage::encode(&response))
     }

@@ -75,6 +75,7 @@ pub(super) struct QueueKey {
     pub(super) lease: i64,
     /// The revision that created the key.
     pub(super) revision: i64,
+    /// Whether dropping this value deletes the key.
     given_up_on_drop: bool,
 }
 
@@ -204,6 +205,9 @@ impl QueueClient {
                 key,
                 lease,
                 revision,
+                // `succeeded` means that this call has created the key. A key that existed before
+                // and is the first one already holds the lock, which a failure of this call must
+                // not release.
                 given_up_on_drop: response.succeeded || !is_first,
             },
             header: response.header,
@@ -282,7 +286,9 @@ impl QueueClient {
             response = stream.next() => response,
             () = self.queues.stopping.cancelled() => return Err(error::STOPPED),
         };
-        // A response without events means that one may have been missed, so the caller looks again.
+        // Only an event of the own watch shows that `queue_key` was deleted. After an event of the
+        // predecessor the caller looks again, and also after a response without events, which means
+        // that an event may have been missed.
         Ok(!matches!(response, WatchResponse::Events { watch_id, .. } if watch_id == own_watch))
     }
 }
@@ -317,7 +323,8 @@ fn call<'a, R: Message + Default + Described + 'a>(
 }
 
 impl QueueKey {
-    /// Keeps the key until its lease expires.
+    /// Keeps the key when this value is dropped. It then stays until the client deletes it, or its
+    /// lease ends.
     pub(super) fn keep_until_lease_expires(mut self) {
         self.given_up_on_drop = false;
     }

@@ -39,6 +39,9 @@ pub(super) struct MaintenanceService {
 impl MaintenanceService {
     pub(super) async fn status(&self, _: &Credentials, _: Bytes) -> Reply {
         let status = self.node.status();
+        // etcd's fields get these indexes, to which the revision is added for the sake of etcd's
+        // tools. The real positions in the log are in `committed_log_index` and
+        // `applied_log_index`.
         let indexes = self.node.reported_indexes(&status);
         let versions = self.node.versions();
         let store = self.node.store();
@@ -51,6 +54,7 @@ impl MaintenanceService {
         if !status.has_leader() {
             errors.push(error::NO_LEADER.text().to_owned());
         }
+        // `AlarmType::None` selects the alarms of all types.
         let alarms = self.node.view().alarms(AlarmType::None);
         errors.extend(alarms.iter().map(describe));
         errors.extend(self.node.damage().as_ref().map(ToString::to_string));

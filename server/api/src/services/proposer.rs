@@ -107,8 +107,9 @@ impl Proposer {
         }
     }
 
-    /// Returns the error for a request that has failed with `error` before its admission. As in
-    /// etcd, if the store is too full for the request, that error takes precedence.
+    /// Returns the error for a request that has failed with `error` before its admission. The
+    /// request is not proposed. As in etcd, if the store is too full for the request, that error
+    /// takes precedence, and the alarm NOSPACE is raised. The future waits for that alarm.
     pub(super) fn reject(&self, request: Request, error: RpcError) -> BoxFuture<'_, RpcError> {
         self.reject_command(command(request), error)
     }

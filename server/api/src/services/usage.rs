@@ -23,8 +23,10 @@ impl UsageService {
         let request: UsageRequest = decode(message)?;
         let node = self.node.clone();
         let usage = if request.depth == 0 {
-            // This request does not wait for a turn among the large reads, because the
-            // administrator must get an answer while other clients keep all their threads busy.
+            // With the depth 0, the member normally only reports totals that it already maintains,
+            // and does not read its index. This request does not wait for a turn among the large
+            // reads, because the administrator must get an answer even if other clients keep all
+            // threads for those reads busy.
             let usage = metastore_blocking::spawn_blocking(move || node.usage(&request));
             usage.await.map_err(internal_error)?
         } else {

@@ -63,6 +63,7 @@ impl WatchService {
     ) -> Result<(), RpcError> {
         let mut stream = self.node.watchable().stream(self.stream_options());
         let mut authorizer = WatchAuthorizer::new(&self.authorizer, credentials);
+        // `listening` is false after the client has sent its last request.
         let mut listening = true;
         // `next` holds a response that was already available at the end of the previous round.
         let mut next = None;
@@ -113,7 +114,8 @@ impl WatchService {
             }
 
             // Often many watches have events at the same time, so the next response is taken at
-            // once. When the responses fill a frame, the client's requests get a turn again.
+            // once, without looking for requests. When the queued responses fill a frame of HTTP/2,
+            // the client's requests get a turn again.
             if stream.has_responses() && !sink.is_full() {
                 next = stream.next().now_or_never();
             }
@@ -153,6 +155,9 @@ impl WatchService {
                 })
             }
             Some(RequestUnion::ProgressRequest(_)) => {
+                // The stream sends the notification itself, later. If it belongs to the cache of a
+                // kube-apiserver, it is also registered on the connection, so that certain reads
+                // there trigger further notifications.
                 stream.request_progress_on(&credentials.connection.cache);
                 None
             }
@@ -241,6 +246,7 @@ fn encode_response(response: &WatchResponse, header: &ResponseHeader) -> Encoded
             events, fragment, ..
         } => {
             let writer = writer.flag(FRAGMENT, *fragment);
+            // Large events are sent from the buffers of the store, and small ones are copied.
             if events.encoded_len() >= MIN_SHARED_BYTES {
                 return writer.finish_with_pieces(events.to_pieces());
             }

@@ -14,7 +14,8 @@ use crate::status::Status;
 
 /// The memory of a header besides its name and its value.
 const HEADER_COST_BYTES: usize = 128;
-/// With more headers than this, [`HEADER_COST_BYTES`] matters even if all of them are short.
+/// A request with more headers than this must be measured even if all of them are short, because
+/// their [`HEADER_COST_BYTES`] add up.
 pub(super) const MAX_FEW_HEADERS: usize = 32;
 
 /// Counts bytes that have already arrived. Making their request wait would free nothing, so a
@@ -64,8 +65,9 @@ impl Charge {
         }
     }
 
-    /// Sets the number of bytes. Returns whether the charges of the connection are high enough to
-    /// be refused.
+    /// Sets the number of bytes. Returns whether all charges of the connection together have
+    /// reached the size from which the budget may refuse them. Below that size, a charge always
+    /// fits.
     fn replace(&mut self, bytes: usize) -> bool {
         let old_bytes = std::mem::replace(&mut self.bytes, bytes);
         self.connection
@@ -80,8 +82,8 @@ impl Drop for Charge {
     }
 }
 
-/// The value of a header, which keeps all headers of its request counted, because they can share
-/// one buffer.
+/// The value of a header, together with the charge for all headers of its request. The headers can
+/// share one buffer, so all of them stay counted as long as one value exists.
 struct ChargedValue {
     value: HeaderValue,
     _charge: Arc<Charge>,

@@ -1,5 +1,6 @@
 //! The bookkeeping of the budget for requests. The [`Ledger`] decides which large messages are
-//! admitted, reset or refused, and which connections are paused or closed.
+//! admitted (get their memory), reset (lose it because they have stopped arriving) or refused (fail
+//! while they wait), and which connections are paused (not read) or closed.
 //!
 //! Each connection that uses memory has an `Account`, and each large message has a `Claim`. The
 //! reservations and the connections call the ledger under one lock, and pass it the time; it reads
@@ -26,8 +27,8 @@ pub(super) use eviction::CHECK_INTERVAL;
 
 /// A connection makes progress each time that its admitted messages have grown by this size.
 const PROGRESS_BYTES: usize = 64 << 10;
-/// For messages up to this size, unserved connections may exceed their half by an eighth of a part.
-/// Otherwise a few slow uploads would hold up each new client.
+/// For messages up to this size, unserved connections may exceed their half of the admitted part by
+/// an eighth of that part. Otherwise a few slow uploads would hold up each new client.
 const MAX_SHORT_BYTES: usize = 256 << 10;
 
 pub(super) type ClaimId = u64;
@@ -44,7 +45,9 @@ enum Standing {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Buffered {
     pub(super) total: usize,
-    /// The part of `total` that single requests hold as charges. Such requests can be refused.
+    /// The part of `total` that single requests hold as charges, that is, for long headers and
+    /// small incomplete messages. Such requests can be refused. The rest is data in hyper's
+    /// buffers.
     pub(super) charged: usize,
 }
 
@@ -150,9 +153,10 @@ pub(super) struct Ledger {
     /// The time of the last admission of a message.
     admitted_at: Instant,
     /// The time of the last check of the messages. If no message waited then, it is the time at
-    /// which one began to wait.
+    /// which one began to wait. A long gap since this time shows that the process was suspended.
     observed_at: Instant,
-    /// The end of the last period in which this process did not run.
+    /// The end of the last period in which this process did not run. Clients count as stalled only
+    /// from this time on.
     resumed_at: Instant,
     next_message_check: Instant,
     next_buffer_check: Instant,
@@ -311,8 +315,9 @@ impl Ledger {
     }
 
     /// Returns whether a request must fail because the charges of all connections of its standing
-    /// are too high. Charges may use only three quarters of their half, which leaves room for the
-    /// data that completes their messages.
+    /// are too high, and counts it as refused if so. The served and the unserved connections each
+    /// have half of the buffered part. Charges may use only three quarters of that half, which
+    /// leaves room for the data that completes their messages.
     pub(super) fn refuses_charge(&mut self, client: &Client) -> bool {
         let Some(account) = self.accounts.get(&client.id) else {
             return false;
@@ -327,14 +332,16 @@ impl Ledger {
 
     /// Returns whether a connection must not be read for now. If so, `waker` is woken when the
     /// connection's own buffered bytes decrease, and the caller must ask again after
-    /// [`CHECK_INTERVAL`] at the latest.
+    /// [`CHECK_INTERVAL`] at the latest. In that case this function also closes stalled
+    /// connections.
     pub(super) fn pauses(&mut self, client: &Client, waker: &Waker, now: Instant) -> bool {
         let Some(account) = self.accounts.get(&client.id) else {
             return false;
         };
 
-        // The connection's own bytes count only up to a limit. So a single connection is never
-        // paused, and can receive a message of any size over a WebSocket.
+        // The connection is paused if all connections of its standing exceed their half of the
+        // buffered part. Its own bytes count only up to half of that limit. So a connection that is
+        // alone is never paused, and can receive a message of any size over a WebSocket.
         let own = account.usage.buffered.total;
         let others = self.usage(account.standing).buffered.total - own;
         if others + own.min(self.half_part() / 2) <= self.half_part() {
@@ -353,8 +360,9 @@ impl Ledger {
             let Some(claim) = self.claims.get_mut(&id) else {
                 return;
             };
-            // No later message overtakes this one. A message that is larger than half of the part
-            // waits only until that half is free.
+            // No later message overtakes this one. A message that is larger than half of the
+            // admitted part waits only until half of the part is free, and may then exceed the
+            // part.
             if claim.bytes.min(self.part_bytes / 2) > free {
                 return;
             }
@@ -395,14 +403,16 @@ impl Ledger {
         if bytes <= MAX_SHORT_BYTES {
             max_unserved += self.part_bytes / 8;
         }
+        // Unserved connections together must stay within their limit. A huge message counts with at
+        // most a quarter of the part here, so that it can be admitted at all.
         if account.standing == Standing::Unserved
             && self.unserved.admitted + bytes.min(self.half_part() / 2) > max_unserved
         {
             return false;
         }
 
-        // A connection that has more than what is free must let others go first, unless too many
-        // messages wait: exceeding the share is better than refusing a message.
+        // A connection whose admitted bytes exceed the free memory must let others go first, unless
+        // too many messages wait: exceeding the share is better than refusing a message.
         account.usage.admitted <= self.free_bytes() || self.has_excess_waiting(account)
     }
 

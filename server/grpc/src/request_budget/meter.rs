@@ -6,8 +6,8 @@
 //! connections.
 //!
 //! hyper reports neither its buffers nor the data that it discards, so the difference can be too
-//! high. For HTTP/2 it is therefore limited to the windows of the bodies that may have unread data.
-//! An error in the estimate then ends with these bodies.
+//! high. For HTTP/2 it is therefore limited to the flow-control windows of the bodies that may have
+//! unread data. An error in the estimate then disappears when these bodies have ended.
 
 use super::ledger::Buffered;
 
@@ -66,13 +66,14 @@ pub(super) struct Meter {
     has_long_header_block: bool,
     /// Data that was read from the socket, and not yet from its body.
     unread_bytes: usize,
+    /// The number of unread frames that also count with `FRAME_COST_BYTES`.
     unread_small_frames: usize,
     /// The highest value of `unread_bytes` with HTTP/1.1. It matters because the libraries never
     /// shrink their buffers.
     peak_bytes: usize,
     /// The number of bodies that may have unread data.
     unread_bodies: usize,
-    /// The number of those bodies whose message waits for admission.
+    /// The number of those bodies whose large message waits until the budget grants its memory.
     waiting_bodies: usize,
     /// The windows of the waiting bodies, which the ledger counts separately.
     waiting_bytes: usize,
@@ -176,8 +177,8 @@ impl Meter {
         }
     }
 
-    /// Records that a connection with HTTP/1.1 has delivered something. It always delivers all that
-    /// it has, so nothing is unread afterwards. Has no effect with HTTP/2.
+    /// Records that a connection with HTTP/1.1 has passed a request or data on. hyper then passes
+    /// on all that it has read, so nothing is unread afterwards. Has no effect with HTTP/2.
     pub(super) fn consume_all(&mut self) {
         if self.protocol == Protocol::Http1 {
             self.unread_bytes = 0;
@@ -210,6 +211,8 @@ impl Meter {
         }
     }
 
+    /// Records that a body is not read because its message waits for memory. The ledger counts its
+    /// `window` separately, so that much is left out of this estimate.
     pub(super) fn begin_waiting(&mut self, window: usize) {
         self.waiting_bodies += 1;
         self.waiting_bytes += window;
@@ -220,8 +223,8 @@ impl Meter {
         self.waiting_bytes -= window;
     }
 
-    /// Changes the size of a charge. Returns whether the charges of the connection are high enough
-    /// to be refused.
+    /// Changes the size of a charge. Returns whether the charges of the connection have reached the
+    /// size from which the ledger knows them, and may refuse them.
     pub(super) fn replace_charge(&mut self, old_bytes: usize, new_bytes: usize) -> bool {
         self.charged_bytes = self.charged_bytes - old_bytes + new_bytes;
         self.charged_bytes >= REPORT_BYTES
@@ -263,12 +266,15 @@ impl Meter {
     #[inline]
     fn library_bytes(&self) -> usize {
         if self.protocol == Protocol::Http1 {
+            // The normal read-ahead of hyper is not counted.
             return self.peak_bytes.saturating_sub(HTTP1_WINDOW_BYTES);
         }
         if self.unread_bodies == 0 {
             return self.header_block_bytes;
         }
 
+        // The estimate has an unfinished header block, the unread data of the bodies that do not
+        // wait, limited to their windows, and the overhead of small frames.
         let windows = self.unread_bodies.saturating_sub(self.waiting_bodies) * self.stream_window;
         let unread = self.unread_bytes.saturating_sub(self.waiting_bytes);
         self.header_block_bytes + unread.min(windows) + self.unread_small_frames * FRAME_COST_BYTES

@@ -31,10 +31,11 @@ pub struct MeteredBody {
 }
 
 enum State {
-    /// No poll has found the body empty yet, so it counts as unread. Most bodies end in this state,
-    /// and never need a waker of their own.
+    /// No poll has found the body without data yet, so it counts as unread. Most bodies are read to
+    /// their end in this state, and never need a waker of their own.
     New,
-    /// The body was empty once. Since then it is polled with its own waker, which notices new data.
+    /// A poll has once found no data in the body. Since then the body is polled with its own waker,
+    /// which notices new data.
     Watched(Arc<Arrivals>, Waker),
     Ended,
 }
@@ -144,7 +145,7 @@ impl MeteredBody {
         }
     }
 
-    /// Stops counting the body for good.
+    /// Stops counting the body as unread, even if more data arrives.
     fn end(&mut self) {
         match std::mem::replace(&mut self.state, State::Ended) {
             State::New => self.connection.update(Meter::remove_unread_body),

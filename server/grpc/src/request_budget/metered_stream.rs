@@ -17,8 +17,8 @@ use super::ConnectionBudget;
 use super::ledger::CHECK_INTERVAL;
 use super::meter::MAX_HTTP1_READ_BYTES;
 
-/// After reads of this total size, the stream pauses so that the requests get a turn. h2 reads as
-/// long as it can, and only then passes anything on.
+/// After reads of this total size, the stream reports that it is not ready, so that the requests
+/// get a turn. h2 reads as long as it can, and only then passes anything on.
 const TURN_BYTES: usize = 256 << 10;
 
 /// Counts what hyper reads from a connection.
@@ -82,7 +82,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for MeteredStream<S> {
         let this = self.get_mut();
         let mut meter = this.connection.0.meter.lock();
         // hyper tries to read again after each request that it passes on. A read without a new
-        // request therefore shows that it has none left.
+        // request therefore shows that it has none left, unless it is still in a series of reads.
+        // Only then does the meter know all bodies, and can drop data that belongs to none of them
+        // from its estimate.
         let has_new_request = meter.take_new_request();
         if !has_new_request && !matches!(this.turn, Turn::Reading(_)) {
             meter.forget_discarded();
@@ -102,7 +104,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for MeteredStream<S> {
                 return Poll::Pending;
             }
         };
+        // The turn stays `Idle` if this read is not ready.
         this.turn = Turn::Idle;
+        // A connection with so few buffered bytes that the ledger does not count them is never
+        // paused.
         if is_reported {
             ready!(this.poll_resumed(context));
         }

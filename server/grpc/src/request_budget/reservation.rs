@@ -2,8 +2,9 @@
 //! freed.
 //!
 //! The reader of a request creates a [`Reservation`] when a large message begins. It waits with
-//! [`Reservation::poll_admitted`], calls [`Reservation::poll_reset`] whenever it waits for more
-//! data, and ends with [`Reservation::attach`]. The budget's ledger makes all decisions.
+//! [`Reservation::poll_admitted`] for the admission, that is, until the budget grants the memory.
+//! It calls [`Reservation::poll_reset`] whenever it waits for more data, and ends with
+//! [`Reservation::attach`]. The budget's ledger makes all decisions.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -29,6 +30,7 @@ pub enum WhileWaiting {
 /// The memory for a message. It is released when the reservation is dropped.
 pub struct Reservation {
     connection: ConnectionBudget,
+    /// The id under which the ledger knows this message.
     claim: ClaimId,
     /// The state of the wait for admission, or `None` after the admission.
     wait: Option<Wait>,
@@ -73,6 +75,8 @@ impl Reservation {
 
         let mut wait = None;
         if !is_admitted {
+            // The ledger counts the window of a waiting message. So the connection's meter, which
+            // estimates the unread data, must leave that window out.
             if !is_read {
                 connection.update(|meter| meter.begin_waiting(window));
             }
@@ -90,7 +94,8 @@ impl Reservation {
         }
     }
 
-    /// Waits until the message has its memory.
+    /// Waits until the message has its memory. Meanwhile this function regularly makes the ledger
+    /// look for stalled clients, because the ledger has no task of its own.
     ///
     /// # Errors
     /// The ledger has refused the message, because too many messages wait, or it has waited too

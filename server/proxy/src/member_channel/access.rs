@@ -17,7 +17,8 @@ pub struct MemberAccess {
     pub keepalive_timeout: Duration,
     /// Whether pings are sent while no request is in progress.
     pub pings_while_idle: bool,
-    /// Whether members must refuse all calls while authentication is disabled. etcd and earlier
-    /// versions of this server ignore that demand.
+    /// Whether the proxy asks the members to refuse its calls as long as authentication is
+    /// disabled. The operator's password port needs this. etcd and earlier versions of this server
+    /// ignore that demand.
     pub requires_auth: bool,
 }

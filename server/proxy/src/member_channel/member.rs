@@ -1,7 +1,9 @@
 //! The proxy's view of one member: its endpoint, its connections and its health.
 //!
 //! The channel to the members sends all requests to one [`Member`]. The monitor checks the health
-//! of that member, and replaces it when it fails. The replaced member is then drained.
+//! of that member, and replaces it when it fails, that is, sends new requests to another one; the
+//! cluster's membership does not change. The replaced member is then drained: its remaining calls
+//! may finish.
 //!
 //! Guarantees: if a member freezes after it was replaced, the calls that remain there do not hang.
 
@@ -121,13 +123,15 @@ impl Member {
         self.pools.iter().for_each(|pool| pool.shrink());
     }
 
-    /// Ends the calls that can continue at another member.
+    /// Ends the calls that the proxy repeats at another member by itself, such as watches and
+    /// renewals of leases.
     pub(super) fn close_repeatable_calls(&self) {
         self.pool(Traffic::Repeatable).close();
     }
 
-    /// Marks the member as replaced, and keeps checking it until its last call has ended. If the
-    /// member fails meanwhile, its calls are ended.
+    /// Marks the member as replaced, and keeps checking it until its last call has ended. If it
+    /// rejects the check, the repeatable calls are ended. If it is unreachable, the other calls are
+    /// ended as well, after `DRAIN_TIMEOUT`.
     pub(super) async fn drain(self: Arc<Self>) {
         self.replaced.cancel();
 
@@ -137,7 +141,8 @@ impl Member {
                 Health::Serving => {}
                 Health::NoLeader | Health::Rejecting(_) => self.close_repeatable_calls(),
                 Health::Unreachable(_) => {
-                    // A member that stops has closed its port, but still finishes its requests.
+                    // A member that is shutting down has closed its port, but still finishes its
+                    // requests. So these get some time.
                     self.close_repeatable_calls();
                     sleep(DRAIN_TIMEOUT).await;
                     return self.pools.iter().for_each(|pool| pool.close());

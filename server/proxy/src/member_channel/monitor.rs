@@ -1,6 +1,7 @@
 //! The background task of the proxy that checks the current member, which receives all new
-//! requests, and replaces it when another member is better. It also finds out whether the cluster
-//! has lost its leader.
+//! requests, and replaces it when another member is better. To replace a member means here only to
+//! send the requests to another one. The task also finds out whether the cluster has lost its
+//! leader.
 //!
 //! Guarantees: a member is replaced only by one that responds, so a slow member stays in use if no
 //! other is faster. The checks also run while no client sends requests.
@@ -22,9 +23,8 @@ use crate::status::no_response;
 const SLOW_RESPONSE_TIME: Duration = Duration::from_secs(1);
 /// Minimum time between two checks of a member.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The leader counts as lost if no member has had one for this time. A member waits for three
-/// election timeouts before it ends the streams that require one, which by default is the same
-/// time.
+/// The leader counts as lost if no member has reported one for this time. By default this equals
+/// the three election timeouts after which a member ends its own streams that require a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Minimum time between two warnings about an endpoint.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
@@ -56,6 +56,8 @@ impl Monitor {
             match timeout(SLOW_RESPONSE_TIME, current.check_health()).await {
                 Ok(Health::Serving) => {
                     self.record(&current, &Health::Serving);
+                    // The pause until the next check ends early if a request fails at the member.
+                    // `Ok` means such a failure.
                     let failure = timeout(CHECK_INTERVAL, current.wait_failure()).await;
                     if failure.is_ok() {
                         self.prefer_other_member(&current).await;
@@ -88,8 +90,9 @@ impl Monitor {
 
     /// Checks all members after the `current` one has failed a check with the result `health`.
     ///
-    /// The search ends when a member serves, or when another member responds without a leader while
-    /// the current one does not respond. If that member is not the current one, it replaces it.
+    /// The search ends when a member serves, or when another member responds without a leader
+    /// although the current one no longer responds. If the member that ends the search is not the
+    /// current one, the proxy switches to it.
     async fn search(&mut self, current: &Arc<Member>, health: &Health) {
         let has_responded = !matches!(health, Health::Unreachable(_));
         let mut last_response = has_responded.then(Instant::now);
@@ -106,6 +109,8 @@ impl Monitor {
             match health {
                 Health::Serving if is_current => break,
                 Health::NoLeader if is_current => last_response = Some(Instant::now()),
+                // Another member without a leader is no better, as long as the current one
+                // responds.
                 Health::NoLeader if !is_current_silent => {}
                 Health::Serving | Health::NoLeader => {
                     self.members.switch_to(member);

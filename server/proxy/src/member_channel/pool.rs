@@ -1,10 +1,10 @@
 //! The proxy's HTTP/2 connections to one member, for one kind of requests.
 //!
-//! Each request first reserves a stream in a [`Pool`], and then sends itself on that stream. The
-//! pool opens a further connection when the existing ones have no free stream.
+//! For each request, the caller first reserves a stream in a [`Pool`], and then sends the request
+//! on that stream. The pool opens a further connection when the existing ones have no free stream.
 //!
-//! Guarantees: a request does not wait for the end of another one, as long as there are at most
-//! [`MAX_CONNECTIONS`] times the member's `--max-concurrent-streams`.
+//! Guarantees: a request does not wait for the end of another one, as long as the number of
+//! requests is at most [`MAX_CONNECTIONS`] times the member's `--max-concurrent-streams`.
 
 use std::io;
 use std::sync::Arc;
@@ -61,7 +61,8 @@ pub(crate) enum Traffic {
     /// Requests and streams that the proxy repeats at another member. They end as soon as their
     /// member fails.
     Repeatable,
-    /// Streams of small responses, which are read at the pace of their clients.
+    /// Streams of small responses, which are read at the pace of their clients: those of
+    /// `Election.Observe`.
     Observers,
     /// Large responses, which are read at the pace of their clients. Each has its own connection.
     Snapshots,
@@ -123,7 +124,8 @@ impl Pool {
             .keep_alive_while_idle(access.pings_while_idle)
             .initial_stream_window_size(stream_window)
             .initial_connection_window_size(CONNECTION_WINDOW)
-            // The number of such resets is not limited, because h2 also counts a late response to a
+            // h2 resets a stream after a protocol error, and by default closes the connection after
+            // many such resets. That limit is removed, because h2 also counts a late response to a
             // call that its client has cancelled.
             .max_local_error_reset_streams(None);
 
@@ -227,7 +229,7 @@ impl Pool {
         connections.iter().any(|connection| streams(connection) > 0)
     }
 
-    /// Closes all connections for good. Their calls fail.
+    /// Closes all connections, and also each one that is opened later. Their calls fail.
     pub(super) fn close(&self) {
         self.tasks.0.cancel();
     }

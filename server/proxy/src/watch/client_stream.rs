@@ -55,7 +55,8 @@ struct CreatedWatch {
 }
 
 impl CreatedWatch {
-    /// Returns whether the member has cancelled the watch.
+    /// Returns whether the task of the watch has ended, for example because a member has cancelled
+    /// the watch.
     fn has_ended(&self) -> bool {
         self.task.is_finished()
     }
@@ -189,6 +190,7 @@ impl ClientStream {
         match self.watches.check_permission(&range, &self.caller).await {
             Ok(header) => Ok((id, header)),
             Err(status) if is_permanent(status.code()) => Err(Rejection::Watch(go_text(&status))),
+            // Another member might accept the watch, so the whole stream fails with `Unavailable`.
             // After this code, etcd's client creates its watches again on a new stream.
             Err(status) => Err(Rejection::Stream(Status::unavailable(status.message()))),
         }

@@ -39,7 +39,7 @@ pub(super) struct ClientWatch {
     pub(super) id: i64,
     /// The client has received all its events before this revision.
     pub(super) revision: i64,
-    /// The lowest revision that the members may not have reached yet.
+    /// The revision after the highest one that the members are known to have reached.
     pub(super) next_revision: i64,
     pub(super) responses: ResponseQueue,
 }
@@ -62,6 +62,8 @@ impl ClientWatch {
     /// Alternates between the shared watch and a watch of its own, until the watch ends.
     async fn follow(&mut self) -> Result<Infallible, Ended> {
         loop {
+            // If the shared watch does not exist yet, it starts at the client's revision, but
+            // neither in the future nor too far in the past.
             let oldest = self.next_revision.saturating_sub(MAX_REPLAYED_REVISIONS);
             let start = self.revision.clamp(oldest, self.next_revision);
             let shared = self.watches.shared(&self.range, start, &self.caller);
@@ -76,11 +78,12 @@ impl ClientWatch {
     }
 
     /// Sends the responses of the shared watch. Returns when that watch cannot provide the next
-    /// one, because it has dropped it or has ended.
+    /// response, because it no longer keeps that response or has ended.
     async fn read(&mut self, shared: &SharedWatch) -> Result<(), Ended> {
         let Some(mut number) = shared.recent.position_of(self.revision) else {
             return Ok(());
         };
+        // This counts the client in the metrics of shared watches.
         let _reader = shared.reader();
         while let Some(response) = shared.recent.wait(number).await {
             self.send(&response).await?;
@@ -137,6 +140,7 @@ impl ClientWatch {
         let events = selected(&response.events, &self.request, self.revision);
         self.revision = self.revision.max(next_revision(response));
         self.next_revision = self.next_revision.max(next_revision(response));
+        // A response without events is a progress notification.
         let reports_progress = response.events.is_empty() && self.request.progress_notify;
         if events.is_empty() && !reports_progress {
             return Ok(());

@@ -95,7 +95,8 @@ struct Dispatcher {
     /// no id.
     creating: VecDeque<Queue>,
     created: HashMap<i64, Queue>,
-    /// One future for each created watch, which returns the id of the watch when it is dropped.
+    /// One future for each created watch. It resolves with the id of the watch when the
+    /// `MemberWatch` is dropped, so that the dispatcher cancels the watch at the member.
     dropped: FuturesUnordered<BoxFuture<'static, i64>>,
 }
 
@@ -139,10 +140,11 @@ impl MemberStreams {
 
     fn open(&self, caller: &Caller) -> MemberStream {
         let (dispatcher, requests) = Dispatcher::new(self.max_response_bytes);
+        // The stream does not require a leader, so a member without one keeps it open.
         let request = caller.local_request(UnboundedReceiverStream::new(requests));
 
-        // tonic gets no limit. The dispatcher checks the size itself, so that a large response ends
-        // only its own watch.
+        // tonic gets no limit for the size of a response. The dispatcher checks the size itself, so
+        // that a response that is too large ends only its own watch, and not the stream.
         let members = WatchClient::new(self.members.clone());
         let mut members = members.max_decoding_message_size(usize::MAX);
         // etcd sends the headers only with its first response, so the requests cannot wait for

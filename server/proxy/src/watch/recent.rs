@@ -110,7 +110,8 @@ impl RecentResponses {
         self.trim(&mut self.state.lock());
     }
 
-    /// Drops the first responses while they are too old, or use too much memory.
+    /// Drops the oldest responses as long as they are too old, or this watch or all watches
+    /// together use too much memory.
     fn trim(&self, state: &mut ResponseBuffer) {
         let total = &self.total.0;
         while let Some(oldest) = state.entries.front()

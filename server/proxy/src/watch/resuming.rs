@@ -1,5 +1,6 @@
 //! A watch of the proxy at a member, which is created again if it fails, at whichever member the
-//! proxy uses then. Shared watches, clients that catch up, and the list of proxies read from one.
+//! proxy uses then. Three parts of the proxy read from such a watch: a watch that several clients
+//! share, a client that has fallen behind that one, and the task that follows the list of proxies.
 //!
 //! Guarantees: each event is returned once and in order.
 
@@ -63,6 +64,8 @@ impl ResumingWatch {
     pub(crate) async fn next(&mut self) -> Result<WatchResponse, Status> {
         loop {
             match self.receive().await {
+                // The confirmation of a created watch is skipped, because it comes again after each
+                // new attempt.
                 Ok(Some(response)) if response.created && !response.canceled => {}
                 Ok(Some(response)) if has_invalid_token(&response) => {
                     return Err(Status::unauthenticated(response.cancel_reason));
@@ -144,8 +147,8 @@ pub(super) fn next_revision(response: &WatchResponse) -> i64 {
     last.map_or(0, |revision| revision.saturating_add(1))
 }
 
-/// Returns whether the member has rejected the watch because of its token. A token can expire on
-/// one member while the watch runs at another one.
+/// Returns whether the member has rejected the watch because of its token. This can happen after a
+/// change of the member: a token can expire on one member while the watch runs at another one.
 fn has_invalid_token(response: &WatchResponse) -> bool {
     let reason = &response.cancel_reason;
     let is_reason = |text: &&str| reason.ends_with(text);

@@ -128,6 +128,7 @@ impl Watches {
         };
 
         let mut kv = self.0.kv.clone();
+        // The read does not require a leader, so that a member without one answers it, too.
         let mut result = kv.range(caller.local_request(request.clone())).await;
         if matches!(&result, Err(status) if status.code() == Code::Unavailable) {
             // The read is tried once more. Otherwise a change of the current member would end all

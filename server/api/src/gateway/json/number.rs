@@ -74,6 +74,7 @@ fn shift_decimal_point(integer: &[u8], fraction: &[u8], exponent: i32) -> Option
         let zeros = vec![b'0'; usize::try_from(missing).ok()?];
         [integer, fraction, &zeros].concat()
     } else {
+        // The point moves to the left, so the digits that end up behind it must all be zeros.
         let (retained, removed) =
             integer.split_at_checked(usize::try_from(length + exponent).ok()?)?;
         if !fraction.is_empty() || removed.iter().any(|digit| *digit != b'0') {

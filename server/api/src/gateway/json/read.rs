@@ -346,7 +346,8 @@ fn integer<T: std::str::FromStr>(token: &Token<'_>) -> Option<T> {
 }
 
 /// Returns the character of the escape sequence at the start of `json`, and the length of the
-/// sequence. The error is the invalid sequence; it is empty if the text ends before that sequence.
+/// sequence. The error is the invalid sequence; it is empty if the text ends where the second half
+/// of a surrogate pair should be.
 fn unescape(json: &[u8]) -> Result<(char, usize), &[u8]> {
     let character = match json.get(1) {
         Some(b'b') => '\x08',
@@ -374,6 +375,7 @@ fn unescape_unicode(json: &[u8]) -> Result<(char, usize), &[u8]> {
         return Ok((character, 6));
     }
 
+    // The first unit is no character, so it is a surrogate, and a second one must follow.
     let second = json.get(6..12).unwrap_or_default();
     let pair = char::decode_utf16([first, unit(6).ok_or(second)?]).next();
     match pair {

@@ -57,9 +57,8 @@ impl JsonSplitter {
         Ok(None)
     }
 
-    /// Returns the value that ends with the text, such as a number, whose end no further byte
-    /// shows. The caller must call this at the end of the text, after [`JsonSplitter::next`] has
-    /// returned `None`.
+    /// Returns a final value whose end only the end of the text shows, such as a number. The caller
+    /// must call this at the end of the text, after [`JsonSplitter::next`] has returned `None`.
     pub(in crate::gateway) fn last(&mut self) -> Result<Option<Bytes>, String> {
         if self.text.is_empty() {
             return Ok(None);
@@ -157,6 +156,7 @@ impl Scanner {
             (State::FirstElement, b']') => return self.after_value(byte),
             (State::Value | State::FirstElement, _) => self.begin(byte)?,
             (State::FirstKey, b'}') => {
+                // An empty object is closed in the same way as one after a value.
                 self.next_after_key(Container::Member);
                 return self.after_value(byte);
             }

@@ -99,6 +99,8 @@ impl JsonEncoder {
         let mut count = 0;
         for wire_field in WireFields(wire) {
             let (number, value) = wire_field?;
+            // A zero or empty value is omitted, unless it is an element of an array or the selected
+            // member of a oneof.
             if number != field.number
                 || !(field.repeated || field.oneof.is_some() || value.has_presence(field.kind))
             {
@@ -148,6 +150,7 @@ impl JsonEncoder {
         Some(())
     }
 
+    /// Appends any value as its plain text, without quotation marks or escaping.
     fn number(&mut self, value: impl std::fmt::Display) {
         use std::io::Write;
         // Writing to a Vec cannot fail.

@@ -143,7 +143,8 @@ impl PasswordHasher {
 /// the cost `highest`. `cost` is that of the hash which was checked, or `None` if there was none.
 ///
 /// One step of the cost doubles the work, so one additional hash for each missing step adds up to
-/// the difference.
+/// the difference. For example, after a check at cost 8, hashes at the costs 8 and 9 bring the
+/// total to that of cost 10.
 fn missing_costs(cost: Option<u32>, highest: u32) -> std::ops::Range<u32> {
     match cost {
         Some(cost) => cost..highest,

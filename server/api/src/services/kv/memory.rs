@@ -1,4 +1,4 @@
-//! Reserves the memory for a response of the KV service that is built as a whole.
+//! Reserves the memory for a response of the KV service that is built completely before it is sent.
 //!
 //! Sorted ranges, transactions and deletions with `prev_kv` call this before their keys are read.
 //! The store estimates the size of the result, and the request then waits for that much of the
@@ -33,6 +33,8 @@ impl KvService {
     ) -> Result<Option<Reservation>, RpcError> {
         let store = self.node.store().clone();
         let share = &credentials.connection.responses;
+        // The estimate is first tried in this task. If it would visit too many keys, it is repeated
+        // on a thread for large reads.
         let bytes = match memory(&store, &queries, MAX_INLINE_KEYS / queries.len().max(1)) {
             Some(bytes) => bytes,
             None => {
@@ -77,7 +79,8 @@ impl KvService {
 }
 
 /// Returns the memory that the results of the queries need, or `None` if a query would visit more
-/// than `max_keys`. A query that fails needs no memory.
+/// than `max_keys`. A query that fails counts as 0 bytes; its error is reported when it is
+/// executed.
 fn memory(store: &Store, queries: &[Query], max_keys: usize) -> Option<u64> {
     let memory = |query| {
         store

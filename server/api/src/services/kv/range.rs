@@ -1,8 +1,8 @@
 //! The handlers of `KV.Range` and `KV.RangeStream`, which read keys from this member's store.
 //!
 //! Guarantees: a small result is read at once, in the task of the connection. A large result first
-//! reserves memory in the budget for responses, and is read on another thread when it is the
-//! connection's turn. It is sent while it is read, unless it must be sorted.
+//! reserves memory in the budget for responses, and is read on one of the threads for large reads,
+//! which the connections use in turn. It is sent while it is read, unless it must be sorted.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -58,8 +58,9 @@ impl KvService {
         check::range(&request)?;
 
         let since = Instant::now();
-        // A kube-apiserver may read only to learn the revision. The watch of its cache is told of
-        // such a read, so that it sends a progress notification early.
+        // A kube-apiserver may read only to learn the revision, and then waits until its cache has
+        // reached it. `find` recognizes such a read, and `report` makes the watch of that cache
+        // send a progress notification early.
         let revision_reads = credentials.connection.cache.find(&request);
         let result = self.read_range(credentials, request).await;
         if let Some(reads) = revision_reads
@@ -78,7 +79,8 @@ impl KvService {
         }
         let query = query_from_request(request);
 
-        // This is the fast path for the most frequent reads.
+        // This is the fast path for the most frequent reads. Only a large value leaves it, to
+        // reserve its memory.
         if !self.node.view().is_auth_enabled() && has_one_key_at_most(&query) {
             let since = Instant::now();
             let result = self.read_inline(&query);
@@ -133,6 +135,7 @@ impl KvService {
             return self.reserve_value(connection, query, result).await;
         }
 
+        // The estimate is `None` if the range has more than `MAX_INLINE_KEYS` keys.
         match store.range_memory(&query, MAX_INLINE_KEYS)? {
             Some(bytes) if bytes <= MAX_UNCOUNTED_BYTES as u64 => {
                 Ok(self.read_inline(&query)?.into())
@@ -219,6 +222,8 @@ impl KvService {
             Ok((first, cursor.remaining()?, cursor))
         });
         let (mut first, rest, cursor) = start.await?;
+        // `rest` describes the unread parts. Only the first part has the field `more`, so it must
+        // show whether the limit cuts off keys after the last part.
         first.more |= rest.more;
 
         if rest.bytes == 0 {
@@ -308,11 +313,12 @@ impl KvService {
             Some(connection.responses.reserve(PARTS_MEMORY_BYTES).await)
         };
         if let Some(reservation) = &reservation {
+            // The stream is cancelled if its client reads too slowly while others need the memory.
             cancel_when(reservation.wait_stalled(&progress));
         }
 
-        // The first part is read here, unless a large result must be sorted for it. The other parts
-        // of a large result are read on another thread.
+        // The first part is read in this task, unless a large result must be sorted for it. The
+        // other parts of a large result are read on another thread.
         let mut cursor = store.range_cursor(query)?;
         let first = (is_small || !is_sorted).then(|| next_part(&mut cursor, FIRST_RESPONSE_BYTES));
         let rest = if is_small || cursor.is_done() {
@@ -330,13 +336,18 @@ impl KvService {
             } else {
                 ResponseWriter::without_header().finish_with_body(part.kvs)
             };
+            // The part counts as read by the client when this guard is dropped, after `send` has
+            // returned.
             let _unwritten = progress.start_part(response.len());
+            // A `RangeStreamResponse` has the `RangeResponse` as its field 1.
             sink.send(EncodedMessage::wrap_in_field_1(response)).await;
         }
         Ok(())
     }
 }
 
+/// Returns whether the response contains at most one key: the query is for a single key, or only
+/// counts.
 fn has_one_key_at_most(query: &Query) -> bool {
     query.end.is_empty() || query.count_only
 }

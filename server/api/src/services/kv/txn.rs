@@ -35,6 +35,8 @@ impl KvService {
         check::encoded_txn(&message, self.node.limits().max_txn_ops)?;
         let txn = decode(message.clone())?;
         if let Err(error) = check::txn(&txn, self.node.limits().max_txn_ops) {
+            // `reject` proposes nothing. It returns `error`, unless the store is too full for the
+            // transaction: as in etcd, that error comes first.
             return Err(self.proposer.reject(Request::Txn(txn), error).await);
         }
 
@@ -44,6 +46,8 @@ impl KvService {
         }
 
         read_only::check_write(&self.node)?;
+        // If the response can contain many key-values, their memory is reserved before the write is
+        // proposed.
         let queries = returned_keys(&txn);
         let request = Request::Txn(txn);
         let mut reservation = if queries.is_empty() {
@@ -77,7 +81,8 @@ impl KvService {
         message: Bytes,
         rejection: RpcError,
     ) -> LargeReply {
-        // Of the errors with this code, only the three listed ones do not come from such a quota.
+        // Only a quota of a prefix or group leads on. Its errors have no constant, and are
+        // recognized as those with this code that are none of the three listed ones.
         if rejection.code() != Code::ResourceExhausted
             || [NO_SPACE, DISK_FULL, TOO_MANY_REQUESTS].contains(&rejection)
         {
@@ -99,6 +104,7 @@ impl KvService {
             .authorizer
             .read_authorized(credentials, check, read)
             .await?;
+        // If the compares hold, the transaction would have written, so it stays rejected.
         match applied.response {
             Response::Txn {
                 succeeded: false, ..
@@ -147,8 +153,8 @@ impl KvService {
         self.txn_response(applied, reservation)
     }
 
-    /// Executes a read-only transaction. A small one is read at once, and any other on another
-    /// thread when it is the connection's turn.
+    /// Executes a read-only transaction. A small one is read at once. Any other is read on one of
+    /// the threads for large reads, which the connections use in turn.
     async fn read_txn_in_turn(
         &self,
         credentials: &Credentials,
@@ -167,6 +173,8 @@ impl KvService {
                 .await?
         };
 
+        // The outer error is a failure of the store, and the inner one a rejection of the
+        // transaction.
         Ok((outcome.map_err(internal_error)??, reservation))
     }
 }

@@ -47,6 +47,8 @@ impl MaintenanceService {
         let SnapshotRequest {} = decode(message)?;
         let reservation = credentials.connection.responses.reserve_snapshot().await;
         let progress = Arc::<Progress>::default();
+        // The request is cancelled if its client reads too slowly while other snapshots wait, or
+        // while the member needs the space of the retained data.
         cancel_when(reservation.wait_stalled(&progress));
 
         let since = Instant::now();
@@ -58,7 +60,8 @@ impl MaintenanceService {
         let (sender, mut receiver) = mpsc::channel(MAX_QUEUED_CHUNKS);
         let node = self.node.clone();
         let writing = metastore_blocking::spawn_blocking(move || {
-            // The thread holds the reservation, so that it is released together with the data.
+            // The thread holds the reservation, so that another snapshot can start only when this
+            // one no longer retains data.
             let _reservation = reservation;
             let result = write(&node, announce, sender);
             node.record_client_snapshot(since.elapsed());
@@ -85,6 +88,8 @@ impl MaintenanceService {
                     blob,
                     version: file.version.clone(),
                 };
+                // The chunk counts as read by the client when this guard is dropped, after `send`
+                // has returned.
                 let _unwritten = progress.start_part(bytes);
                 sink.send(EncodedMessage::encode(&response)).await;
             }
@@ -111,6 +116,7 @@ fn write(
     announce: oneshot::Sender<SnapshotInfo>,
     pieces: mpsc::Sender<Bytes>,
 ) -> Result<(), Error> {
+    // The closure tells the export whether the request still waits for it.
     let export = node.export_snapshot(&|| !announce.is_closed())?;
     let snapshot_info = SnapshotInfo {
         bytes: export.bytes(),

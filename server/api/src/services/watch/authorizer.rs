@@ -30,6 +30,8 @@ pub(crate) struct WatchAuthorizer<'a> {
 }
 
 impl<'a> WatchAuthorizer<'a> {
+    /// Creates the authorizer of a `Watch` stream. The client is identified later, when it creates
+    /// a watch.
     pub(super) fn new(authorizer: &'a Authorizer, credentials: &'a Credentials) -> Self {
         Self {
             authorizer,
@@ -39,7 +41,7 @@ impl<'a> WatchAuthorizer<'a> {
         }
     }
 
-    /// Creates the authorizer of a new stream, and identifies the client at once.
+    /// Creates the authorizer of an `Observe` stream, and identifies the client at once.
     pub(crate) async fn begin(
         authorizer: &'a Authorizer,
         credentials: &'a Credentials,
@@ -84,7 +86,8 @@ impl<'a> WatchAuthorizer<'a> {
         }
     }
 
-    /// Rejects a watch of keys that the client is not allowed to read.
+    /// Rejects a watch of keys that the client is not allowed to read. Otherwise remembers the
+    /// client's user for the later checks.
     pub(super) async fn check(&mut self, request: &WatchCreateRequest) -> Result<(), RpcError> {
         if !self.authorizer.node.view().is_auth_enabled() {
             return Ok(());
@@ -104,8 +107,8 @@ impl<'a> WatchAuthorizer<'a> {
         Ok(())
     }
 
-    /// Waits for a change of users, roles or permissions. The change stays marked, so that the next
-    /// check still sees it.
+    /// Waits for a change of users, roles or permissions. The receiver still reports that change
+    /// afterwards, so that `cancel_unauthorized` sees it.
     pub(super) async fn wait_permissions_changed(&mut self) {
         if self.changes.changed().await.is_ok() {
             self.changes.mark_changed();
@@ -113,7 +116,7 @@ impl<'a> WatchAuthorizer<'a> {
     }
 
     /// Cancels the watches that are no longer allowed, if users or permissions have changed since
-    /// the last call.
+    /// the last call. Returns the cancelled watches, so that the caller can tell the client.
     pub(super) async fn cancel_unauthorized(&mut self, stream: &mut WatchStream) -> Vec<Cancelled> {
         if !self.changes.has_changed().unwrap_or_default() {
             return Vec::new();
@@ -129,7 +132,8 @@ impl<'a> WatchAuthorizer<'a> {
     async fn current_permissions(&mut self) -> (Arc<Auth>, Option<Caller>) {
         self.changes.mark_unchanged();
         if self.user.is_none() {
-            // A client that connected before authentication was enabled may have a certificate.
+            // A client that has opened its stream before authentication was enabled has no user
+            // yet. Its certificate may identify one now.
             let caller = self.authorizer.caller(self.credentials).await;
             self.user = caller.ok().flatten().map(|caller| caller.user);
         }

@@ -1,9 +1,11 @@
-//! The part of the ledger that takes memory away from clients when delays are not enough. It resets
-//! incomplete messages, refuses waiting ones, and closes connections.
+//! The part of the ledger that takes memory away from clients when delays are not enough. A large
+//! message first waits until it is admitted, that is, gets its memory in the budget for requests.
+//! This module resets admitted messages that have stopped arriving, and refuses waiting ones; in
+//! both cases the request fails. It also closes connections.
 //!
 //! There is no background task: the requests that wait for admission, and the connections that are
-//! paused, call these checks themselves. A connection on which no request for keys has succeeded is
-//! called unserved, and loses its memory sooner.
+//! paused (not read), call these checks themselves. A connection on which no request for keys has
+//! succeeded is called unserved, and loses its memory sooner.
 //!
 //! Guarantees: nothing is taken from a client, however slow it is, while no request needs that
 //! memory.
@@ -29,8 +31,8 @@ pub(super) const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum time that a message waits while complete messages use the budget and none of their
 /// requests ends. That happens without a quorum, for example.
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
-/// Maximum time for executing a message while other connections wait. A write can wait 30 s for a
-/// quota and 7 s for the log.
+/// Maximum time for executing the request of a complete message while other connections wait. It is
+/// longer than a write can regularly take: 30 s for a quota and 7 s for the log.
 pub(super) const EXECUTION_TIMEOUT: Duration = Duration::from_secs(40);
 
 impl Standing {
@@ -53,7 +55,9 @@ struct Demand {
 }
 
 impl Demand {
-    /// Returns whether another connection would profit from the memory of `account`.
+    /// Returns whether another connection has a claim to the memory of `account`. A served
+    /// connection must give way only to one that lacks free memory, an unserved one to any that
+    /// waits.
     fn needs_memory_of(&self, account: &Account) -> bool {
         let waiting = match account.standing {
             Standing::Served => &self.without_room,
@@ -83,6 +87,7 @@ impl Ledger {
         self.admit_waiting(now);
 
         let demand = self.demand();
+        // The harsher measures are taken only if there was no stalled message to reset.
         if self.reset_stalled(&demand, now) == 0 {
             self.refuse_overdue(now);
             self.close_largest_holder(&demand, now);
@@ -161,6 +166,8 @@ impl Ledger {
         while self.waiting() > self.part_bytes {
             let accounts = self.queued.iter().map(|client| &self.accounts[client]);
             let largest = accounts.max_by_key(|account| {
+                // `Unserved` is greater than `Served`. Among equals, the one with the oldest
+                // message loses.
                 let age = Reverse(account.queue[0]);
                 (account.standing, account.queue.len(), age)
             });
@@ -204,7 +211,8 @@ impl Ledger {
     }
 
     /// Closes the connection with the most admitted bytes among those whose requests do not end,
-    /// for example because the client reads no responses. Unserved connections come first.
+    /// for example because the client reads no responses. Such a request has a complete message for
+    /// too long, or has not failed in time after its reset. Unserved connections come first.
     fn close_largest_holder(&mut self, demand: &Demand, now: Instant) {
         let holders = self.claims.values().filter_map(|claim| {
             let timeout = match claim.state {
@@ -225,7 +233,8 @@ impl Ledger {
     }
 
     /// Closes the stalled connections with the most buffered bytes, until the other connections can
-    /// be read again.
+    /// be read again. The served and the unserved connections are treated separately, because each
+    /// kind may use half of the buffered part.
     pub(super) fn check_buffers(&mut self, now: Instant) {
         if now < self.next_buffer_check {
             return;
