@@ -1,6 +1,7 @@
-//! The part of the build script that generates a static description of each message in the client's
-//! services. `src/description.rs` defines the types of these descriptions and includes the
-//! generated code. The server uses them to convert messages to other formats, such as JSON.
+//! The part of the build script that generates a static description of each message in the services
+//! for clients. `src/description.rs` defines the types of these descriptions and includes the
+//! generated code. The server uses them to convert messages to JSON and back, and to check how
+//! deeply a request is nested.
 
 use std::collections::HashSet;
 use std::fmt::Write;
@@ -13,8 +14,8 @@ use protox::prost_reflect::{
 
 /// The packages whose services are described.
 const PACKAGES: [&str; 4] = ["etcdserverpb", "v3lockpb", "v3electionpb", "metastorepb"];
-/// This message is described although its service is not, because the messages of that service have
-/// no other format.
+/// The request of the health service is described, so that its nesting can be checked. The service
+/// itself is not, because its messages are never converted to JSON.
 const HEALTH_REQUEST: &str = "grpc.health.v1.HealthCheckRequest";
 
 /// Fields from this number on do not exist in etcd. They are not described, so that JSON is the

@@ -3,12 +3,12 @@
 
 use std::fmt;
 
-/// The facts in the errors of a `Status` response by which the operator recognizes damage.
+/// The texts by which the operator recognizes damage in the errors of a `Status` response.
 pub(crate) const FILES_DAMAGED: &str = "data files are damaged";
 pub(crate) const FILES_GONE: &str = "data files are gone";
 
-/// What damage means for a member, from the mildest to the worst. The numbers are those of Hello
-/// responses and of the metric.
+/// What damage means for a member, from the mildest to the worst. Hello responses and the metric
+/// for damage report a severity as its number.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     #[default]

@@ -11,15 +11,15 @@ pub struct FeatureLevel(pub u32);
 impl FeatureLevel {
     /// The level of a member that announces nothing.
     pub const NONE: Self = Self(0);
-    /// `raftIndex` grows by at least one for each revision.
+    /// The `raftIndex` in a `Status` response grows by at least one for each revision, as in etcd.
     pub const COUNTS_REVISIONS: Self = Self(1);
-    /// Hello messages have the level as a number.
+    /// Hello messages contain the level as a number, in addition to the flags for level 1.
     pub const ANNOUNCES_LEVEL: Self = Self(2);
     /// The level of this binary.
     pub const SUPPORTED: Self = Self::ANNOUNCES_LEVEL;
 
-    /// Returns the level that the two fields of a Hello message announce. Members of level 1 send
-    /// no number, but only the flag.
+    /// Returns the level that two fields of a Hello message announce: the level's `number`, and the
+    /// older flag `counts_revisions`. Members of level 1 send only the flag.
     fn decode(number: u32, counts_revisions: bool) -> Self {
         let level = Self(number);
         if counts_revisions {
@@ -31,7 +31,7 @@ impl FeatureLevel {
 }
 
 impl HelloRequest {
-    /// Returns a request that only announces the level of this binary.
+    /// Returns a request that announces the level of this binary, and has no other field set.
     pub fn with_level() -> Self {
         Self {
             can_count_revisions: true,
@@ -46,7 +46,8 @@ impl HelloRequest {
 }
 
 impl HelloResponse {
-    /// Returns a response that only announces the levels of this binary and of its cluster.
+    /// Returns a response that announces the level of this binary and that of its `cluster`, and
+    /// has no other field set.
     pub fn with_levels(cluster: FeatureLevel) -> Self {
         Self {
             can_count_revisions: true,

@@ -68,6 +68,8 @@ impl KeyRange<Bytes> {
         self.starts_before_end_of(other) && other.starts_before_end_of(self)
     }
 
+    /// Returns whether the first key of this range is not beyond the last key that `other` can
+    /// contain.
     fn starts_before_end_of(&self, other: &Self) -> bool {
         match &other.to {
             RangeEnd::Single => self.from <= other.from,

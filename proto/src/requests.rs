@@ -144,7 +144,8 @@ into_op!(
     TxnRequest => RequestTxn
 );
 
-/// Returns a command for the raft log that names no caller: the user who has sent the request.
+/// Returns a command for the raft log without a `caller`, which is the user on whose behalf a
+/// command is applied.
 pub fn command(request: command::Request) -> Command {
     Command {
         caller: None,

@@ -1,6 +1,10 @@
 //! Reads the fields that MetaStore adds to etcd's `Status` response, for the operator and other
-//! clients. Members of earlier versions lack these fields. The methods then fall back to etcd's
-//! fields, so that the results of all members are comparable.
+//! clients.
+//!
+//! etcd's fields `raftIndex` and `raftAppliedIndex` may have the revision added to them, so
+//! MetaStore reports the real positions in the log in fields of its own. Members of earlier
+//! versions lack these fields. The methods then fall back to etcd's fields, so that the results of
+//! all members are comparable.
 
 use crate::damage::{FILES_DAMAGED, FILES_GONE};
 use crate::etcdserverpb::StatusResponse;

@@ -7,7 +7,7 @@
 //!
 //! Guarantees: a thread that belongs to no simulation is a thread of the operating system, even
 //! with the feature. A member that has called `start_runtime` and [`reserve_threads`] continues to
-//! work while the operating system refuses new threads.
+//! work even if the operating system refuses new threads.
 
 #[cfg(feature = "tokio")]
 mod runtime;

@@ -22,7 +22,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval at which the kept threads are used. It must be shorter than [`IDLE_TIMEOUT`].
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(40);
 
-/// Builds a runtime with I/O and timers, whose blocking work continues while the process cannot
+/// Builds a runtime with I/O and timers, whose blocking work continues even if the process cannot
 /// start threads.
 pub fn start_runtime(builder: &mut Builder) -> io::Result<Runtime> {
     let runtime = builder

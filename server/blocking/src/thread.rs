@@ -44,7 +44,8 @@ impl IdleThread {
 }
 
 /// The main function of each thread. After its job, the thread becomes a spare one if fewer are
-/// idle than were reserved. Otherwise it ends, because the channel of its jobs is closed.
+/// idle than were reserved. Otherwise it ends at the next `recv`, because `spawn_thread` drops the
+/// sender after the one job.
 fn run_jobs(mut receiver: Receiver<Job>) {
     while let Ok(Job { function, result }) = receiver.recv() {
         let outcome = panic::catch_unwind(AssertUnwindSafe(function));

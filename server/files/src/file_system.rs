@@ -52,7 +52,8 @@ impl Space {
     }
 }
 
-/// Returns whether two files use the same disk space.
+/// Returns whether two files take their space from the same file system. Returns false if one of
+/// them cannot be opened.
 ///
 /// The device numbers of the files do not always show that: each subvolume of btrfs gives its files
 /// another number. The mounts of such subvolumes have the same device, so these are compared too.

@@ -50,6 +50,8 @@ pub fn shell_word(path: &Path) -> String {
     }
 
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"/._-+:,@".contains(byte);
+    // The path needs no quotes, or single quotes, or the form `$'…'`, in which control characters
+    // and invalid UTF-8 can be escaped.
     match path.to_str() {
         Some(text) if !text.is_empty() && bytes.iter().all(is_plain) => text.to_owned(),
         Some(text) if !text.contains(is_control) => format!("'{}'", text.replace('\'', r"'\''")),

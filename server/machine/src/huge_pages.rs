@@ -1,8 +1,8 @@
 //! Disables transparent huge pages for the process, before `main` starts.
 //!
-//! With the kernel's setting `transparent_hugepage=always`, the first byte of each arena of the
-//! allocator, and of many stacks, costs 2 MiB. The kernel also fills the gaps that the allocator
-//! has returned to it.
+//! With the kernel's setting `transparent_hugepage=always`, the first byte that is used of each
+//! arena of the allocator, and of many stacks, costs a whole page of 2 MiB. To form such pages, the
+//! kernel also maps the unused memory again that the allocator has returned to it.
 
 use std::io;
 

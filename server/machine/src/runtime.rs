@@ -11,7 +11,8 @@ use tokio::runtime::Builder;
 const WORKERS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
 
 /// Returns the builder of a runtime with I/O, timers, and a worker for each available core up to
-/// `max_workers`. `TOKIO_WORKER_THREADS` selects any other number.
+/// `max_workers`. If `TOKIO_WORKER_THREADS` is set, it determines the number instead, also above
+/// `max_workers`.
 ///
 /// # Errors
 /// Fails if `TOKIO_WORKER_THREADS` is set to anything but a positive number.

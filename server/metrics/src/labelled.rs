@@ -83,6 +83,7 @@ impl<const N: usize> HistogramVec<N> {
     /// Returns the series that has, for each label, the value at the given index.
     #[inline]
     pub fn with(&self, indexes: [usize; N]) -> &Histogram {
+        // The indexes are the digits of the slot's number, and each label is one place of it.
         let mut position = 0;
         for ((_, values), index) in self.labels.iter().zip(&indexes) {
             position = position * values.len() + index;

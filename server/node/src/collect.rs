@@ -34,8 +34,10 @@ impl Collect for Node {
         let members = self.view().members();
         let indexes = self.reported_indexes(&status);
         let hex = |id: u64| format!("{id:x}");
+        // The type `None` selects the alarms of all types.
         let alarms = self.view().alarms(AlarmType::None).into_iter();
         let alarms = alarms.map(|alarm| [alarm.alarm().as_str_name().into(), hex(alarm.member_id)]);
+        // As in etcd, a current member is reported with 1, and a removed one with 0.
         let current = members.iter().map(|member| (member.id, true));
         let known = current.chain(members.removed().map(|id| (id, false)));
         let known = known.map(|(id, is_current)| ([status.member_id, id].map(hex), is_current));

@@ -1,6 +1,6 @@
 //! Estimates the space that a command needs, and the work to apply it. The quota uses the space for
 //! the admission of a write, and the queue of proposals uses the work to share its capacity among
-//! clients.
+//! clients. A command is *slow* if the time to apply it grows with the stored data.
 //!
 //! Guarantees: every measure of a transaction is that of its compares plus that of its larger
 //! branch. This also holds for nested transactions.
@@ -16,7 +16,7 @@ const KEY_VALUE_OVERHEAD: u64 = 256;
 const LEASE_OVERHEAD: u64 = 64;
 /// The work to visit one key of a range. The unit of all work is the time to write one byte.
 const KEY_WORK: u64 = 64;
-/// Reading this number of bytes takes as long as writing one.
+/// Reading this number of bytes takes as long as writing one byte.
 const READ_BYTES_PER_WORK: u64 = 4;
 
 /// A part of a command that needs space or work.
@@ -79,7 +79,8 @@ fn measure_txn<M: Measure>(txn: &TxnRequest, of: &impl Fn(Operation<'_>) -> M) -
         Some(request_op::Request::RequestDeleteRange(delete)) => {
             of(Operation::Visit(&delete.key, &delete.range_end))
         }
-        // etcd does not count nested transactions towards its quota, so they can fill its disk.
+        // Nested transactions count, unlike in etcd, where they can fill the disk despite the
+        // quota.
         Some(request_op::Request::RequestTxn(nested)) => measure_txn(nested, of),
         None => M::default(),
     };
@@ -154,6 +155,8 @@ pub(crate) fn work(command: &Command, store: &Store, view: &StateView) -> u64 {
     measure(command, |operation| match operation {
         Operation::Range(range) if !range.count_only => {
             let query = query_from_request(range.clone());
+            // The limit reduces the work only if the scan can stop there. A range that is filtered,
+            // or sorted by something other than the key, visits all its keys.
             let limit = if query.stops_at_limit() {
                 query.max_keys() as u64
             } else {

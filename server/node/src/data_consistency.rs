@@ -25,9 +25,9 @@ pub(crate) enum Mismatch<'a> {
     Hash(&'a HashKv),
 }
 
-/// Returns the first corrupt member, if there is one (etcd: `PeriodicCheck`). The leader has
-/// computed its own hash `before` it has asked the others for `peer_hashes`, and again `after`
-/// that.
+/// Returns the first corrupt member, if there is one (etcd: `PeriodicCheck`). `before` is the
+/// leader's own hash, at whose revision it has then asked the others for `peer_hashes`. `after` is
+/// the leader's hash of its newest data after a read barrier.
 pub(crate) fn find_corrupt_member<'a>(
     leader: u64,
     before: &HashKv,
@@ -41,8 +41,8 @@ pub(crate) fn find_corrupt_member<'a>(
     }
 
     peer_hashes.iter().find_map(|(member, peer)| {
-        // When the leader computes `after`, it must have applied everything that the others had
-        // applied.
+        // Because of the read barrier, `after` includes everything that the others had applied when
+        // they answered. So no intact follower is ahead of it.
         let mismatch = if peer.current_revision > after.current_revision {
             Mismatch::Revision(peer)
         } else if peer.compact_revision > after.compact_revision {

@@ -8,8 +8,9 @@ use metastore_mvcc::{Store, human_size};
 
 /// Defragments the engine, and blocks until that is done.
 ///
-/// etcd's fields in the log lines have the size that `Status` reports, which only a compaction
-/// reduces. So the size on the disk is logged too.
+/// The fields that etcd has in these log lines contain the size that `Status` reports. Only a
+/// compaction reduces that size, and a defragmentation does not. So the size on the disk is logged
+/// too, to show the effect.
 pub(crate) fn run(store: &Store) -> Result<(), metastore_engine::Error> {
     let engine = store.engine();
     let since = Instant::now();

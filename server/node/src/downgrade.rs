@@ -19,7 +19,8 @@ use crate::versions::Version;
 pub struct ClusterDowngrade {
     pub(crate) raft: RaftHandle,
     pub(crate) view: StateView,
-    /// Wakes the leader's task for the cluster version, because that version may have to change.
+    /// Wakes the task that maintains the cluster version, after a downgrade was enabled or has
+    /// ended. That version may then have to change.
     pub(crate) changed: Notify,
 }
 

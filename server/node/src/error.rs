@@ -52,7 +52,7 @@ pub enum Error {
     QuotaExceeded(Box<QuotaExceeded>),
     #[error(transparent)]
     Downgrade(#[from] DowngradeError),
-    /// The command was applied and rejected.
+    /// The command was committed, but the state machine has rejected it when it applied the entry.
     #[error(transparent)]
     Apply(#[from] state_machine::Error),
     #[error(transparent)]

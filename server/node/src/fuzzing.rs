@@ -17,7 +17,8 @@ pub const TOKENS: Decoder = Decoder {
         // A corrupt file results in no tokens instead of an error.
         TokenFile::of(files.path()).read() != SavedTokens::default()
     },
-    // The factor is high because an empty token has only two bytes in the input.
+    // This is the memory that is allowed for each byte of input. It is high because an empty token
+    // takes only two bytes in the input, but a whole struct in memory.
     memory_factor: 200,
 };
 

@@ -8,8 +8,9 @@ use metastore_proto::commandpb::RevisionBump;
 /// The second follows five minutes later, unless its compaction is disabled. With another
 /// `--etcd-prefix`, the first key has another name, which [`Store::has_system_namespace`] finds.
 const MARKER_KEYS: [&str; 2] = ["/registry/namespaces/kube-system", "compact_rev_key"];
-/// The default amount by which a forced cluster raises the revision of a store of Kubernetes. It is
-/// more than the revisions that a member misses in a day at 10,000 writes per second.
+/// The default amount by which `--force-new-cluster` raises the revision of a store of Kubernetes.
+/// It is more than the revisions that the surviving member has missed if it is a day behind at
+/// 10,000 writes per second.
 const DEFAULT_REVISION_BUMP: u64 = 1_000_000_000;
 
 pub(crate) fn is_kubernetes_store(store: &Store) -> bool {
@@ -21,7 +22,7 @@ pub(crate) fn is_kubernetes_store(store: &Store) -> bool {
 /// and the default only to a store with one of the [`MARKER_KEYS`].
 ///
 /// These keys may be in log entries that are not applied yet. So this function does not look for
-/// them, and passes them on to raft.
+/// them. It lists them in `if_any_key`, the condition under which the revision is raised later.
 pub(crate) fn revision_bump(configured: Option<u64>) -> RevisionBump {
     match configured {
         Some(amount) => RevisionBump {

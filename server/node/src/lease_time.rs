@@ -1,5 +1,5 @@
-//! The clock with which the lessor measures the TTLs of leases. It stops while this process is not
-//! running.
+//! The clock with which the lessor, which keeps the deadlines of leases on the leader, measures
+//! their TTLs. The clock stands still for the time in which this process is not running.
 //!
 //! A process that is suspended, or gets no CPU time, receives no renewals. Its clients may have
 //! sent renewals all the same, so that time must not count against their leases. If the whole host
@@ -7,8 +7,9 @@
 
 use std::time::{Duration, Instant};
 
-/// A longer gap between two readings means that the process was suspended. While the process is
-/// running, the task that revokes expired leases reads the clock more often than this.
+/// If more time than this passes between two calls of `LeaseTime::at`, the process counts as
+/// suspended for all of that time. In a running process, the task that revokes expired leases
+/// causes a call more often than this.
 const GAP_MAX: Duration = Duration::from_secs(1);
 
 /// Follows the monotonic clock, but ignores long gaps between two readings.

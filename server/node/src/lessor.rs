@@ -1,6 +1,7 @@
-//! The lessor, which keeps the deadline of each lease on the leader. Background tasks promote it,
-//! tell it about grants and revocations, and ask it for expired leases. Clients' renewals reach it
-//! through `local_lessor.rs`.
+//! The lessor, which keeps the deadline of each lease on the leader. Background tasks *promote* it
+//! when this member becomes the leader, tell it about grants and revocations, and ask it for
+//! expired leases. Clients' renewals reach it through `local_lessor.rs`. A *checkpoint* is a log
+//! entry with the remaining TTLs of leases.
 //!
 //! Only the leader measures time; as in etcd, its lessor is called the primary one. When a member
 //! becomes the leader, every lease starts with its full TTL, or with the remaining TTL of its last
@@ -29,6 +30,7 @@ struct TimedLease {
 /// The state of the [`Lessor`].
 #[derive(Default)]
 struct Clock {
+    /// The clock for all deadlines, which leaves out the time for which the process was suspended.
     time: LeaseTime,
     /// The term in which this member is the leader.
     term: u64,
@@ -85,7 +87,7 @@ impl Lessor {
     /// must be the leader of `term`.
     ///
     /// Each lease is extended by `extension`, because its client may have needed that time to find
-    /// the new leader. A lease that has already expired in this term stays expired.
+    /// the new leader. A lease whose revocation was already proposed in this term stays expired.
     pub(crate) fn promote(
         &self,
         term: u64,
@@ -197,8 +199,9 @@ impl Lessor {
         }
     }
 
-    /// Returns the deadline and the ID of each lease, given its ID and TTL. A lease that the lessor
-    /// does not know yet has its full TTL. Returns `None` if this member is not the primary lessor.
+    /// Takes the ID and the TTL of each lease, and returns its deadline and its ID. A lease that
+    /// the lessor does not know yet has its full TTL. Returns `None` if this member is not the
+    /// primary lessor.
     pub(crate) fn deadlines(
         &self,
         now: Instant,
@@ -224,8 +227,8 @@ impl Lessor {
         ids
     }
 
-    /// Returns the ID and the remaining seconds of each given lease that has less than its TTL
-    /// left. The caller writes these to the log as a checkpoint.
+    /// Returns the ID and the remaining seconds of each given lease that has not expired, and has
+    /// less than its TTL left. The caller writes these to the log as a checkpoint.
     ///
     /// The returned leases cannot be renewed until [`Self::end_checkpoint`], because the checkpoint
     /// would undo the renewal at the next leader.
@@ -270,7 +273,8 @@ impl Lessor {
     ///
     /// A lease after its deadline cannot be renewed, because it is only known later whether it is
     /// revoked, or restarted by the next leader (etcd: lessor.Renew). The error is then
-    /// `NotPrimaryLessor`, as it is during a checkpoint of the lease.
+    /// `NotPrimaryLessor`, after which the request is retried. The same happens during a checkpoint
+    /// of the lease.
     pub(crate) fn renew(&self, now: Instant, id: i64, ttl: i64) -> Result<i64, NotPrimaryLessor> {
         let mut lessor = self.lessor.lock();
         let now = lessor.time.at(now);

@@ -29,6 +29,8 @@ impl PrimaryLessor for LocalLessor {
         self.metrics.leases_renewed.inc();
         Ok(Some(Renewal {
             ttl,
+            // `remaining` is the TTL in the lease's last checkpoint in the log, or 0 without one.
+            // The renewal makes such a checkpoint outdated, so the requesting member clears it.
             checkpointed: lease.remaining > 0,
         }))
     }
@@ -38,6 +40,7 @@ impl PrimaryLessor for LocalLessor {
             return Ok(None);
         };
         let remaining = self.lessor.remaining(Instant::now(), id)?;
+        // A lease that the lessor does not know yet was just granted, so it has its full TTL.
         Ok(Some(remaining.unwrap_or_else(|| seconds(lease.ttl))))
     }
 }

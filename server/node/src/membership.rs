@@ -27,9 +27,9 @@ use crate::metrics::NodeMetrics;
 use crate::options::MemberRules;
 use crate::status::Status;
 
-/// A member counts as healthy when it has been reachable for this time. etcd requires 5 s
-/// (HealthInterval) from the first connection on. MetaStore measures from the first successful
-/// request, which is later, so it requires less.
+/// A member counts as healthy when it has responded to this one for this time without an
+/// interruption. etcd requires 5 s (HealthInterval) from the first connection on. MetaStore
+/// measures from the first successful request, which is later, so it requires less.
 const HEALTHY_AFTER: Duration = Duration::from_millis(4_500);
 /// Minimum part of the log that a learner needs for a promotion, in percent (etcd:
 /// readyPercentThreshold).
@@ -61,6 +61,7 @@ impl Membership {
         is_learner: bool,
     ) -> Result<(u64, Arc<Members>), Error> {
         if self.rules.strict {
+            // Call all members first, so that it is known which of them respond now.
             self.raft.probe_members().await;
             may_add(&self.view.members(), is_learner, |id| self.is_healthy(id))
                 .inspect_err(|error| self.warn_rejected_addition(&peer_urls, error))?;
@@ -99,8 +100,10 @@ impl Membership {
         let removal = MemberRemove { member_id: id };
         let members = self.change_members(Request::MemberRemove(removal)).await;
 
-        // This waits even if the request has failed with "not found" because an earlier request has
-        // removed the member. The caller may stop the member after that answer, too.
+        // Wait even if the request has failed with "not found" because an earlier request has
+        // removed the member: the caller may stop the member after that answer, too. If the
+        // remaining voters have no quorum, the vote cannot be removed, so there is nothing to wait
+        // for.
         if self.view.members().is_removed(id) && self.can_remove_vote(id).await {
             self.wait_vote_removed(id, deadline).await?;
         }
@@ -127,6 +130,7 @@ impl Membership {
             .await
             .map_err(Error::of_read_barrier)?;
         let members = self.view.members();
+        // For an unknown ID or a voter, the state machine rejects the promotion when it is applied.
         if members.is_learner(id) {
             let progress = self.raft.progress(id).await?;
             if !is_learner_ready(progress.replicated, progress.total) {
@@ -175,7 +179,7 @@ impl Membership {
         let mut status = self.status.clone();
         let transfer = async {
             self.raft.transfer_leadership_to(target).await;
-            // The client may request the status next, so wait until another task has updated it.
+            // The client may request the status next, so wait until that shows the new leader.
             let _ = status.wait_for(|status| status.leader == target).await;
         };
         let result = tokio::time::timeout(self.raft.request_timeout(), transfer).await;
@@ -283,9 +287,9 @@ impl Membership {
         })
     }
 
-    /// Checks that the voters except `id` have a quorum. If they have none but will soon have one,
-    /// this waits until `deadline`: a member that was added becomes a voter when it has caught up.
-    /// Without strict rules, it only requires that some voter remains.
+    /// Checks that the voters except `id` have a quorum. If they have none, but a member that was
+    /// added will become a voter when it has caught up, this waits until `deadline`. Without
+    /// `--strict-reconfig-check`, it only requires that some voter remains.
     async fn wait_for_quorum_without(&self, id: u64, deadline: Instant) -> Result<(), Error> {
         let strict = self.rules.strict;
         loop {
@@ -308,7 +312,8 @@ impl Membership {
 /// another member will soon become a voter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RemainingVoters {
-    /// A quorum of the remaining voters is reachable.
+    /// A quorum of the remaining voters is reachable, or the member has no vote, so that its
+    /// removal changes nothing.
     HasQuorum,
     /// Too few of the remaining voters are reachable.
     Unreachable { is_growing: bool },
@@ -398,6 +403,7 @@ fn may_add(
         return Err(Error::NotEnoughStartedMembers);
     }
     let healthy = voters.iter().filter(|voter| is_healthy(voter.id)).count();
+    // A single voter is exempt, because it can never be a quorum of two.
     if voters.len() > 1 && healthy < quorum {
         return Err(Error::Unhealthy);
     }
@@ -430,6 +436,8 @@ fn may_remove(
     if !is_reachable(id) {
         return Ok(());
     }
+    // `healthy` may include the member that is removed, so one more than the new quorum is
+    // required.
     let healthy = voters.iter().filter(|voter| is_healthy(voter.id)).count();
     if healthy < 1 + quorum(voters.len().saturating_sub(1)) {
         return Err(Error::Unhealthy);

@@ -14,13 +14,13 @@ const BASE_WORKERS: u64 = 2;
 /// Memory of a further worker: its stack, its cache in the allocator, and its share of the threads
 /// for large reads.
 const WORKER_BYTES: u64 = 2 << 20;
-/// Memory of a cache in percent of its limit. It includes the headers of cached values and the
-/// allocator's rounding.
+/// The memory that a cache takes, in percent of its limit. It includes the headers of cached values
+/// and the allocator's rounding.
 const CACHE_PERCENT: u64 = 125;
 /// Memory of a key in the index, in addition to its length.
 const KEY_BYTES: u64 = 112;
-/// Memory of the bytes of keys in percent of their length. The buffers of the index have up to an
-/// eighth of spare capacity, and the allocator rounds up by at most a quarter.
+/// The memory that the text of a key takes, in percent of its length. The buffers of the index have
+/// up to an eighth of spare capacity, and the allocator rounds up by at most a quarter.
 const KEY_LENGTH_PERCENT: u64 = 140;
 /// Memory of an older revision of a key, until it is compacted.
 const OLD_REVISION_BYTES: u64 = 64;
@@ -56,6 +56,7 @@ pub(crate) struct MemoryDemand {
 impl MemoryDemand {
     /// Returns the memory that the member needs, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
+        // The cache of values cannot hold more than the data that exists.
         let cached = self.value_cache_bytes.min(self.data_bytes);
         let caches = self.engine_bytes.saturating_add(cached);
 

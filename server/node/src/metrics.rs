@@ -14,7 +14,7 @@ use crate::request_text;
 metrics! {
     pub struct NodeMetrics {
         applies: HistogramVec<3>(0.0001, 2.0, 20, [("op", RequestKind::NAMES), ("success", BOOLEAN), ("version", &["v3"])]) = "etcd_server_apply_duration_seconds", "The latency distributions of v2 apply called by backend.";
-        /// This counter includes slow reads.
+        /// The client API adds slow reads to this counter, too.
         slow_applies: Counter = "etcd_server_slow_apply_total", "The total number of slow apply requests (likely overloaded from slow disk).";
         leases_granted: Counter = "etcd_debugging_lease_granted_total", "The total number of granted leases.";
         leases_revoked: Counter = "etcd_debugging_lease_revoked_total", "The total number of revoked leases.";
@@ -34,8 +34,8 @@ metrics! {
 }
 
 impl NodeMetrics {
-    /// Sets the number of repairs and the time of the last one. It is called once in a process,
-    /// because each repair starts a new process.
+    /// Sets the number of repairs and the time of the last one. It must be called only once,
+    /// because it adds to a counter. Once is enough, because each repair starts a new process.
     pub fn set_repairs(&self, count: u64, last_unix_time: u64) {
         self.repairs.add(count);
         self.last_repair.set(last_unix_time);

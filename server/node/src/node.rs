@@ -44,8 +44,11 @@ pub(crate) struct NodeInner {
     pub(crate) cluster_id: u64,
     pub(crate) raft: RaftHandle,
     pub(crate) store: Store,
+    /// The applied state other than keys: leases, alarms, members and users.
     pub(crate) view: StateView,
+    /// The store with its watches.
     pub(crate) watchable: WatchableStore,
+    /// The deadlines of the leases, if this member is the leader.
     pub(crate) lessor: Arc<Lessor>,
     pub(crate) membership: Membership,
     pub(crate) downgrade: ClusterDowngrade,
@@ -57,7 +60,7 @@ pub(crate) struct NodeInner {
     pub(crate) label_policy: usage::LabelPolicy,
     pub(crate) limits: Limits,
     pub(crate) access: Access,
-    /// The sizes with which the store was opened.
+    /// The sizes of the caches and buffers with which the store was opened.
     pub(crate) initial_sizes: MemorySizes,
     /// Number of threads that serve clients.
     pub(crate) workers: u64,
@@ -159,7 +162,8 @@ impl Node {
         self.inner.raft.cannot_replicate()
     }
 
-    /// Returns the damage of this member's files, unless the member is about to repair it.
+    /// Returns the damage of this member's files. Damage of the severity `Repairing` is left out:
+    /// the member has the content of that file elsewhere, and is about to replace it.
     pub fn damage(&self) -> Option<Damage> {
         self.inner
             .raft
@@ -167,8 +171,8 @@ impl Node {
             .filter(|damage| damage.severity > Severity::Repairing)
     }
 
-    /// Returns whether this member's files are gone and no other member has a vote. The state can
-    /// then never change again.
+    /// Returns whether this member's files are gone and no other member has a vote. The process
+    /// then has the last copy of the data, and the state can never change again.
     pub fn is_last_copy(&self) -> bool {
         self.has_damage(Severity::Gone) && self.is_sole_voter()
     }
@@ -191,7 +195,7 @@ impl Node {
     }
 
     /// Returns whether a linearizable read can use the current state without
-    /// [`Self::read_barrier`].
+    /// [`Self::read_barrier`]. That can be true only in a cluster without other members.
     pub fn has_newest_state(&self) -> bool {
         self.inner.raft.has_newest_state()
     }
@@ -207,8 +211,8 @@ impl Node {
         self.inner.raft.is_disk_full()
     }
 
-    /// Returns whether the member urgently needs the space of old data, which unfinished lists and
-    /// snapshots retain. The API then cuts off slow clients.
+    /// Returns whether the member urgently needs the disk space or the memory of old data, which
+    /// unfinished lists and snapshots retain. The API then cuts off slow clients.
     pub fn needs_retained_space(&self) -> bool {
         self.is_disk_full() || self.store().is_retaining_too_much()
     }
@@ -243,8 +247,8 @@ impl Node {
         &self.inner.view
     }
 
-    /// Returns which keys and groups fill the store. The part of the response about clients is left
-    /// empty. The call blocks while it reads the index.
+    /// Returns which keys and groups fill the store, for `metastore top`. The part of the response
+    /// about clients is left empty. The call blocks while it reads the index of the keys.
     pub fn usage(&self, request: &UsageRequest) -> UsageResponse {
         UsageResponse {
             header: Some(self.header(self.store().revision())),
@@ -278,7 +282,8 @@ impl Node {
     ///
     /// etcd has a log entry for each write, so tools take the index as an upper limit of the
     /// revision. In MetaStore an entry holds many writes. So the revision is added to each index,
-    /// unless some member is too old to do the same. `status` has the real positions in the log.
+    /// unless the feature level shows that some member is too old to do the same. `status` has the
+    /// real positions in the log.
     pub fn reported_indexes(&self, status: &Status) -> ReportedIndexes {
         let revision = self.store().revision();
         let offset = if self.inner.raft.feature_level() >= FeatureLevel::COUNTS_REVISIONS {
@@ -299,6 +304,8 @@ impl Node {
         self.inner.status.clone()
     }
 
+    /// Returns the header of a response at `revision`, with the IDs, the current term and the
+    /// leader.
     pub fn header(&self, revision: i64) -> ResponseHeader {
         let status = self.inner.status.borrow();
         ResponseHeader {
@@ -372,7 +379,8 @@ impl Node {
         demand.bytes()
     }
 
-    /// Changes the memory of the store, and the size of the writes that may wait for the log.
+    /// Changes the sizes of the store's caches and buffers, and the total size of the writes that
+    /// may wait for the log.
     pub async fn resize_memory(&self, sizes: MemorySizes, max_queued_bytes: usize) {
         self.inner.raft.set_max_queued_bytes(max_queued_bytes);
         let store = self.store().clone();
@@ -500,8 +508,10 @@ impl Node {
         &self.inner.metrics
     }
 
-    /// Resolves with the reason when the process must exit. A member that has served clients and
-    /// loses its files is only stopped, because the process may have the last copy of the data.
+    /// Resolves with the reason when the process must exit.
+    ///
+    /// If a member that has served clients loses its files, this stops the member and never
+    /// resolves. The process keeps running, because it may have the last copy of the data.
     pub async fn wait_failed(&self) -> Failure {
         let failure = self.inner.raft.wait_failed().await;
         if self.inner.raft.has_lost_files() && self.inner.was_ready.load(Ordering::Relaxed) {
@@ -518,14 +528,15 @@ impl Node {
         self.inner.raft.transfer_leadership(timeout).await;
     }
 
-    /// Stops the member. All acknowledged writes are on disk afterwards.
+    /// Stops the member, and saves its simple tokens for the next start. All acknowledged writes
+    /// are on disk afterwards.
     pub async fn stop(&self) {
         if self.inner.stopped.swap(true, Ordering::Relaxed) {
             return;
         }
 
-        // The store is flushed first, because its writer is dropped with raft. Entries that are
-        // applied after the flush are applied again at the next start.
+        // The store is flushed first, because raft owns the store's writer, and drops it when it
+        // stops. Entries that are applied after the flush are applied again at the next start.
         if !self.inner.raft.has_lost_files() {
             let store = self.inner.store.clone();
             let flushed = metastore_blocking::spawn_blocking(move || store.flush()).await;

@@ -26,8 +26,8 @@ pub struct Limits {
     pub max_request_bytes: usize,
     /// Maximum number of operations in a transaction (etcd: --max-txn-ops).
     pub max_txn_ops: usize,
-    /// The quota in bytes, after resolving the default; 0 if there is none (etcd:
-    /// --quota-backend-bytes < 0).
+    /// The quota of the store in bytes, with the default already filled in; 0 if there is no quota
+    /// (etcd: --quota-backend-bytes < 0).
     pub quota_backend_bytes: u64,
 }
 
@@ -72,12 +72,13 @@ pub struct PrefixQuota {
     pub max_keys: Option<u64>,
 }
 
-/// Selects the groups of keys that the metrics name in a label. The other groups are summed up.
+/// Selects the groups of keys that the metrics name in a label. The other groups are summed up. The
+/// choice matters because `/metrics` needs no authentication, and clients choose the names of keys.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum GroupLabels {
     /// Only the resources of Kubernetes, and the prefixes that quotas name.
     Public,
-    /// The same as `Public` while authentication is enabled, and otherwise all groups.
+    /// All groups if authentication is disabled, and otherwise the same as `Public`.
     #[default]
     AllWithoutAuth,
     All,
@@ -92,7 +93,8 @@ pub enum AutoCompaction {
     Revision(i64),
 }
 
-/// The intervals of the leader's checks of all members; `None` disables a check.
+/// The checks that compare the members with each other. The leader runs the first three at the
+/// given intervals; `None` disables a check.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ConsistencyChecks {
     /// Compares the current data (etcd: --corrupt-check-time).
@@ -125,7 +127,8 @@ pub struct Options {
     pub peer_urls: Vec<String>,
     /// The peer URLs of the other members according to the flags. They may be long outdated.
     pub configured_urls: Vec<String>,
-    /// The initial members for a member without data, including this one.
+    /// The members of a new cluster, including this one. They are used only if this member has no
+    /// data.
     pub initial_members: Vec<InitialMember>,
     /// Whether this member joins an existing cluster.
     pub joins: bool,

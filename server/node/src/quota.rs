@@ -6,10 +6,10 @@
 //! revisions instead, while writes wait (see `recovery`). A write is *in flight* from its admission
 //! until it is applied.
 //!
-//! Guarantees: what a log entry does never depends on these decisions, so members with different
-//! limits stay equal. Only a caller that has the permission for its write ever waits. While the
-//! store is below its quota, a write of keys without a limit of their own takes no lock, allocates
-//! nothing and reads no clock.
+//! Guarantees: the effect of a log entry never depends on these decisions, so members with
+//! different limits keep the same state. A write whose user lacks the permission for it never
+//! waits. As long as the store is below its quota, a write of keys without a limit of their own
+//! takes no lock, allocates nothing and reads no clock.
 
 mod growth;
 mod ledger;
@@ -44,8 +44,8 @@ use recovery::Recovery;
 use report::{QuotaMetrics, largest_group, named_usage};
 use waiting::{LARGE_WRITE_BYTES, Reason, WaitingWrites};
 
-/// The largest group is compared with its share of the quota whenever the size of the store has
-/// changed by a share divided by this number.
+/// The largest group is compared with its share of the quota again when the size of the store has
+/// changed by more than `share / SHARE_CHECK_STEPS` bytes.
 const SHARE_CHECK_STEPS: u64 = 64;
 /// Interval between two warnings of the same kind.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -58,6 +58,7 @@ pub struct Quota {
     raft: RaftHandle,
     store: Store,
     view: StateView,
+    /// The limits of the prefixes, of the groups and of the store's current data.
     scopes: ScopeLimits,
     recovery: Arc<Recovery>,
     ledger: Mutex<Ledger>,
@@ -74,6 +75,7 @@ pub struct Quota {
 /// Allows a command to be proposed. The command counts as in flight until this is dropped.
 pub struct Permit<'a> {
     quota: &'a Quota,
+    /// The estimated size of the command, and whether it may take long to apply.
     pub(crate) summary: Summary,
     /// What the ledger has reserved for the command, if the command was checked against it.
     growths: Option<Growths>,
@@ -95,13 +97,15 @@ struct Write<'a> {
     summary: Summary,
     /// Whether the store recovers at its quota, instead of raising the alarm.
     recovers: bool,
-    /// Whether the write is the first of its queue. Any other write must not overtake the writes
-    /// that wait for the same room.
+    /// Whether the write is the first of the queue in which it waits. If it is not, it must not
+    /// overtake the writes that already wait for the same reason.
     has_turn: bool,
 }
 
-/// The result of one attempt to admit a write. The outer error says why the write must wait for a
-/// decision. The inner result is that decision: a permit, or the limit that the write would exceed.
+/// The result of one attempt to admit a write:
+/// - `Ok(Ok(permit))`: the write is admitted.
+/// - `Ok(Err(excess))`: the write is rejected, because it would exceed that limit.
+/// - `Err(reason)`: the write must wait, and try again.
 type Attempt<'a> = Result<Result<Permit<'a>, Excess>, Reason>;
 
 impl Quota {
@@ -145,8 +149,8 @@ impl Quota {
     /// together.
     pub async fn admit(&self, command: &Command) -> Result<Permit<'_>, Error> {
         let summary = Summary::of(command);
-        // Like etcd, this accepts requests that add no data, such as a transaction without puts
-        // (quota.go Available).
+        // The fast path admits a command that no limit can affect. Like etcd, it also admits one
+        // that adds no data, such as a transaction without puts (quota.go Available).
         if summary.bytes == 0
             || !self.is_near_quota(summary.bytes) && !self.scopes.is_limited(command)
         {
@@ -172,7 +176,7 @@ impl Quota {
     }
 
     /// Returns whether `bytes` more would reach the quota of the store, or the alarm NOSPACE is
-    /// raised.
+    /// raised. It also logs a warning if a group uses more than its share.
     #[inline]
     fn is_near_quota(&self, bytes: u64) -> bool {
         if self.limit == 0 {
@@ -193,6 +197,8 @@ impl Quota {
         summary: Summary,
     ) -> Result<Permit<'_>, Error> {
         let permission = self.view.check_command(command);
+        // A write of kube-apiserver's compactor shows a store of Kubernetes, which recovers, even
+        // if the store has no key yet that shows this.
         let recovers = self.recovery.is_active()
             || permission.is_ok() && self.recovery.is_activated_by(command);
         if !recovers {
@@ -208,8 +214,9 @@ impl Quota {
 
         if let Err(denied) = permission {
             // This member may not have applied a new permission yet. So the write is proposed if
-            // there is room, and the state machine decides about the permission. Without room, the
-            // caller gets the denial, because the error of a limit would reveal sizes.
+            // there is room, and the state machine decides about the permission. The write does not
+            // count as in flight. Without room, the caller gets the denial, because the error of a
+            // limit would reveal sizes.
             let uncounted = Summary {
                 bytes: 0,
                 ..summary
@@ -222,6 +229,7 @@ impl Quota {
 
         let mut attempt = self.attempt(write);
         if let Err(reason) = &attempt {
+            // `wait` repeats the attempt only when the write is the first of its queue.
             write.has_turn = true;
             let bytes = command.encoded_len() as u64;
             attempt = self
@@ -230,6 +238,7 @@ impl Quota {
                 .await;
         }
 
+        // A reason to wait is left only if the wait has timed out, or too many writes were waiting.
         let (scope, error) = match attempt {
             Ok(Ok(permit)) => return Ok(permit),
             Ok(Err(excess)) => (excess.scope.clone(), self.scopes.error(&excess)),
@@ -242,7 +251,8 @@ impl Quota {
         Err(error)
     }
 
-    /// Returns whether a write needs neither a wait nor a recovery. It reserves nothing.
+    /// Returns whether a write could be admitted at once, without a wait or a compaction. It
+    /// reserves nothing, and ignores the writes that wait.
     fn has_room(&self, write: Write<'_>) -> bool {
         let growths = self.scopes.growths(write.command, write.recovers);
         let levels = |scope: &Scope| self.scopes.levels(scope, write.recovers);
@@ -254,8 +264,8 @@ impl Quota {
     /// Decides about a write, and checks a rejection a second time.
     fn attempt(&self, write: Write<'_>) -> Attempt<'_> {
         match self.decide(write) {
-            // The rejection may be wrong: a key that was created between the reads of the growth
-            // and of the usage is counted in both.
+            // The rejection may be wrong. If the write's key is created after its growth was
+            // computed, but before the usage of the scope is read, the key is counted in both.
             Ok(Err(_)) => self.decide(write),
             attempt => attempt,
         }
@@ -277,6 +287,7 @@ impl Quota {
                 self.recovery
                     .make_room(command, summary.bytes, in_flight, is_behind)
             {
+                // From now on, readers of old revisions may delay a compaction only briefly.
                 self.store.hurry_compactions(CompactionWaiter::Write);
                 return Err(reason);
             }

@@ -24,7 +24,7 @@ request_kinds! {
     AuthEnable, AuthDisable, AuthStatus, Authenticate,
     AuthUserAdd, AuthUserDelete, AuthUserChangePassword, AuthUserGrantRole, AuthUserRevokeRole, AuthUserGet, AuthUserList,
     AuthRoleAdd, AuthRoleDelete, AuthRoleGrantPermission, AuthRoleRevokePermission, AuthRoleGet, AuthRoleList,
-    // etcd does not measure changes of the members.
+    // etcd does not measure changes of the members, so this name is not one of its labels.
     ConfChange,
 }
 

@@ -1,5 +1,6 @@
 //! The simple tokens that a member accepts, identified by their hashes (etcd:
-//! `server/auth/simple_token.go`).
+//! `server/auth/simple_token.go`). Unlike a signed token (JWT), a simple token is a random text,
+//! which is valid only on members that have stored it.
 //!
 //! When a client authenticates, the hash of its new token goes through the raft log, and
 //! [`TokenApplyObserver`] adds it on every member. The client API then looks up the token of each
@@ -28,8 +29,8 @@ use crate::token_file::{SavedToken, SavedTokens};
 /// SHA-256 of a token's random part.
 pub type TokenHash = [u8; 32];
 
-/// Maximum number of tokens. If it is exceeded, the least recently used quarter is removed, and
-/// those clients must authenticate again.
+/// Maximum number of tokens. If it is reached and none has expired, the least recently used quarter
+/// is removed, and those clients must authenticate again.
 const MAX_TOKENS: usize = 1 << 17;
 
 struct SimpleToken {
@@ -51,7 +52,7 @@ pub struct SimpleTokens {
     /// A counter that grows whenever users, roles or permissions change.
     changes: watch::Sender<u64>,
     /// Whether the member is still applying the entries from before its start. The tokens in such
-    /// entries may already be expired.
+    /// entries may already be expired, so their age is taken from the time of issue in the entry.
     catching_up: AtomicBool,
 }
 
@@ -153,7 +154,8 @@ impl SimpleTokens {
         }
     }
 
-    /// Adds a token that is not in the log, with the index 0. Only this process accepts it.
+    /// Adds a token that is not in the log, with the index 0. Only this process accepts it. This is
+    /// for a sole voter whose files are gone, and which so cannot write to its log.
     pub fn insert_local(&self, auth: &Auth, user: &str, hash: &TokenHash) {
         self.insert_applied(auth, user, hash, 0, self.ttl_millis());
     }

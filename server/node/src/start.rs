@@ -173,16 +173,16 @@ impl Node {
     /// Waits until clients can be served: there is a leader, everything that was committed before
     /// is applied on this member, and the cluster knows this member's client URLs.
     ///
-    /// The call also returns for a member that is halted by damage. Such a member only tells its
-    /// clients about the damage.
+    /// The call also returns if the member is stopped, or halted by damage. A halted member only
+    /// tells its clients about the damage.
     pub async fn wait_ready(&self, name: &str, client_urls: &[String]) {
         self.catch_up_and_publish(name, client_urls).await;
         self.inner.was_ready.store(true, Ordering::Relaxed);
     }
 
-    /// Returns whether it makes sense to go on waiting for the cluster. It does not for a member
-    /// that is stopped, or that is halted and rejects requests. A halted sole voter goes on
-    /// waiting, because it is stopped soon.
+    /// Returns whether it makes sense to go on waiting for the cluster. It does not if the member
+    /// is stopped, or if it is halted by damage and reports no leader, so that it rejects requests.
+    /// The exception is a halted sole voter: it goes on waiting, because it is stopped soon.
     fn can_catch_up(&self) -> bool {
         let is_halted = self.has_damage(Severity::Halted) && !self.status().has_leader();
         !self.is_stopped() && (!is_halted || self.is_sole_voter())
@@ -192,6 +192,8 @@ impl Node {
     /// client URLs through raft, unless the cluster already has them.
     async fn catch_up_and_publish(&self, name: &str, client_urls: &[String]) {
         while self.can_catch_up() {
+            // `confirm_history` checks that the applied entries are the leader's, and not those of
+            // another history with the same terms and indexes.
             match self.read_barrier().await {
                 Ok(_) if self.inner.raft.confirm_history().await => break,
                 Ok(_) => tokio::time::sleep(Duration::from_millis(100)).await,
@@ -215,9 +217,9 @@ impl Node {
             let member = members.get(self.inner.member_id);
             let is_current = member
                 .is_some_and(|member| member.name == name && member.client_urls == client_urls);
-            // After an import, the attributes are those that etcd has published. The member
-            // publishes them once more, because its proposal proves that it has switched to
-            // MetaStore.
+            // After an import, the attributes may be current because etcd has published them. The
+            // member publishes them once more if the cluster has no proposal of it yet
+            // (`lacks_own_switch`), because a proposal proves that it has switched to MetaStore.
             if is_current && !self.inner.raft.lacks_own_switch() {
                 tracing::info!(
                     local_member_id = format_args!("{:x}", self.inner.member_id),
@@ -277,6 +279,7 @@ async fn start_raft(
 }
 
 fn spawn_background_tasks(node: &Node, options: &Options, events: ApplyEvents) {
+    // After a change of the leader, leases are extended by one election timeout.
     tokio::spawn(background::run_lessor(
         node.clone(),
         events,
@@ -324,7 +327,8 @@ fn peer_query(options: &Options) -> PeerQuery {
     }
 }
 
-/// Rejects data of a newer version, and data that differs from that of the other members.
+/// Rejects data whose cluster version is newer than this server. If the check at the start is
+/// enabled, it also rejects data that differs from that of the other members.
 async fn initial_consistency_check(
     options: &Options,
     store: &Store,
@@ -340,7 +344,8 @@ async fn initial_consistency_check(
         return Err(StartError::DataNewerThanServer { server, cluster });
     }
 
-    // Members that start at the same time wait for each other until this timeout.
+    // Members that start at the same time do not answer each other yet, and so wait for this whole
+    // timeout. It is therefore shorter than the usual one.
     let peer_query = PeerQuery {
         hello_timeout: options.raft.election.max(Duration::from_secs(1)),
         ..peer_query.clone()
@@ -456,6 +461,7 @@ async fn follow_status(node: Node, status: watch::Sender<Status>) {
             ..Status::default()
         });
 
+        // After a stop, the task goes on until it has published that there is no leader.
         if (node.is_stopped() && leader == 0) || leadership.changed().await.is_err() {
             return;
         }

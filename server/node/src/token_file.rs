@@ -1,9 +1,9 @@
 //! The file in which a member saves the simple tokens of authenticated clients when it stops. The
 //! member loads them at its next start, so that these clients need not authenticate again.
 //!
-//! Guarantees: a loaded token is valid only if it would also be valid without the restart. The file
-//! is ignored if users or roles have changed since, and each token expires at its previous time
-//! according to this member's clock. The file contains only hashes of tokens.
+//! Guarantees: a loaded token is valid only if it would also be valid without the restart. The
+//! caller ignores the loaded tokens if users or roles have changed since, and each token expires at
+//! its previous time according to this member's clock. The file contains only hashes of tokens.
 
 use std::fs;
 use std::io;
@@ -51,7 +51,8 @@ impl TokenFile {
         SavedTokens::decode(&bytes[..]).unwrap_or_default()
     }
 
-    /// Replaces the file by a rename, without a sync.
+    /// Replaces the file by a rename, without a sync. If a crash loses it, the clients only have to
+    /// authenticate again.
     pub(crate) fn write(&self, tokens: &SavedTokens) -> io::Result<()> {
         let new = self.0.with_extension("new");
         fs::write(&new, tokens.encode_to_vec())?;

@@ -29,7 +29,8 @@ const MAX_EMPTY_GROUPS: usize = 1024;
 const MAX_GROUPS_IN_METRICS: usize = 100;
 
 /// Returns the usage of the groups, the largest and the most rewritten keys, and the quotas. The
-/// depth 0 selects the store's own grouping; any other depth needs a scan of the keys.
+/// request's `depth` is the number of segments between slashes by which keys are grouped. The depth
+/// 0 selects the store's own grouping; any other depth needs a scan of the keys.
 pub(crate) fn describe(
     request: &UsageRequest,
     store: &Store,
@@ -64,8 +65,8 @@ pub(crate) fn describe(
 }
 
 /// Returns the largest groups of the store's own grouping. The store counts their usage all the
-/// time. But if there are too many groups, it counts only the first ones separately, and only a
-/// scan finds the largest.
+/// time. But if there are too many groups, it counts only the first ones separately, and sums up
+/// the rest in the row "other". Then only a scan finds the largest.
 fn largest_groups(store: &Store) -> Vec<Group> {
     let counted = store.groups();
     if counted.iter().all(|group| group.prefix.is_some()) {
@@ -75,7 +76,8 @@ fn largest_groups(store: &Store) -> Vec<Group> {
 }
 
 /// Adds the metrics of the groups to a scrape. They are computed anew each time, so a series
-/// disappears as soon as `policy` no longer allows the name of its group.
+/// disappears as soon as `policy` no longer allows the name of its group. `may_have_auth` says that
+/// authentication is enabled, or that the member cannot know yet.
 pub(crate) fn report_groups(
     store: &Store,
     watchable: &WatchableStore,
@@ -83,6 +85,7 @@ pub(crate) fn report_groups(
     may_have_auth: bool,
     scrape: &mut Scrape,
 ) {
+    // A group that is only watched, and has no data, is named only if its name is public.
     let is_named = |group: &GroupUsage| {
         let is_stored = group.bytes + group.history_bytes > 0;
         (is_stored && policy.allows_all(may_have_auth)) || policy.is_public(&group.prefix, store)
@@ -160,6 +163,7 @@ fn with_watchers(
     // The remaining watchers watch groups that have no row. Such a group gets one if it is empty.
     // Otherwise its keys are part of "other", and so are its watchers.
     let other = groups.iter().position(|group| group.is_other);
+    // Without a row "other", every group with keys has a row, so the rest must be empty.
     let is_empty =
         |prefix: &[u8]| other.is_none() || store.count_keys(prefix, &prefix_end(prefix)) == 0;
     let mut unlisted = Vec::from_iter(watchers);

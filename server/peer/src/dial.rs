@@ -11,8 +11,8 @@ use futures::stream::FuturesUnordered;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::transport::Uri;
 
-/// How long an attempt to connect may take before the next URL of the member is tried beside it.
-/// The lookup of a name can take far longer.
+/// How long an attempt to connect may take before the next URL of the member is tried in parallel.
+/// Without this, a hanging lookup of one name would delay the other URLs far longer.
 const NEXT_URL_DELAY: Duration = Duration::from_secs(2);
 
 /// A byte stream to another member.

@@ -10,9 +10,10 @@ use futures::stream::FuturesUnordered;
 
 /// Any number of futures, which complete in any order.
 ///
-/// This wraps `FuturesUnordered`, which wakes its task once more whenever it has polled all its
-/// futures. A single future would so be polled twice each time, and the second wake-up may wake a
-/// thread. To avoid that, the set always contains one more future, which never completes.
+/// This wraps `FuturesUnordered`, which wakes its task once more whenever one call has polled all
+/// its futures. With a single future that happens each time, and the needless wake-up may wake a
+/// thread. To avoid that, the set always contains one more future, which never completes and is
+/// never woken.
 pub struct FutureSet<F: Future> {
     all: FuturesUnordered<Either<F, Pending<F::Output>>>,
 }

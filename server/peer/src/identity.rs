@@ -111,7 +111,8 @@ impl PeerHeaderCheck {
     }
 
     /// Returns why a request is rejected, or `None` if it is accepted. `number` returns the ID in
-    /// the request's header with a given name.
+    /// the request's header with a given name. A missing header is accepted, because a caller may
+    /// not know the IDs yet.
     pub fn mismatch(&self, number: impl Fn(&'static str) -> Option<u64>) -> Option<String> {
         match (number(CLUSTER_ID_KEY), number(RECEIVER_KEY)) {
             (Some(cluster), _) if cluster != self.cluster_id => Some(format!(

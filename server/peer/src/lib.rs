@@ -2,8 +2,8 @@
 //! receives all its messages through this one; [`Peers`] is the place to start.
 //!
 //! Guarantees: a short message never waits for a long one, a request reaches only the member that
-//! it names, and the number of messages in flight is bounded. The crate does not depend on
-//! openraft.
+//! it names, and the number of messages in flight is bounded. The crate does not depend on the raft
+//! library, openraft.
 
 mod connection;
 mod dial;

@@ -118,18 +118,19 @@ impl PeerMetrics {
     pub fn mark_active(&self) {
         if self.active_since.load(Relaxed) == 0 {
             let now = u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX);
+            // The value is at least 1, because 0 means inactive.
             self.active_since.store(now.max(1), Relaxed);
             self.on_active.notify_one();
         }
     }
 
-    /// Records that a request could not be sent.
+    /// Records that a request could not be sent. The member is then inactive.
     pub fn mark_unreachable(&self) {
         self.send_failures.inc();
         self.mark_inactive();
     }
 
-    /// Records that a message from the member was interrupted.
+    /// Records that a message from the member was interrupted. The member is then inactive.
     pub fn receive_failed(&self) {
         self.receive_failures.inc();
         self.mark_inactive();
@@ -143,7 +144,7 @@ impl PeerMetrics {
         }
     }
 
-    /// Records a response and its round-trip time.
+    /// Records a response and its round-trip time. The member is then active.
     pub fn record_round_trip(&self, duration: Duration) {
         let mut round_trips = self.round_trips.lock();
         // The histogram gets the moving average. The thresholds of alerts are made for etcd's

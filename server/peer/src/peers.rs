@@ -8,9 +8,10 @@
 //! - `calls` carries votes and Hello requests.
 //! - `bulk` carries snapshots.
 //!
-//! The first two are frame connections, each of which carries requests in both directions. The last
-//! two use gRPC, with one connection for each direction. All links are kept open, whichever member
-//! leads.
+//! The first two are frame connections, each of which carries requests in both directions. Usually
+//! one connection serves both members; a member that misses responses on it opens a second one. The
+//! last two links use gRPC, with one connection for each direction. All links are kept open,
+//! whichever member leads.
 
 mod call_channel;
 mod connection_monitor;
@@ -58,7 +59,8 @@ struct Peer {
     urls: Arc<ArcSwap<Vec<String>>>,
     links: PeerLinks,
     metrics: Arc<PeerMetrics>,
-    /// The task that keeps the links open, until [`Peers::keep_connected`] starts it.
+    /// The task that will keep the links open. It is stored here until [`Peers::keep_connected`]
+    /// takes and starts it.
     reconnector: Option<Reconnector>,
     /// Holds the running reconnector, so that it ends when the member is removed.
     tasks: JoinSet<()>,
@@ -70,7 +72,8 @@ pub struct LinkTimeouts {
     /// How long a connection may receive nothing, not even the response to a ping, before it is
     /// closed.
     pub idle: Duration,
-    /// How long a response may be missing before another connection is used.
+    /// How long a response may be missing on a frame connection before the link changes to a second
+    /// one, which the other member has opened or this one opens for that.
     pub failover: Duration,
 }
 
@@ -158,9 +161,9 @@ impl Peers {
         links
     }
 
-    /// Keeps all links to a member open from now on, while that member responds. The call has no
-    /// effect before there are links and a request handler; without a handler, the other member
-    /// could not use the connections.
+    /// Starts the task that keeps all links to a member open for as long as that member responds.
+    /// The call has no effect before there are links and a request handler; without a handler, the
+    /// other member could not use the connections.
     pub fn keep_connected(&self, id: u64) {
         if self.handler.get().is_some()
             && let Some(peer) = self.peers.lock().get_mut(&id)
@@ -170,8 +173,10 @@ impl Peers {
         }
     }
 
-    /// Uses a connection that the member `from` has opened: counts its traffic, and sends requests
-    /// over it if it has a `purpose`. Returns false while the member is not known here.
+    /// Uses a connection that the member `from` has opened: counts its traffic, and sends this
+    /// member's requests for the link `purpose` over it. There is no `purpose` if that member
+    /// answers no requests on the connection, as earlier versions do not. Returns false as long as
+    /// the member is not known here.
     pub(crate) fn accept(
         &self,
         from: u64,
@@ -185,6 +190,7 @@ impl Peers {
         match purpose {
             Some(Purpose::Control) => peer.links.control.accept(connection.clone()),
             Some(Purpose::Log) => peer.links.log.accept(connection.clone()),
+            // `false`: frames on this connection do not prove that the member answers requests.
             None => connection.set_metrics(peer.metrics.clone(), false),
         }
         true
@@ -275,8 +281,8 @@ impl Peers {
         peer_metrics::report(scrape, self.local.member, &peers);
     }
 
-    /// Returns a client that opens a connection of its own, and calls whichever process is at the
-    /// URL.
+    /// Returns a client that opens a connection of its own. Its requests have no headers with IDs,
+    /// so whichever process is at the URL answers them.
     pub fn client_without_identity(&self, url: String) -> PeerClient<CallChannel> {
         client_without_identity(self.connect.clone(), url, self.idle_timeout)
     }
@@ -331,7 +337,8 @@ impl Peers {
     }
 }
 
-/// Creates the request with which a member introduces itself.
+/// Creates the request with which a member introduces itself. It has the member's IDs and the
+/// feature level of this binary.
 pub fn hello_request(cluster_id: u64, member_id: u64) -> HelloRequest {
     HelloRequest {
         cluster_id,
@@ -340,7 +347,8 @@ pub fn hello_request(cluster_id: u64, member_id: u64) -> HelloRequest {
     }
 }
 
-/// Creates a client for a member whose id is not known yet.
+/// Creates a client whose requests have no headers with the IDs of sender and receiver, for when
+/// the ID of the called member is not known yet. Whichever process is at the URL answers.
 pub fn client_without_identity(
     connect: Connect,
     url: String,
@@ -396,7 +404,7 @@ mod tests {
         assert_eq!(remaining, [3]);
     }
 
-    /// The same holds for the connections of [`crate::connection`].
+    /// Tests a gRPC connection. Frame connections have the same timeout, but are not tested here.
     #[tokio::test(start_paused = true)]
     async fn a_connection_is_closed_after_the_idle_timeout() {
         for idle_timeout in [60, 240].map(Duration::from_secs) {

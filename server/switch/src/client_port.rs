@@ -2,8 +2,8 @@
 //! answers health probes itself, and forwards the other requests of clients to an etcd.
 //!
 //! A connection with TLS is handled in one of two ways. If etcd serves clients without a user, this
-//! member terminates TLS and reads the requests. Otherwise the connection passes to etcd unchanged,
-//! so that the client keeps its identity.
+//! member terminates TLS and reads the requests. Otherwise, also if that is not known, the
+//! connection passes to etcd unchanged, so that the client keeps its identity.
 
 use std::convert::Infallible;
 use std::io;
@@ -76,6 +76,8 @@ impl WaitingMember {
         role: PortRole,
     ) -> io::Result<()> {
         let is_secure = connection.detect_tls().await?;
+        // Only client ports pass TLS on. The other ports forward nothing, so this member always
+        // terminates TLS there.
         let transport = if !is_secure {
             self.view.borrow().transport_for_plaintext()
         } else if role != PortRole::Clients || self.access() == AnonymousAccess::Allowed {
@@ -118,8 +120,8 @@ impl WaitingMember {
         }
     }
 
-    /// Responds to one request. It checks the host and the origin as a running member does, which
-    /// exempts gRPC and the ports for metrics.
+    /// Responds to one request. It applies `--host-whitelist` and `--cors` as a running member
+    /// does: not to gRPC, and not on the ports for metrics.
     async fn respond(&self, client: Client, request: Request<Incoming>) -> Response<Body> {
         if client.role == PortRole::Clients && is_grpc(&request) {
             return forward(self, client.transport, client.channel, request).await;

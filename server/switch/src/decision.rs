@@ -1,6 +1,7 @@
 //! Decides when a waiting member stops waiting, from what runs at the peer ports of the other
 //! members. The functions do no I/O: `wait.rs` probes the peers twice a second, and calls
-//! [`decide`] with their answers and with the member's own record.
+//! [`decide`] with their answers and with the member's own record. That record (`WaitRecord`) has
+//! the voters and the applied index of the member's import, and all members that it has heard of.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,10 +43,10 @@ pub enum Outcome {
     Removed,
     /// The imported log has a change of the voters that the imported database lacks, and etcd still
     /// has a quorum. etcd may change the voters again while this member waits, and the member could
-    /// then campaign with voters that are two changes old.
+    /// then campaign with voters that are two changes old. So the member must not go on.
     PendingChange,
-    /// This member has started with MetaStore before, and has forgotten those votes and entries by
-    /// returning to the data of etcd.
+    /// This member has started raft with MetaStore before, and has then returned to the data of
+    /// etcd. It has so forgotten the votes and entries from that time.
     Returned(PartialReturn),
     /// Another member has switched before this one, with another storage engine.
     OtherEngine(EngineMismatch),
@@ -81,6 +82,7 @@ pub struct PartialReturn {
 /// Returns how the wait ends; none if it goes on.
 pub fn decide(own: &WaitRecord, peers: &Peers) -> Option<Outcome> {
     let is_listed = |members: &[Member]| members.iter().any(|member| member.id == own.member_id);
+    // Only an etcd with a quorum can still change the members.
     let has_etcd_quorum = tolerated_faults(peers).is_some();
 
     if own.has_pending_change && has_etcd_quorum {
@@ -113,7 +115,7 @@ pub(crate) fn find_engine_mismatch(own: &WaitRecord, peers: &Peers) -> Option<En
 }
 
 /// Finds a member that runs etcd or waits, although a peer knows that it has started with
-/// MetaStore. If that applies to this member too, it is the one that is returned.
+/// MetaStore. If there are several, this member itself takes precedence.
 pub(crate) fn find_partial_return(own: &WaitRecord, peers: &Peers) -> Option<PartialReturn> {
     let others = peers.iter().filter_map(|(id, peer)| {
         matches!(peer, Peer::Etcd { .. } | Peer::Waiting(_)).then_some(*id)
@@ -123,8 +125,8 @@ pub(crate) fn find_partial_return(own: &WaitRecord, peers: &Peers) -> Option<Par
         Some(PartialReturn {
             returned_id: id,
             returned: own.name_of(id),
-            // The witness may be a replacement, which answers at the URL of the member with this
-            // id.
+            // The name may be that of a former member, if the witness has replaced it and answers
+            // at its URL.
             witness: own.name_of(witness),
         })
     })
@@ -133,7 +135,7 @@ pub(crate) fn find_partial_return(own: &WaitRecord, peers: &Peers) -> Option<Par
 /// Returns whether a majority of the voters runs MetaStore. The voters are either those that a
 /// started member knows, or those in the newest import among the waiting members.
 pub fn has_majority(own: &WaitRecord, peers: &Peers) -> bool {
-    // A started member that is alone was forced to be a new cluster, so it does not count.
+    // A started member that is alone has run with `--force-new-cluster`, so it does not count.
     let has_started =
         |peer: &Peer| matches!(peer, Peer::Started { members, .. } if members.len() > 1);
     let runs_metastore = |id: &&u64| match peers.get(id) {
@@ -142,6 +144,7 @@ pub fn has_majority(own: &WaitRecord, peers: &Peers) -> bool {
         // A member without an import can only have joined if the majority has switched. So it
         // counts only beside a member that has started.
         Some(Peer::WithoutImport { .. }) => peers.values().any(has_started),
+        // This member is not among the peers, and counts although it has not answered.
         Some(Peer::Etcd { .. } | Peer::OtherEngine(_)) | None => **id == own.member_id,
     };
 
@@ -232,7 +235,8 @@ impl Peer {
         }
     }
 
-    /// Returns whether this peer knows that `founder` has run as etcd (`isMemberBootstrapped` in
+    /// Returns whether this peer knows that `founder` has run as etcd: it lists the founder with
+    /// client URLs, which a member publishes at its first start (`isMemberBootstrapped` in
     /// `server/etcdserver/cluster_util.go`). In the same cluster, the founder is also recognized by
     /// its peer URLs, because a member that was once replaced has another ID than its flags yield.
     pub(crate) fn knows_as_etcd(&self, founder: &Member, is_same_cluster: bool) -> bool {

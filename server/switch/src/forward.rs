@@ -1,8 +1,8 @@
 //! Forwards a client's request to etcd while this member waits in a switch. `client_port.rs` calls
 //! [`forward`] for each request that the member can read and does not answer itself.
 //!
-//! Guarantees: while authentication is enabled, etcd accepts no request under the certificate of
-//! this member.
+//! Guarantees: if authentication is enabled, no forwarded request runs as the user that this
+//! member's certificate names.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -41,7 +41,7 @@ const INVALID_TOKEN: HeaderValue = HeaderValue::from_static("forwarded");
 const ACCESS_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The paths of `Defragment` in gRPC and in the gateway. That request is not forwarded, because it
-/// would block another member while etcd tolerates no fault.
+/// would block another member at a time when etcd may not be able to spare one.
 const DEFRAGMENT_PATHS: [&str; 3] = [
     "/etcdserverpb.Maintenance/Defragment",
     "/v3/maintenance/defragment",
@@ -85,7 +85,8 @@ pub(crate) async fn forward(
     let is_identifying = IDENTIFYING_METHODS.contains(&request.uri().path());
     let is_status = request.uri().path() == STATUS_METHOD;
     let response = match channel.oneshot(request.map(Body::new)).await {
-        // A response without messages must end with its headers.
+        // A response with its status in the headers has no messages, and gRPC requires it to end
+        // with those headers. So the body is dropped.
         Ok(response) if response.headers().contains_key(Status::GRPC_STATUS) => {
             Ok(response.map(|_| Body::empty()))
         }
@@ -150,7 +151,8 @@ async fn forward_http(
     mut request: Request<Incoming>,
 ) -> Result<Response<Incoming>, ForwardError> {
     // The new connection needs a place in the limit of connections. With HTTP/1.1 a client has one
-    // request at a time, and that place was already counted with the client's connection.
+    // request at a time, and the limit already allows one connection to etcd for each client. With
+    // HTTP/2 it can have many, so each takes a further place.
     let reserve = || member.options.client_limit.try_reserve().ok_or(NO_FILES);
     let slot = (request.version() == Version::HTTP_2)
         .then(reserve)
@@ -222,7 +224,7 @@ fn own_fields(member: &WaitingMember, is_status: bool) -> Vec<u8> {
     fields.encode_to_vec()
 }
 
-/// Replaces `fields` in a response that consists of one message.
+/// Overrides the encoded `fields` in a response that consists of one message.
 async fn with_fields(
     response: Response<Body>,
     fields: &[u8],

@@ -8,14 +8,15 @@
 use metastore_transport::access::AccessControl;
 use metastore_transport::tls::TlsOptions;
 
-/// The HTTP endpoints that are forwarded besides the gateway. The other endpoints of etcd are for
-/// profiles and traces, or unknown to MetaStore.
+/// The HTTP endpoints that are forwarded besides the gateway, which is etcd's API as JSON. The
+/// other endpoints of etcd are for profiles and traces, or unknown to MetaStore.
 const FORWARDED_PATHS: [&str; 2] = ["/version", "/debug/vars"];
 const GATEWAY_PREFIXES: [&str; 2] = ["/v3/", "/v3beta/"];
 
 /// What the flags of the member demand of its client ports.
 #[derive(Debug, Default)]
 pub struct Guards {
+    /// The allowed hosts and origins: `--host-whitelist` and `--cors`.
     pub access: AccessControl,
     pub tls: TlsOptions,
     pub has_gateway: bool,

@@ -17,6 +17,7 @@ const NOT_READY: &str = "the member waits for a majority, and reaches no quorum 
 pub(crate) fn respond(member: &WaitingMember, uri: &Uri) -> Option<Response<Body>> {
     let view = member.view.borrow();
     let readiness = || {
+        // `tolerated_faults` is `None` if etcd has no quorum.
         tolerated_faults(&view.peers).ok_or(NOT_READY)?;
         let routes = view.check_routes(&member.options.client_urls);
         routes.map_err(|error| error.to_string())
@@ -33,6 +34,7 @@ pub(crate) fn respond(member: &WaitingMember, uri: &Uri) -> Option<Response<Body
             Ok(()) => plain("ok\n".to_owned()),
             Err(reason) => unavailable(&reason),
         },
+        // As in etcd, `serializable=true` asks only whether the member itself works.
         "health" if is_serializable || is_ready() => {
             document(PLAIN, r#"{"health":"true","reason":""}"#)
         }

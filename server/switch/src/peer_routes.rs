@@ -14,7 +14,8 @@ use tonic_prost::ProstCodec;
 
 use crate::state::WaitingMember;
 
-/// At this path, a waiting member responds with its record.
+/// At this path, a waiting member responds with its `WaitRecord`: the IDs, voters and applied index
+/// of its import, and the members that it knows.
 pub(crate) const SWITCH_PATH: &str = "/metastore/switch";
 /// A member that has imported names its storage engine in this header of its response at
 /// [`SWITCH_PATH`]. Earlier versions do not.
@@ -22,8 +23,9 @@ pub(crate) const ENGINE_HEADER: &str = "x-metastore-engine";
 /// At this path, a member that takes part in raft responds with the IDs of the members that it
 /// knows to have switched.
 pub(crate) const SWITCHED_MEMBERS_PATH: &str = "/metastore/switched-members";
-/// At this path, a member that has imported responds with "unavailable", and any other member of
-/// MetaStore with "not found".
+/// etcd's path for renewals of leases. A member that has imported responds there with
+/// "unavailable", and any other member of MetaStore with "not found". A probe tells the two apart
+/// by that.
 pub(crate) const LEASES_PATH: &str = "/leases";
 
 /// Returns the routes of a member that has started with an import. It responds with "gone" at the
@@ -74,11 +76,12 @@ impl WaitingMember {
             .route("/peerpb.Peer/Hello", post(hello))
     }
 
-    /// Answers the Hello of a member that starts without data. The answer says whether the cluster
-    /// knows that member, so that it does not vote a second time.
+    /// Answers the Hello of a member that starts without data. The answer says whether that member
+    /// has run before (`asker_known`). If so, it has lost its votes with its data, and must not
+    /// vote a second time.
     ///
-    /// The Hello of a member that has started is rejected, because that member would take an answer
-    /// for a pre-vote. Such a member names itself in a header.
+    /// The Hello of a member that already runs raft is rejected, because that member would mistake
+    /// an answer for a granted pre-vote. Only such a member sends the header `SENDER_KEY`.
     fn hello(
         &self,
         request: &tonic::Request<HelloRequest>,

@@ -38,7 +38,8 @@ pub(crate) struct Report {
     engine: Option<String>,
 }
 
-/// Probes all other members of a record at the same time, and returns those that have answered.
+/// Probes all other members that a waiting member's `record` lists, at the same time, and returns
+/// those that have answered.
 pub(crate) async fn probe_members(options: &Options, record: &WaitRecord) -> Peers {
     let members = record.members.iter();
     let others = members.filter(|member| member.id != record.member_id);
@@ -66,8 +67,8 @@ pub(crate) async fn probe(options: &Options, cluster_id: u64, member: &Member) -
     None
 }
 
-/// Checks whether a founder without data has run as etcd before. Returns a peer URL of another
-/// founder at which etcd, or a waiting member, knows that.
+/// Checks whether this member, a founder without data, has run as etcd before. If etcd or a waiting
+/// member at the peer URL of another founder knows that, it returns that URL.
 pub async fn find_former_cluster<'f>(
     dialer: &Dialer,
     cluster_id: u64,
@@ -115,7 +116,7 @@ async fn identify(dialer: &Dialer, url: &str) -> Result<Report, ProbeError> {
     tokio::spawn(connection);
     let mut peer_port = PeerPort { sender, host };
 
-    // Only a waiting member has a record.
+    // Only a waiting member answers this request successfully, with its record.
     let switch = peer_port.get(SWITCH_PATH).await?;
     let engine = switch.headers().get(ENGINE_HEADER);
     let engine = engine.map(|name| String::from_utf8_lossy(name.as_bytes()).into_owned());
@@ -164,6 +165,8 @@ impl PeerPort {
             _ => serde_json::from_slice(response.body())?,
         };
 
+        // Only a member that has imported serves this path, and it always responds with
+        // "unavailable".
         Ok(match self.get(LEASES_PATH).await?.status() {
             StatusCode::SERVICE_UNAVAILABLE => Peer::Started { members, switched },
             _ => Peer::WithoutImport { members, switched },

@@ -40,7 +40,8 @@ pub struct WaitRecord {
     pub member_id: u64,
     /// The index of the last log entry that the imported database includes.
     pub applied_index: u64,
-    /// The voters of the import, with which this member would campaign.
+    /// The voters according to the imported database. This member would ask them for votes if it
+    /// started raft.
     pub voters: BTreeSet<u64>,
     /// Whether the imported log has a change of the voters that the database lacks.
     pub has_pending_change: bool,
@@ -59,9 +60,10 @@ impl WaitRecord {
         member.map_or_else(|| format!("{id:x}"), |member| member.name.clone())
     }
 
-    /// Returns whether this name and these peer URLs belong to another member than the owner of the
-    /// record, as when a directory was given to the wrong member. It returns false if the owner
-    /// matches too, because a member can share both with the member that it has replaced.
+    /// Returns whether this name and these peer URLs belong to another member than the one that has
+    /// written the record, as when a directory was given to the wrong member. It returns false if
+    /// they match that member too, because a member can share both with the member that it has
+    /// replaced.
     pub fn is_other_member(&self, name: &str, is_peer_url: impl Fn(&str) -> bool) -> bool {
         let is_match = |member: &&Member| {
             member.name == name && member.peer_urls.iter().any(|url| is_peer_url(url))

@@ -22,7 +22,8 @@ pub struct Options {
     pub client_dialer: Dialer,
     /// The URLs at which this member listens for clients.
     pub client_urls: Vec<Url>,
-    /// The limit of connections for those ports. It allows one connection to etcd for each client.
+    /// The limit of connections for those ports. It leaves room for one connection to etcd for each
+    /// client.
     pub client_limit: Arc<ConnectionLimit>,
     pub http2: ListenerSettings,
     pub guards: Guards,
@@ -39,10 +40,13 @@ pub struct WaitingMember {
     pub(crate) next_upstream: AtomicUsize,
 }
 
-/// What the last round of probes has found.
+/// What the last round of probes has found. In a round, the member asks the peer port of each other
+/// member what runs there.
 #[derive(Debug)]
 pub(crate) struct ClusterView {
+    /// What the member stores about its import and about the other members.
     pub(crate) record: WaitRecord,
+    /// What runs at the peer port of each member that has answered.
     pub(crate) peers: Peers,
     pub(crate) access: AnonymousAccess,
     /// Whether the client ports accept connections. That becomes true once there has been an etcd
@@ -50,7 +54,8 @@ pub(crate) struct ClusterView {
     pub(crate) accepts_clients: bool,
 }
 
-/// Whether etcd serves a client that has this member's certificate, but no user.
+/// Whether etcd serves requests without a user on a connection with this member's certificate. Only
+/// then can the member terminate the TLS of its clients; otherwise it passes TLS on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AnonymousAccess {
     /// No etcd has answered over TLS, perhaps because it does not accept the certificate.

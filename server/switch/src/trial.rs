@@ -68,7 +68,8 @@ pub enum TrialError {
 }
 
 impl WaitingMember {
-    /// Runs one round of the wait, and follows the route of each client port.
+    /// Probes the other members once, as each round of the wait does, and then checks that the
+    /// clients of each port would reach an etcd.
     ///
     /// # Errors
     /// Fails if the clients of some port would not be served.
@@ -93,7 +94,8 @@ impl WaitingMember {
             return Ok(TrialOutcome::ClusterStopped);
         }
 
-        // If etcd would lack a quorum, explain why one of the missing voters does not answer.
+        // If etcd would lack a quorum (`tolerated_faults` is `None`), explain why one of the
+        // missing voters does not answer.
         let members = match members_of_etcd(&peers) {
             [] => &record.members,
             current => current,
@@ -124,6 +126,7 @@ impl WaitingMember {
         self.view.borrow().check_routes(ports)?;
 
         if !ports.iter().all(Url::is_secure) {
+            // Any answer of etcd proves the route, whether it allows the request or not.
             let transport = self.view.borrow().transport_for_plaintext();
             if check_anonymous_access(self.channel(transport)).await == AnonymousAccess::Unknown {
                 return Err(TrialError::NoResponse(self.upstream_urls(transport)));

@@ -89,6 +89,7 @@ impl ClusterView {
         etcd_voters(&self.peers).flat_map(of_member).collect()
     }
 
+    /// Returns whether there is any upstream, with or without TLS.
     pub(crate) fn can_forward(&self) -> bool {
         let mut transports = [Transport::Plaintext, Transport::ClientTls].into_iter();
         transports.any(|transport| !self.upstreams(transport).is_empty())
@@ -106,9 +107,9 @@ impl ClusterView {
     }
 }
 
-/// Returns the client URLs that lead to `member` and to no other. A URL that several members
-/// advertise belongs to a load balancer, and a loopback address of another machine leads to this
-/// one.
+/// Returns the client URLs that lead to `member` and to no other. It omits a URL that several
+/// members advertise, because that belongs to a load balancer. It also omits Unix sockets, and the
+/// loopback addresses of a member on another machine, because they would lead to this machine.
 fn client_urls<'m>(members: &'m [Member], member: &'m Member) -> impl Iterator<Item = Url> + 'm {
     let mut peer_urls = member.peer_urls.iter().flat_map(|url| Url::parse(url));
     let is_on_this_machine = peer_urls.any(|url| is_local(&url));
@@ -140,6 +141,7 @@ impl WaitingMember {
         upstreams.rotate_left(first);
 
         for (member, url) in upstreams {
+            // The client's own handshake will pass through, so the dialer must not start TLS.
             let url = match transport {
                 Transport::ClientTls => format!("http://{}", url.authority()),
                 Transport::Plaintext | Transport::OwnTls => url.as_str().to_owned(),

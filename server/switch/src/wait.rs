@@ -24,7 +24,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub trait WaitObserver {
     type Error;
 
-    /// Stores the record durably. The member acts on it only afterwards.
+    /// Stores the member's record durably: what it knows about its import and the other members.
+    /// The member acts on a changed record only afterwards.
     fn save(&mut self, record: &WaitRecord) -> Result<(), Self::Error>;
 
     /// Called when the member can forward clients. It may be called more than once.
@@ -35,9 +36,11 @@ pub trait WaitObserver {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Summary {
     can_forward: bool,
+    /// The error if the clients of some port cannot be forwarded.
     routes: Result<(), NoRoute>,
     partial_return: Option<PartialReturn>,
     engine_mismatch: Option<EngineMismatch>,
+    /// How many more members etcd can lose; `None` if it has no quorum.
     tolerated_faults: Option<usize>,
     /// Whether there are ports with TLS whose connections pass unchanged.
     tls_passthrough: bool,
@@ -65,8 +68,9 @@ impl WaitingMember {
         loop {
             let previous = self.record();
             let peers = probe_members(&self.options, &previous).await;
-            // Of two members with different engines, the later one exits in its first round. The
-            // others go on waiting.
+            // Of two members with different engines, the one that has switched later exits. It sees
+            // the mismatch in its first round, in which nothing is logged yet. The earlier one sees
+            // it in a later round, and goes on waiting.
             if logged.is_none()
                 && let Some(found) = find_engine_mismatch(&previous, &peers)
             {
@@ -102,6 +106,7 @@ impl WaitingMember {
             view.peers = peers;
         });
 
+        // `Denied` is final. An unanswered check keeps the previous result.
         let checked = match self.access() {
             AnonymousAccess::Denied => AnonymousAccess::Denied,
             _ => check_anonymous_access(channel).await,

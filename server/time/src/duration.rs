@@ -98,8 +98,8 @@ impl GoDuration {
         i64::try_from(total).map(Self).map_err(|_| invalid())
     }
 
-    /// Parses Go's notation, or a duration as people type it. A day has 24 hours. Months and years
-    /// are rejected, because their length varies.
+    /// Parses Go's notation, or a duration as people type it, such as `7d` or `2 hours`. A day has
+    /// 24 hours. Months and years are rejected, because their length varies.
     ///
     /// # Errors
     /// The text is invalid or out of range. The message lists valid forms.

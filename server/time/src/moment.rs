@@ -138,6 +138,7 @@ impl Clock {
         };
 
         let resolved = resolve(date.to_datetime(time), &zone)?;
+        // A later time of day could mean today or yesterday, so the user must name the day.
         if day == Day::Unnamed && resolved.timestamp() > self.now {
             return Err(Error::LaterToday {
                 time: text.to_owned(),

@@ -19,7 +19,7 @@ use crate::listen::BoundListener;
 use crate::stream::{Stream, starts_with_tls};
 use crate::tls::{EndpointKind, HANDSHAKE_TIMEOUT, ServerTls};
 
-/// A connection after its handshake, if it has one.
+/// A connection without TLS (`Left`), or one with TLS after its handshake (`Right`).
 pub type ServerStream = Either<Limited<Stream>, Box<TlsStream<Limited<Stream>>>>;
 
 pub struct Acceptor<'l> {
@@ -80,7 +80,8 @@ impl Connection {
     /// Returns whether the connection begins with a TLS handshake.
     ///
     /// # Errors
-    /// Fails if the port also accepts plaintext, and the client sends nothing.
+    /// Fails if the port accepts both TLS and plaintext, and the client sends no first byte in
+    /// time.
     pub async fn detect_tls(&mut self) -> io::Result<bool> {
         if let Stream::Tcp(tcp) = self.stream.get_ref()
             && self.needs_detection
@@ -105,7 +106,7 @@ impl Connection {
     }
 
     /// Leaves the TLS handshake to `server`, and passes the bytes unchanged until the connection
-    /// ends. Of the port's rules, only the lowest version of TLS applies.
+    /// ends. Of this port's TLS options, only the lowest allowed version still applies.
     ///
     /// # Errors
     /// Fails if the connection has no TLS, is broken, or was rejected. A rejection is already

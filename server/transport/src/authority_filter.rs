@@ -5,9 +5,9 @@
 //! the path of a socket, or a name with a `#`. etcd ignores the value, but the HTTP/2 library would
 //! reset such a request.
 //!
-//! Guarantees: the new value has the length of the old one, so that the header tables of client and
-//! server stay equal. If the first request of a connection has a valid value, as it nearly always
-//! does, the filter passes everything after it unchecked.
+//! Guarantees: the new value has the length of the old one, so that the tables with which client
+//! and server compress headers keep the same sizes. If the first request of a connection has a
+//! valid value, as it nearly always does, the filter passes everything after it unchecked.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
@@ -69,8 +69,8 @@ impl<S> AuthorityFilter<S> {
 }
 
 impl FrameChecker {
-    /// Moves as much received data as possible to the checked data. The first frame of a request
-    /// stays until it has arrived completely.
+    /// Moves as much received data as possible to the checked data. A HEADERS frame, which starts a
+    /// request, is held back until it has arrived completely.
     fn check(&mut self) {
         while !self.is_finished && !self.received.is_empty() {
             if self.skipped > 0 {
@@ -163,6 +163,7 @@ fn replace_authority(frame: &[u8]) -> Option<Vec<u8>> {
     write_length(value.len(), &mut new);
     new.extend(valid);
     new.extend_from_slice(&payload[literal.end..]);
+    // The new value is not compressed, so the frame's length may have changed.
     let length = u32::try_from(new.len() - FRAME_HEAD_BYTES).ok()?;
     new[..3].copy_from_slice(&length.to_be_bytes()[1..]);
     Some(new)

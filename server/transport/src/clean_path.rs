@@ -16,6 +16,7 @@ pub fn redirect_to_clean_path<B>(
 ) -> Option<Response<String>> {
     let path = request.uri().path();
     let is_directory = |path: &str| directories.contains(&path);
+    // A path that is clean is redirected only if it names a directory without its slash.
     let mut target = clean(path).or_else(|| is_directory(path).then(|| path.to_owned()))?;
     if is_directory(&target) {
         target.push('/');

@@ -20,9 +20,10 @@ use tokio::time::{Instant, sleep};
 
 /// Pause after a failed accept.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// The limit counts as reached until more than a tenth of it (1 / `FREE_SHARE`) is free, and no new
-/// connection has waited for [`RECOVERY_TIME`]. Without these two conditions the state would
-/// change, and be logged, with each client that connects or disconnects at the limit.
+/// Once the limit was reached, it counts as reached until two conditions hold: more than a tenth of
+/// it (1 / `FREE_SHARE`) is free, and the last wait of a connection is [`RECOVERY_TIME`] ago.
+/// Without them the state would change, and be logged, with each client that connects or
+/// disconnects at the limit.
 const FREE_SHARE: usize = 10;
 /// See [`FREE_SHARE`].
 const RECOVERY_TIME: Duration = Duration::from_secs(1);
@@ -31,7 +32,7 @@ pub struct ConnectionLimit {
     /// The kind of connections, for the log.
     kind: &'static str,
     max: usize,
-    /// The permits for the `max` connections.
+    /// A semaphore with one permit for each of the `max` connections.
     free: Arc<Semaphore>,
     /// Permits for connections above `max`, shared by several limits.
     spare: Arc<Semaphore>,
@@ -48,7 +49,8 @@ impl ConnectionLimit {
         Self::with_spare(kind, max, Arc::new(Semaphore::new(0)))
     }
 
-    /// Like [`Self::new`], but connections above `max` are accepted while `spare` has free permits.
+    /// Like [`Self::new`], but connections above `max` are accepted as long as `spare` has free
+    /// permits.
     #[must_use]
     pub fn with_spare(kind: &'static str, max: usize, spare: Arc<Semaphore>) -> Arc<Self> {
         let max = max.clamp(1, Semaphore::MAX_PERMITS);
@@ -147,8 +149,8 @@ impl ConnectionLimit {
     }
 }
 
-/// Returns whether an error has another cause than a client that disconnected before its connection
-/// was accepted.
+/// Returns whether an error of `accept` may persist. It does not if a single client has
+/// disconnected before its connection was accepted.
 fn is_lasting(error: &io::Error) -> bool {
     !matches!(
         error.kind(),

@@ -131,7 +131,8 @@ impl Resolver {
         result.unwrap_or_default()
     }
 
-    /// Returns the names to look up, in order and without their trailing dots (Go: `nameList`).
+    /// Returns the full names to try for `name`, with and without each search domain, in order and
+    /// without their trailing dots (Go: `nameList`).
     fn names(&self, name: &str) -> Vec<String> {
         if let Some(absolute) = name.strip_suffix('.') {
             return vec![absolute.to_owned()];

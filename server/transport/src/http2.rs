@@ -1,8 +1,8 @@
 //! The settings of HTTP/2 for all listeners, and for clients of other clusters. The server uses
 //! hyper, whose implementation of HTTP/2 is the crate h2.
 //!
-//! Guarantees: flow control applies backpressure to a busy client before it reaches a limit at
-//! which h2 closes the connection, and the memory for unread data of a connection is limited.
+//! Guarantees: flow control slows a busy client down before it reaches a limit at which h2 closes
+//! the connection, and the memory for unread data of a connection is limited.
 //! `docs/decisions/0004-grpc-on-hyper.md` compares each limit with grpc-go's.
 
 use std::time::Duration;
@@ -19,7 +19,8 @@ pub const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum size of the headers of a request or a response. Tokens can be long.
 const MAX_HEADER_LIST_BYTES: u32 = 256 << 10;
 
-/// The maximum number of calls that a client can cancel before the listener has seen them.
+/// The maximum number of calls that a client can open and cancel again before the listener has
+/// taken them from h2. Beyond it, h2 closes the connection.
 const MAX_PENDING_RESET_STREAMS: usize = 50_000;
 
 /// The maximum number of streams that a listener refuses or resets for errors of the protocol, in
@@ -27,7 +28,8 @@ const MAX_PENDING_RESET_STREAMS: usize = 50_000;
 /// would accumulate.
 const MAX_ERROR_RESET_STREAMS: usize = 50_000;
 
-/// The bytes that h2 counts for each unread DATA frame that is smaller than this.
+/// The cost in bytes that h2 counts for each unread DATA frame that is smaller than this, towards
+/// the limit that `FlowControl::for_small_frames` describes.
 const FRAME_COST_BYTES: u32 = 256;
 
 /// The windows and the frame size for the data that one side receives.
@@ -39,8 +41,9 @@ pub struct FlowControl {
 }
 
 impl FlowControl {
-    /// The settings for requests of clients. They allow for frames of four bytes: Go sends each
-    /// renewal of a lease in a frame of 8 to 16 bytes, and the shortest message of gRPC has five.
+    /// The settings for requests of clients. They assume frames as small as four bytes: Go sends
+    /// each renewal of a lease in a frame of 8 to 16 bytes, and the shortest message of gRPC has
+    /// five.
     pub const CLIENT_REQUESTS: Self = Self::for_small_frames(256 << 10, 4);
 
     /// The settings for requests of other members, which are single messages and the large chunks
@@ -53,8 +56,8 @@ impl FlowControl {
         max_frame_bytes: 64 << 10,
     };
 
-    /// The settings for responses of etcd's services. Each response has a header, so it is not
-    /// tiny.
+    /// The settings for responses of etcd's services. Each response contains a `ResponseHeader`, so
+    /// frames of 16 bytes can be assumed.
     const RESPONSES: Self = Self::for_small_frames(4 << 20, 16);
 
     /// Returns settings with which a stream can fill its whole window with unread frames of

@@ -55,8 +55,8 @@ impl BoundListener {
         !self.urls.iter().all(Url::is_secure)
     }
 
-    /// Accepts a connection. Returns it with the address of its client, which is a local one for a
-    /// Unix socket.
+    /// Accepts a connection. Returns it with the address of its client. A client on a Unix socket
+    /// has none, so it gets `127.0.0.1:0`.
     pub fn poll_accept(&self, context: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr)>> {
         match &self.bound {
             BoundSocket::Tcp(listener) => listener
@@ -188,7 +188,8 @@ fn bind_first(addresses: &[SocketAddr], reuse_port: bool) -> io::Result<TcpListe
     for address in addresses {
         result = bind_tcp(*address, reuse_port);
         match &result {
-            // The kernel may not support IPv6, so the other family is tried next.
+            // The kernel may not support IPv6, so the IPv4 address is tried next. An address that
+            // is in use is final.
             Err(error) if error.kind() != io::ErrorKind::AddrInUse => {}
             _ => break,
         }

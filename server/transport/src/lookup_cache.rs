@@ -1,6 +1,6 @@
 //! Runs lookups of the system's resolver on threads of their own, because they block and cannot be
 //! cancelled. It keeps the last answer for each key. The dialer and the check of peers'
-//! certificates use it, so that they can work on while a name server is down.
+//! certificates use it, so that they keep working when a name server is down.
 //!
 //! Guarantees: a failed lookup does not replace an answer, and a lookup continues when its caller
 //! gives up. Each key has at most one thread, and the numbers of threads and answers are bounded.
@@ -132,8 +132,8 @@ impl<V> LookupState<V> {
 }
 
 impl<V: Clone> Lookup<V> {
-    /// Waits for the end of the lookup, and returns the last answer. Fails if no lookup has ever
-    /// succeeded.
+    /// Waits for the end of the lookup, and returns its answer. If it has failed, this returns the
+    /// answer of the last one that has succeeded, and fails only if there is none.
     pub(crate) async fn wait_answer(mut self) -> Result<V, String> {
         let finished = self.previous.finished;
         let state = self.state.wait_for(|state| state.finished > finished).await;

@@ -128,8 +128,8 @@ impl ClusterClient {
         })
     }
 
-    /// Returns the URL of the current endpoint. An address without a scheme gets `https` once its
-    /// member has turned out to speak TLS.
+    /// Returns the URL of the current endpoint. An address without a scheme gets `http`, or `https`
+    /// once its member has turned out to speak TLS.
     pub fn url(&self) -> String {
         self.connectors[self.at].url()
     }

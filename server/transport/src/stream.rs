@@ -69,7 +69,8 @@ impl AsyncRead for Stream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        // In TLS 1.3 a client learns only here that the server has rejected its certificate.
+        // In TLS 1.3 a client learns only at its first read that the server has rejected its
+        // certificate. So the error gets the text of a failed handshake.
         delegate!(self.get_mut(), inner => Pin::new(inner).poll_read(context, buffer))
             .map_err(tls::with_handshake_text)
     }

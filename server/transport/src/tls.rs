@@ -1,9 +1,9 @@
 //! TLS for the client port, the peer port and outgoing connections, configured by etcd's flags.
 //! [`ServerTls`] serves a listener, and [`PeerClientTls`] connects to a server.
 //!
-//! The module follows etcd's rules: a CA alone makes client certificates mandatory, and revoked
-//! certificates, names and hosts are checked as in `client/pkg/transport`. Unlike in etcd, outgoing
-//! connections consult the revocation list, too.
+//! The module follows etcd's rules: setting a trusted CA makes client certificates mandatory, even
+//! without `--client-cert-auth`, and revoked certificates, names and hosts are checked as in
+//! `client/pkg/transport`. Unlike in etcd, outgoing connections consult the revocation list, too.
 //!
 //! All files, certificates **and CAs**, are reloaded when they change, and the next handshake uses
 //! them. If the new files are invalid, the old ones stay in use and a warning is logged.

@@ -3,8 +3,8 @@
 //! task.
 //!
 //! Code that is not in a coroutine can call [`wait`] too. That call runs the coroutines of the same
-//! runtime until the wait is over. So a task may call a function that waits for a thread, as with
-//! tokio's `block_in_place`, but no simulated time passes meanwhile.
+//! runtime until the wait is over. So an ordinary task may call a function that waits for a
+//! simulated thread, as with tokio's `block_in_place`, but no simulated time passes meanwhile.
 
 use std::cell::RefCell;
 use std::pin::{Pin, pin};
@@ -17,8 +17,8 @@ use tokio::runtime::{Handle, Id};
 
 /// Size of a stack in words. Only the part that is used needs memory.
 const STACK_WORDS: usize = (2 << 20) / size_of::<usize>();
-/// If a wait outside of any coroutine is not over after all coroutines were resumed this many
-/// times, it would never end.
+/// A wait outside of any coroutine panics if it is not over after all coroutines were resumed this
+/// many times, because it would never end.
 const MAX_ROUNDS: usize = 10_000;
 
 thread_local! {

@@ -43,6 +43,7 @@ impl JoinHandle {
             Self::Thread(thread) => thread.join(),
             Self::Coroutine(task) if coroutine::is_running() => {
                 let result = coroutine::wait(task);
+                // A task that was cancelled counts as ended. Only a panic is an error.
                 result.or_else(|error| error.try_into_panic().map_or(Ok(()), Err))
             }
             Self::Coroutine(_) => Ok(()),

@@ -17,7 +17,7 @@ use crate::options::AutoCompaction;
 
 /// Maximum time between two compactions, also for longer retention periods.
 const MAX_COMPACTION_INTERVAL: Duration = Duration::from_secs(3600);
-/// How often the current revision is noted during one interval between compactions.
+/// The number of times that the current revision is noted during one interval between compactions.
 const SAMPLES_PER_PERIOD: u32 = 10;
 /// The interval at which the mode `revision` checks whether a compaction is due.
 const REVISION_POLL_INTERVAL: Duration = Duration::from_secs(300);

@@ -59,14 +59,15 @@ pub(crate) async fn run_downgrade_monitor(node: Node, interval: Duration) {
 async fn next_cluster_version(node: &Node) -> Option<Version> {
     let local = local_version(node)?;
     let Some(cluster) = Version::of_cluster(node.view()) else {
-        // A new cluster needs a version before all members have started.
+        // A new cluster needs a version before all members have started, so it gets the lowest
+        // version of those that answer.
         return versions(node).await.into_iter().flatten().min();
     };
 
     let target = node.view().members().downgrade_target().map(Version::read);
     if target.is_none() && cluster >= local {
-        // The minimum over all members cannot be higher than this member's version, so no request
-        // is necessary.
+        // The cluster version can only rise to the lowest version of all members, which is at most
+        // this member's. It has reached this member's version, so the others need not be asked.
         return None;
     }
 
@@ -83,6 +84,8 @@ fn decide_cluster_version(
 ) -> Option<Version> {
     match target {
         Some(target) if target == cluster => None,
+        // A downgrade goes back by exactly one minor version, from the cluster version and from the
+        // oldest member.
         Some(target)
             if cluster.previous_minor() == Some(target)
                 && lowest.previous_minor() == Some(target) =>

@@ -34,11 +34,13 @@ pub(crate) async fn run_periodic_check(node: Node, interval: Duration) {
     }
 }
 
-/// Runs one check of the newest data. The leader hashes its own data before and after it asks the
-/// others. The revision 0 stands for the newest one.
+/// Runs one check of the newest data, as the leader of `term`. The leader hashes its own data
+/// before and after it asks the others for their hashes. For `hash_kv`, the revision 0 stands for
+/// the newest one.
 async fn periodic_check(node: &Node, term: u64) -> Result<(), Error> {
     let before = node.hash_kv(0).await?;
     let peer_hashes = fetch_hashes(node, before.hash_revision).await;
+    // After the barrier, no intact follower can have reported a newer revision than the leader has.
     node.read_barrier().await?;
     let after = node.hash_kv(0).await?;
 
@@ -106,8 +108,10 @@ pub(crate) async fn run_compact_hash_check(node: Node, interval: Duration) {
     }
 }
 
-/// Compares the hashes at the newest compaction after revision `checked` for which all members
-/// return one. Returns the newest revision at which all hashes are equal.
+/// Compares the hashes of all members at the compactions after the revision `checked`, newest
+/// first, and raises the alarm for members that differ. It passes over a compaction whose hashes
+/// agree but are incomplete. Returns the revision at which all hashes were equal, or `checked` if
+/// there was none.
 async fn compact_hash_check(node: &Node, term: u64, checked: i64) -> i64 {
     let revisions = node.store().compactions_with_hash();
     for revision in revisions

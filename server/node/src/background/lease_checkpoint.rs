@@ -17,7 +17,8 @@ use crate::node::Node;
 const MAX_CHECKPOINTS_PER_ENTRY: usize = 1000;
 
 /// Writes checkpoints for the leases whose TTL is longer than `interval`, until the member stops.
-/// On a follower the lessor has no leases, so nothing is written.
+/// The lessor, which keeps the deadlines of the leases, has none on a follower, so a follower
+/// writes nothing.
 pub(crate) async fn run_lease_checkpointer(node: Node, interval: Duration) {
     let mut tick = tokio::time::interval(interval);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -28,6 +29,8 @@ pub(crate) async fn run_lease_checkpointer(node: Node, interval: Duration) {
         tick.tick().await;
         let long_leases = node.lessor().long_leases(interval);
         for ids in long_leases.chunks(MAX_CHECKPOINTS_PER_ENTRY) {
+            // These leases cannot be renewed until `end_checkpoint`, because the checkpoint would
+            // undo a renewal.
             let remainders = node.lessor().begin_checkpoint(Instant::now(), ids);
             let result = write(&node, remainders).await;
             node.lessor().end_checkpoint(ids);

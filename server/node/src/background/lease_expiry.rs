@@ -1,5 +1,6 @@
-//! The background task that revokes expired leases. It runs on every member, but only the lessor of
-//! the leader has deadlines, so only the leader proposes revocations.
+//! The background task that revokes expired leases. It runs on every member, and asks the lessor,
+//! which keeps the deadlines of the leases. Only the leader's lessor has deadlines, so only the
+//! leader proposes revocations.
 
 use std::time::{Duration, Instant};
 
@@ -12,16 +13,19 @@ use crate::node::Node;
 
 /// The interval at which the task looks for expired leases, as in etcd.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The maximum number of revocations in flight, and so also per check. Many share a log entry, so a
-/// hundred thousand leases are revoked within seconds.
+/// The maximum number of revocations that are proposed and not yet applied, and so also the most
+/// that one tick starts. Many share a log entry, so a hundred thousand leases are revoked within
+/// seconds.
 const MAX_REVOCATIONS_PER_POLL: usize = 10_000;
 /// Delay before a failed revocation is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Revokes expired leases until the member stops.
 ///
-/// The loop asks the lessor at each tick, even while revocations wait for a quorum. The clock for
-/// leases must be read regularly, because it takes a long gap for a suspension of the process.
+/// The loop asks the lessor at each tick, even if earlier revocations still wait for a quorum,
+/// because that also updates the lessor's clock (`lease_time.rs`). If that clock is not updated for
+/// more than a second, it assumes that the process was suspended, and extends all leases by that
+/// time.
 pub(crate) async fn run_lease_expiry(node: Node) {
     let mut tick = tokio::time::interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

@@ -1,6 +1,7 @@
-//! The background task that keeps the lessor up to date, which holds the deadlines of the leases on
-//! the leader. The task promotes the lessor when this member becomes the leader, demotes it
-//! afterwards, and tells it about each lease that is granted or revoked.
+//! The background task that keeps the lessor up to date. The lessor holds the deadlines of the
+//! leases on the leader. When this member becomes the leader, the task *promotes* the lessor, which
+//! starts the TTLs of all leases. When the leadership ends, it *demotes* the lessor, which forgets
+//! the deadlines. It also tells the lessor about each lease that is granted or revoked.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,8 +15,9 @@ use crate::node::Node;
 /// Delay before a new leader repeats a failed promotion.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Updates the lessor until the member stops. After a change of the leader, all leases are extended
-/// by `extension`.
+/// Updates the lessor until the member stops. `events` is the queue in which the state machine
+/// reports grants and revocations. After a change of the leader, all leases are extended by
+/// `extension`.
 pub(crate) async fn run_lessor(node: Node, events: ApplyEvents, extension: Duration) {
     let notify = Arc::new(Notify::new());
     let waker = notify.clone();
@@ -44,8 +46,8 @@ pub(crate) async fn run_lessor(node: Node, events: ApplyEvents, extension: Durat
         }
 
         let drained = events.drain();
-        // If the queue of events has lost some, the lessor starts again with the leases of the
-        // state.
+        // If the queue has dropped events, the lessor may have missed grants or revocations. So it
+        // starts again with the leases of the applied state.
         if let Some(term) = promoted_term
             && drained.lost
         {

@@ -14,9 +14,10 @@ use crate::command_cost::{Measure, Operation, measure};
 /// with a small value.
 pub(super) const COMPACTOR_KEY: &[u8] = b"compact_rev_key";
 /// The maximum growth of an update that may use a reserve. In Kubernetes, the deletion of an object
-/// with a finalizer starts with such an update.
+/// with a finalizer starts with such an update, so it must succeed in a full scope.
 const MAX_SMALL_GROWTH_BYTES: u64 = 1 << 10;
-/// The size of a reserve is its limit divided by this number, and at least [`MIN_RESERVE_BYTES`].
+/// The size of a scope's reserve is the scope's limit divided by this number, and at least
+/// [`MIN_RESERVE_BYTES`].
 const RESERVE_SHARE: u64 = 20;
 const MIN_RESERVE_BYTES: u64 = 16 << 10;
 
@@ -35,6 +36,8 @@ pub(super) enum Scope {
 /// The growth of each scope to which a command adds something.
 pub(super) type Growths = BTreeMap<Scope, Growth>;
 
+/// Growths are measured scope by scope: `both` adds those of two parts of a command that are both
+/// executed, and `either` takes the larger of two branches of a transaction.
 impl Measure for Growths {
     fn both(self, other: Self) -> Self {
         merge(self, other, u64::both)
@@ -76,9 +79,9 @@ pub(super) fn growth_of(put: &PutRequest, store: &Store) -> Growth {
     store.growth(&put.key, put.value.len(), put.lease)
 }
 
-/// An allowance with which small updates can exceed a limit, by a bounded amount in total. The
-/// allowance does not depend on how far other writes have exceeded the limit, which may also have
-/// been lowered.
+/// An allowance with which small updates can exceed a limit, by a bounded amount in total. Only
+/// these updates use it up. So it is available even if the scope is far above its limit for another
+/// reason, for example because the limit was lowered.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Reserve {
     /// The bytes that small updates have added beyond the limit.
@@ -91,8 +94,8 @@ impl Reserve {
     /// Returns whether the reserve covers a growth beyond `limit`, and if so, deducts the growth
     /// from the reserve. `used` is the current usage of the scope in bytes.
     pub(super) fn spend(&mut self, limit: u64, used: u64, growth: Growth) -> bool {
-        // Space that was freed since the previous call refills the reserve. No more counts as spent
-        // than the scope exceeds its limit.
+        // Space that was freed since the previous call refills the reserve. Also, the spent part is
+        // never larger than the amount by which the scope exceeds its limit now.
         let freed = self.last_used.saturating_sub(used);
         self.spent = self
             .spent

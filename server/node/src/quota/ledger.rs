@@ -3,8 +3,8 @@
 //! for each write that is near a limit. A write's *growth* is what it adds to a scope.
 //!
 //! Guarantees: a write is rejected only because of applied data. The writes in flight may turn out
-//! to add nothing, so they can only make a write wait. The writes in flight of other members are
-//! not known.
+//! to add nothing, for example if a transaction's compare fails, so they can only make a write
+//! wait. The writes in flight of other members are not known.
 
 use std::collections::BTreeMap;
 
@@ -25,6 +25,8 @@ impl Level {
         Self { used, limit }
     }
 
+    /// Returns whether `growth` fits beside the usage and the growth that is `in_flight`. No growth
+    /// always fits, even above the limit.
     fn has_room(self, growth: u64, in_flight: u64) -> bool {
         growth == 0 || self.used + in_flight + growth <= self.limit
     }
@@ -49,7 +51,8 @@ pub(super) enum Verdict {
     /// The write can be admitted. The value has the reserves that the write uses, in their state
     /// after the write.
     Fits(BTreeMap<Scope, Reserve>),
-    /// The write fits only if writes in flight add nothing, or earlier writes wait for this scope.
+    /// The write must wait for this scope. Either it fits only if writes in flight add nothing, or
+    /// earlier writes already wait for the scope.
     Waits(Scope),
     /// The write does not fit beside the applied data.
     Exceeds(Excess),
@@ -89,12 +92,14 @@ impl Ledger {
                 continue;
             }
 
+            // A small update may use the reserve, and then need not wait for other writes.
             let mut reserve = self.reserves.get(scope).copied().unwrap_or_default();
             if has_reserve && reserve.spend(bytes.limit, bytes.used, *growth) {
                 reserves.insert(scope.clone(), reserve);
                 continue;
             }
 
+            // Reject the write if it would not fit even without the writes in flight.
             for (unit, level, added) in
                 [("keys", keys, growth.keys), ("bytes", bytes, growth.bytes)]
             {
@@ -114,8 +119,9 @@ impl Ledger {
         }
     }
 
-    /// Counts a write that fits as in flight, and stores the `reserves` of its verdict. In the
-    /// other scopes of the write, it fits without a reserve, so these start again with a full one.
+    /// Counts a write that fits as in flight, and stores the `reserves` of its verdict. In its
+    /// other scopes the write fits without a reserve, which shows that they have room again. So
+    /// their reserves are reset to the full amount.
     pub(super) fn add(&mut self, growths: &Growths, reserves: BTreeMap<Scope, Reserve>) {
         for (scope, growth) in growths {
             *self.in_flight.entry(scope.clone()).or_default() += *growth;

@@ -47,12 +47,16 @@ impl ScopeLimits {
         self.group_share
     }
 
-    /// Returns whether the share applies to a group. It does not apply to the keys that a grouping
-    /// with the depth 0 leaves ungrouped, because a share for them would only be a smaller store.
+    /// Returns whether the share applies to the group with this prefix. With
+    /// `Grouping::Resources(0)`, all keys outside of `/registry/` form one group with an empty
+    /// prefix. That group has no share, because a share for it would only be a smaller quota of the
+    /// store.
     fn has_share(&self, group: &[u8]) -> bool {
         !group.is_empty() || self.grouping != Grouping::Resources(0)
     }
 
+    /// Returns the largest group to which the share applies. The store lists its groups largest
+    /// first. The entry without a prefix sums up those that it does not count separately.
     pub(super) fn largest_group_with_share(&self) -> Option<Group> {
         let mut groups = self.store.groups().into_iter();
         groups.find(|group| {
@@ -65,6 +69,7 @@ impl ScopeLimits {
 
     /// Returns the share for metrics and `metastore top`, or 0 if it applies to no key.
     fn reported_share(&self) -> u64 {
+        // If the share applies to the group with the empty prefix, it applies to all groups.
         let applies = self.has_share(b"") || self.largest_group_with_share().is_some();
         match self.group_share {
             Some(share) if applies => share,
@@ -102,6 +107,7 @@ impl ScopeLimits {
                 growth.bytes = growth.bytes.max(written);
             }
 
+            // A store that recovers has no alarm to limit its current data, so it is a scope too.
             let scopes = self
                 .scopes(&put.key)
                 .chain(recovers.then_some(Scope::Store));

@@ -54,15 +54,16 @@ impl Space {
     }
 
     /// Returns the bytes that a compaction should free, or `None` if it would free too little to be
-    /// worth it. The newest of the old revisions always stay, for watchers and paginated lists.
+    /// worth it. The newest of the old revisions always stay, at least a quarter of a margin, for
+    /// watchers and paginated lists.
     fn excess(self) -> Option<u64> {
         let room = (self.limit - self.margin()).saturating_sub(self.current);
         let excess = self.history.saturating_sub(room.max(self.margin() / 4));
         (excess > self.margin() / 8).then_some(excess)
     }
 
-    /// Returns whether a group whose old revisions have this size holds a large part of all of
-    /// them.
+    /// Returns whether a group whose old revisions have this size holds at least a quarter of all
+    /// old revisions.
     fn is_much_history(self, group_history: u64) -> bool {
         group_history >= self.history / 4
     }
@@ -75,6 +76,8 @@ impl Space {
         } else {
             self.margin()
         };
+        // If current data alone exceeds the quota, the margin starts at its size, because no
+        // compaction can get below that.
         self.size() + self.admitted > self.limit.max(self.current) + margin
     }
 }
@@ -123,8 +126,8 @@ impl Recovery {
         }
     }
 
-    /// Returns whether a command shows that this store recovers, although the store itself does not
-    /// show it yet. That is a write of kube-apiserver's compactor.
+    /// Returns whether a command shows that this is a store of Kubernetes, and so recovers,
+    /// although no stored key shows that yet. That is a write of kube-apiserver's compactor.
     pub(super) fn is_activated_by(&self, command: &Command) -> bool {
         self.limit > 0
             && self.mode == QuotaRecovery::Kubernetes
@@ -153,13 +156,16 @@ impl Recovery {
         }
 
         let is_compacting = self.is_compacting();
-        // Deletions at the newest revision are freed only after another write.
+        // If the newest revision is compacted already, no further compaction is possible. Keys that
+        // were deleted at that revision are then freed only after another write.
         let can_compact = !is_compacting && self.store.compact_revision() < self.store.revision();
         let space = self.space(admitted);
         if can_compact && space.size() + bytes >= self.limit && space.excess().is_some() {
             self.start();
         }
 
+        // Only a command with a put to which a quota applies can have to wait. `measure_puts`
+        // returns whether the closure is true for any such put.
         let has_puts = measure_puts(command, |_| true);
         let has_much_history = measure_puts(command, |put| {
             let group = self.store.grouping().prefix(&put.key);
@@ -171,6 +177,8 @@ impl Recovery {
         };
 
         // Waiting only helps if a compaction or the end of a write in flight can change the sizes.
+        // A write also waits if earlier ones wait for the same reason, so that it does not overtake
+        // them.
         let can_change = can_compact || is_compacting || admitted > 0;
         let must_wait = can_change && space.must_wait(has_much_history) || is_behind(&reason);
         if has_puts && must_wait {
@@ -255,8 +263,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Disarms the alarms NOSPACE of all members. Members of an older version raise that alarm, and
-    /// so do members with other flags.
+    /// Disarms the alarms NOSPACE of all members. This member raises none, but members of an older
+    /// version do, and so do members whose flags disable the recovery.
     async fn disarm(&self) -> Result<(), Error> {
         for alarm in self.view.alarms(AlarmType::Nospace) {
             let request = AlarmRequest {

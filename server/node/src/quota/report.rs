@@ -17,7 +17,8 @@ pub(super) fn largest_group(store: &Store) -> Option<(String, Usage)> {
     store.groups().into_iter().next().map(named_usage)
 }
 
-/// Returns the printable name and the usage of a group.
+/// Returns the printable name and the usage of a group. The entry without a prefix is named
+/// "other": it sums up the groups that the store does not count separately.
 pub(super) fn named_usage(group: Group) -> (String, Usage) {
     let name = group.prefix.as_deref().unwrap_or(b"other");
     (printable_key(name), group.usage)

@@ -16,7 +16,8 @@ use tokio::sync::Notify;
 
 use super::growth::Scope;
 
-/// Maximum time for which a write waits. Slow readers can delay a compaction by ten seconds.
+/// Maximum time for which a write waits. It is this long because slow readers can delay a
+/// compaction by ten seconds.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum total size of the waiting writes. Large writes get only half of it, so that they
 /// cannot take the place of small ones.
@@ -31,10 +32,12 @@ pub(super) enum Reason {
     /// The write waits for the end of the alarm NOSPACE.
     Alarm,
     /// The write waits for a compaction of old revisions. The fields split these writes into four
-    /// queues. So no write waits behind those of a group with many more old revisions, or behind
-    /// much larger writes.
+    /// queues, so that no write waits behind those of a group with many more old revisions, or
+    /// behind much larger writes.
     History {
+        /// Whether the write puts a key into a group that has a large part of all old revisions.
         has_much_history: bool,
+        /// Whether the write has at least `LARGE_WRITE_BYTES`.
         is_large: bool,
     },
     /// The write waits for the outcome of the admitted writes in this scope, which may use the rest
@@ -111,6 +114,7 @@ impl WaitingWrites {
             sum: &self.bytes,
             bytes: bytes.max(LARGE_WRITE_BYTES),
         };
+        // Above the limit, `room` is dropped here, which subtracts its bytes again.
         (self.bytes.fetch_add(room.bytes, SeqCst) < limit).then_some(room)
     }
 

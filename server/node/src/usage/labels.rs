@@ -54,6 +54,8 @@ impl LabelPolicy {
         let Some(name) = prefix.strip_suffix(b"/") else {
             return prefix.is_empty();
         };
+        // The text is the administrator's if the prefix of a quota equals it without the final
+        // slash, or begins with it.
         let mut named = self.quota_prefixes.iter();
         named.any(|named| **named == *name || named.starts_with(prefix))
             || prefix == REGISTRY.as_bytes()

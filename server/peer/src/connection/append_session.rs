@@ -19,7 +19,7 @@ use super::response::{CallError, decode};
 /// error. Polling the stream also sends the requests, which it takes from the stream `S`.
 pub struct AppendSession<S> {
     connection: Arc<OpenConnection>,
-    /// The number that all frames of this session have.
+    /// The number in the header of each frame of this session, by which responses find it.
     number: u64,
     /// The source of the requests, or `None` after it has ended.
     requests: Option<S>,

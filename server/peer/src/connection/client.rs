@@ -53,6 +53,8 @@ struct ClientInner {
     metrics: Arc<PeerMetrics>,
     runtime: Handle,
     handler: FindHandler,
+    /// Keeps the connection that this member has opened and the one that it has accepted, and
+    /// chooses between them.
     selector: Mutex<ConnectionSelector>,
     /// Notified when the other member has opened a connection.
     accepted: Notify,
@@ -101,6 +103,7 @@ impl FrameClient {
     /// Tries a new connection, and returns why the process at the member's peer URLs rejects it.
     /// Returns `None` if that process accepts it or is unreachable.
     pub async fn rejection_reason(&self) -> Option<String> {
+        // `false` tells the other member to send no requests over this connection.
         let error = self.0.dialer.connect(false).await.err()?;
         let is_rejected = error.get_ref()?.is::<UpgradeRejected>();
         is_rejected.then(|| error.to_string())
@@ -161,6 +164,7 @@ impl FrameClient {
 
     /// Adds a connection that the other member has opened, and on which it responds to requests.
     pub(crate) fn accept(&self, connection: Arc<OpenConnection>) {
+        // `true`: each frame on this connection shows that the member is active.
         connection.set_metrics(self.0.metrics.clone(), true);
         self.0.selector.lock().accept(connection);
         self.0.accepted.notify_waiters();
@@ -187,7 +191,8 @@ impl FrameClient {
 
     /// Checks what has arrived since the previous check; the connection monitor calls this
     /// regularly. A connection on which a request has had no response for `limit` checks is not
-    /// used while another one works.
+    /// used as long as another one works. The check may send pings, fail the requests on such a
+    /// connection, and open a new one.
     pub(crate) fn check(&self, limit: u32) -> Contact {
         self.0
             .selector
@@ -200,6 +205,7 @@ impl FrameClient {
         let inner = self.0.clone();
         let connecting = self.0.runtime.spawn(async move {
             let handler = (inner.handler)();
+            // This member offers to answer requests over the connection only if it has a handler.
             let connection = inner.dialer.connect(handler.is_some()).await;
             let connection = connection.map(|(stream, read)| {
                 let task = ConnectionTask::for_outgoing(
@@ -217,6 +223,7 @@ impl FrameClient {
             });
 
             let connection = connection.map_err(|error| {
+                // The member is still reachable if it has opened a connection itself.
                 if inner.selector.lock().preferred().is_none() {
                     inner.metrics.mark_unreachable();
                 }

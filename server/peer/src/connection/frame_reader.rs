@@ -15,7 +15,7 @@ use super::frame::{self, Frame, Kind};
 use crate::dial::PeerStream;
 
 /// Buffer size for one read. The buffer for a longer frame grows as its bytes arrive, so that a
-/// length alone allocates nothing.
+/// header that announces a huge length does not allocate that much.
 const READ_BYTES: usize = 16 << 10;
 /// The most memory that is reserved at once for a long frame.
 const MAX_READ_BYTES: usize = 1 << 20;

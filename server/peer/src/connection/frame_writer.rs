@@ -43,7 +43,8 @@ struct WriterState {
     buffer: BytesMut,
     /// Whether everything written has been flushed to the socket.
     flushed: bool,
-    /// Whether the socket was full. When it accepts bytes again, the other host has received some.
+    /// Whether the socket's buffer was full. When it accepts bytes again, that proves that the
+    /// other host has received some.
     blocked: bool,
     /// When the socket last accepted bytes after it was full.
     last_progress: Instant,
@@ -97,8 +98,9 @@ impl FrameWriter {
         let idle = state.is_idle();
         let bytes = state.add(|buffer| frame::encode(buffer, kind, number, body))?;
 
-        // The socket stores only one waker. Unless the writer is idle, that is the waker of the
-        // connection's task, so then only that task may write.
+        // The socket stores only one waker. If the writer is not idle, the connection's task may
+        // have registered its waker there, and a write from here would replace it. So only that
+        // task may write then.
         let is_written = idle && {
             let mut no_waker = Context::from_waker(Waker::noop());
             matches!(state.poll_write(&mut no_waker), Poll::Ready(Ok(())))

@@ -1,6 +1,6 @@
 //! A queue of futures that are started, and whose outputs are returned, in the order in which they
-//! were added. A follower uses it for the requests of an append session, which must reach openraft
-//! in the order of their arrival.
+//! were added. A follower uses it for the requests of an append session, which must reach the raft
+//! library, openraft, in the order of their arrival.
 //!
 //! The order holds as long as the channel to which the futures send has free capacity. openraft's
 //! queue has 65,536 places, far more than the requests that all connections can have in flight.
@@ -14,10 +14,10 @@ use tokio::task::coop::{Unconstrained, unconstrained};
 
 /// Futures that each send something to a channel at their first poll, and complete in any order.
 ///
-/// Guarantees that a first poll is never deferred. tokio's channels make a task wait if it has used
-/// up its budget for one turn. A future that is added in the task's next turn would then overtake
-/// those that had to wait, so the futures are `Unconstrained`. After the first polls, only the
-/// oldest future is polled.
+/// Guarantees that a first poll is never deferred. tokio's channels make a task yield after a
+/// certain number of operations in one turn. A future that is added in the task's next turn would
+/// then overtake those that had to yield, so the futures are `Unconstrained`, which exempts them.
+/// After the first polls, only the oldest future is polled.
 pub(super) struct OrderedStart<F: Future + Unpin> {
     all: VecDeque<MaybeDone<Unconstrained<F>>>,
 }

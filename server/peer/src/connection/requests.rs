@@ -1,5 +1,5 @@
-//! One open frame connection, as the tasks see it that send requests over it. It does not matter
-//! which member has opened it.
+//! One open frame connection, from the point of view of the tasks that send requests over it. It
+//! does not matter which member has opened it.
 //!
 //! A caller writes its request here and waits. The connection's task reads the frames that arrive,
 //! and delivers each response to its request. The connection also notes whether frames arrive at
@@ -54,8 +54,8 @@ struct PendingSession {
     responses: mpsc::Sender<Frame>,
     /// The number of its requests that have no response yet.
     unanswered: usize,
-    /// Whether the other member has responded to a ping since the session last had all its
-    /// responses. The member is then alive, and only slow.
+    /// Whether the other member has responded to a ping while requests of the session were waiting.
+    /// The member is then alive, and only slow. The flag is cleared when all requests are answered.
     is_slow: bool,
 }
 
@@ -105,15 +105,16 @@ impl OpenConnection {
         self.closed.load(Relaxed)
     }
 
-    /// Returns what has happened since the previous call.
+    /// Returns what has happened since the previous call. While a long frame is arriving, it also
+    /// tells the other member that this one is alive.
     pub(super) fn check(&self) -> Activity {
         let is_receiving = self.is_receiving.swap(false, Relaxed);
         if self.has_received.swap(false, Relaxed) {
             return Activity::Received;
         }
         if is_receiving {
-            // The other member's pings are queued behind its long frame, so it gets a response to
-            // them in advance.
+            // The other member's pings are queued behind its long frame, so it would miss their
+            // responses. It gets a response without a request instead.
             let _ = self.frame_writer.put(Kind::Response, PING_NUMBER, &());
             return Activity::Received;
         }
@@ -130,8 +131,8 @@ impl OpenConnection {
         }
     }
 
-    /// Returns whether the requests of the append session wait for a member that has shown that it
-    /// is still receiving or writing them.
+    /// Returns whether requests of the append session are unanswered, although the other member has
+    /// responded to a ping. It is then still receiving them, or writing them to its disk.
     pub(super) fn has_slow_session(&self) -> bool {
         let pending = self.pending.lock();
         let session = pending.session.as_ref();
@@ -240,6 +241,7 @@ impl OpenConnection {
     /// Delivers a response to the request that waits for it. Ignores a response without a request.
     pub(super) fn deliver(&self, frame: Frame) {
         let mut pending = self.pending.lock();
+        // The frame answers a single call, or a request of the session, or a ping.
         if let Some(call) = pending.calls.remove(&frame.number) {
             // The caller may have stopped waiting.
             let _ = call.send(frame);

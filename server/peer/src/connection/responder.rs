@@ -58,13 +58,14 @@ pub trait RequestHandler: Send + Sync + 'static {
 ///
 /// The connection also carries the responses to this member's own requests, and a request in
 /// progress may need one of them. So the task stops reading only if the other member behaves
-/// abnormally: if it does not read its responses, or sends more requests than it has callers.
+/// abnormally: if it does not read its responses, or has more requests unanswered than a member
+/// ever has.
 pub(super) struct Responder {
     handler: Arc<dyn RequestHandler>,
     calls: FutureSet<ResponseFuture>,
     /// The calls that wait because too many are in progress.
     waiting: VecDeque<Frame>,
-    /// The unanswered requests of the append session. openraft has already received each of them.
+    /// The unanswered requests of the append session. Each has already been passed on to raft.
     appends: OrderedStart<AppendFuture>,
     /// The number of the current append session.
     session: u64,
@@ -116,8 +117,8 @@ impl Responder {
         match frame.kind {
             Kind::Append => self.append(frame, context),
             Kind::Ping => self.reply(connection, frame.number, Ok(Vec::new()))?,
-            // A heartbeat is never queued, because other responses of a leader may wait for its
-            // heartbeats.
+            // A heartbeat is never queued behind other calls. Those calls may wait for something
+            // that itself depends on the heartbeats of the leader.
             Kind::Heartbeat => self.call(frame),
             _ if self.calls.len() >= MAX_CONCURRENT_CALLS => self.waiting.push_back(frame),
             _ => self.call(frame),

@@ -1,4 +1,4 @@
-//! Keeps the frame connections of one client to another member, and selects the one to use.
+//! Keeps the frame connections of one link to another member, and selects the one to use.
 //!
 //! Usually there is one connection, and both members send their requests over it. If responses are
 //! missing on it, the member that waits for them opens another one. So there are at most two: the
@@ -40,7 +40,8 @@ pub(super) struct ConnectionSelector {
     opened: OutgoingConnection,
     /// The connection that the other member has opened, and on which it responds to requests.
     accepted: Option<ObservedConnection>,
-    /// Whether frames arrive only on the accepted connection.
+    /// Whether the accepted connection is used although there is an opened one, because frames
+    /// arrive only on the accepted one.
     prefers_accepted: bool,
     /// Whether the last attempt to open a connection failed.
     failed: bool,
@@ -89,6 +90,8 @@ impl ObservedConnection {
         activity
     }
 
+    /// Returns whether a response has been missing for `limit` checks, or for `SLOW_SESSION_FACTOR`
+    /// times as many if the other member is known to be alive and only slow.
     fn has_timed_out(&self, limit: u32) -> bool {
         self.unanswered >= limit.saturating_mul(SLOW_SESSION_FACTOR)
             || (self.unanswered >= limit && !self.connection.has_slow_session())
@@ -155,7 +158,7 @@ impl ConnectionSelector {
     }
 
     /// Adds a connection that the other member has opened. A member opens another one only if it
-    /// has lost the previous one.
+    /// has lost the previous one, so the requests that wait on the previous one are failed.
     pub(super) fn accept(&mut self, connection: Arc<OpenConnection>) {
         let accepted = ObservedConnection::new(connection);
         self.failed = false;
@@ -181,8 +184,10 @@ impl ConnectionSelector {
         matches!(&self.opened, OutgoingConnection::Connected(opened) if !opened.connection.is_closed())
     }
 
-    /// Checks both connections, and decides which one to use. `limit` is the number of checks for
-    /// which a response may be missing. `start` is called if another connection is needed.
+    /// Checks both connections, and decides which one to use. It pings them if a response is late,
+    /// and fails the requests that are stuck on one while the other works. `limit` is the number of
+    /// checks for which a response may be missing. `start` is called if another connection is
+    /// needed.
     pub(super) fn check(&mut self, limit: u32, start: impl FnOnce() -> ConnectFuture) -> Contact {
         // Forget the connections that have ended.
         if matches!(&self.opened, OutgoingConnection::Connected(opened) if opened.connection.is_closed())
@@ -236,6 +241,8 @@ impl ConnectionSelector {
             drop(self.connect(start));
         }
 
+        // Without any connection, a running or failed attempt to open one counts as a missing
+        // response.
         let needs_connection = (is_opening || self.failed) && self.accepted.is_none();
         if activities.contains(&Activity::Received) {
             Contact::Received

@@ -21,8 +21,9 @@ use super::requests::OpenConnection;
 use super::responder::{RequestHandler, Responder};
 use crate::dial::PeerStream;
 
-/// A function that offers an incoming connection to this member's clients for the member that has
-/// opened it. It returns false while that member is not known here.
+/// A function that hands an incoming connection to this member's `FrameClient` for the member that
+/// has opened it, so that requests can go the other way too. It returns false as long as that
+/// member is not known here. This is unrelated to the offer of a repair.
 pub(crate) type Offer = Box<dyn Fn(&Arc<OpenConnection>) -> bool + Send + Sync>;
 
 /// Serves a connection that the member `from` has opened, until the connection ends or `revoked`
@@ -63,8 +64,8 @@ pub(super) struct ConnectionTask {
     frame_reader: FrameReader,
     /// Handles the other member's requests. It is `None` if this member expects none.
     responder: Option<Responder>,
-    /// Hands the connection to the clients. It is tried again at each frame, until the member that
-    /// has opened the connection is known here.
+    /// Hands the connection to this member's `FrameClient`. It is tried again at each frame until
+    /// it succeeds, because the member that has opened the connection may not be known here yet.
     offer: Option<Offer>,
     idle_timeout: Duration,
     /// Wakes the task when the idle timeout has to be checked again.
@@ -209,8 +210,9 @@ impl ConnectionTask {
         }
     }
 
-    /// Closes an idle connection, and resets the timer. The member that has opened the connection
-    /// sends a ping after a fifth of the idle timeout.
+    /// Fails if the connection has been silent for the idle timeout, and otherwise resets the
+    /// timer. On the side that has opened the connection, it also sends a ping after a fifth of
+    /// that timeout.
     ///
     /// # Errors
     /// Fails if the idle timeout has passed.
@@ -231,7 +233,8 @@ impl ConnectionTask {
 
         // The connection ends at `end`, and the timer should fire again at `next`.
         let (end, next) = match self.pinged {
-            // The response may arrive soon, and then the next ping is due.
+            // The ping has the remaining four fifths of the timeout for its response. The timer
+            // fires earlier, because after a response the next ping is due.
             Some(pinged) => (pinged + ping_interval * 4, now + ping_interval),
             None if self.pings => (alive + self.idle_timeout, alive + ping_interval),
             None => (alive + self.idle_timeout, alive + self.idle_timeout),

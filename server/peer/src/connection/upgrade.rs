@@ -74,7 +74,8 @@ impl PeerDialer {
     /// `responds` says that this member answers requests over the connection, too.
     ///
     /// # Errors
-    /// Fails if the member is unreachable, or if another one responds ([`UpgradeRejected`]).
+    /// Fails if the member is unreachable. If a process responds but rejects the connection, for
+    /// example because it is another member, the error is [`UpgradeRejected`].
     pub(super) async fn connect(&self, responds: bool) -> io::Result<(Box<dyn PeerStream>, Bytes)> {
         let stream = first_reachable(&self.connect, &self.urls.load_full()).await?;
         tokio::time::timeout(self.idle_timeout, self.upgrade(stream, responds))
@@ -132,8 +133,8 @@ impl PeerDialer {
     }
 }
 
-/// The header with the longest time in milliseconds for which the requesting member sends nothing,
-/// not even a ping.
+/// The header with the idle timeout of the requesting member, in milliseconds. A working connection
+/// is never silent for that long, because that member sends pings.
 const IDLE_TIMEOUT_HEADER: &str = "x-metastore-silence";
 /// The header that says that the requesting member responds to requests over this connection, too.
 /// The value is the purpose of the connection. Earlier versions do not send the header, and do not
@@ -200,8 +201,8 @@ impl PeerUpgrade {
         (response, Some(accepted))
     }
 
-    /// Refuses the upgrade after all, and returns the response to send instead of that of
-    /// [`Self::accept`].
+    /// Refuses an upgrade that [`Self::accept`] has accepted, because a further check of the caller
+    /// has failed. Returns the response to send instead of the one from `accept`.
     pub fn refuse(self, reason: &str) -> Response<String> {
         let (response, _) = reject(StatusCode::CONFLICT, reason);
         response

@@ -93,8 +93,9 @@ impl CallChannel {
         let response = connection.sender.clone().send_request(request);
         let response = response.await.map_err(unavailable)?;
 
-        // Only a failed call has its gRPC status in the headers. If the server has never accepted a
-        // call, it may not be the member, so the next call connects again.
+        // Only a failed call has its gRPC status in the headers; a successful one has it in the
+        // trailers. A server that has never accepted a call may not be the member, so the
+        // connection is given up, and the next call connects again.
         if response.status().is_success() && !response.headers().contains_key(Status::GRPC_STATUS) {
             connection.is_confirmed.store(true, Relaxed);
         } else if !connection.is_confirmed.load(Relaxed) {

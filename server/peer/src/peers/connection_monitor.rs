@@ -1,6 +1,6 @@
-//! Monitors whether the other members can be reached, and opens connections to a leader that
-//! cannot. raft calls `Peers::check` at a fixed interval, and the counters here count these
-//! *checks*.
+//! Monitors whether the other members can be reached, and opens new connections to a leader that
+//! seems unreachable. raft calls `Peers::check` at a fixed interval, and the counters here count
+//! these *checks*.
 //!
 //! A leader that cannot open connections to a follower has no way to ask it for one. So a follower
 //! that misses its leader's heartbeats opens the connection itself.
@@ -16,7 +16,7 @@ const RETRY_CHECKS: u32 = 20;
 
 /// Checks the frame connections to each member, and keeps track of the contact with the leader.
 pub(super) struct ConnectionMonitor {
-    /// How long a response may be missing before another connection is used.
+    /// How long a response may be missing on a frame connection before a second one is used.
     failover_timeout: Duration,
     leader: LeaderContact,
 }
@@ -32,7 +32,8 @@ struct LeaderContact {
     /// The number of checks that have found a request without a response, since the leader last
     /// sent something.
     unanswered: u32,
-    /// The number of checks since the leader was lost.
+    /// The number of checks since the leader was lost, that is, became silent or stopped
+    /// responding.
     lost: u32,
     /// The number of checks since this member has needed to open a connection for the log itself.
     without_log: u32,
@@ -78,8 +79,8 @@ impl ConnectionMonitor {
         let leader = &mut self.leader;
         if leader.id == Some(id) {
             leader.update(control);
-            // A second connection would stay open for good, so a new leader first gets the time to
-            // use the existing one.
+            // The leader is lost if it is silent, or does not respond. A second connection would
+            // stay open permanently, so a new leader first gets the time to use the existing one.
             let is_new = leader.age < limit && links.control.is_open();
             let is_lost = !(leader.has_contact || is_new) || leader.unanswered >= limit;
             leader.ensure_connections(links, is_lost);
@@ -109,8 +110,8 @@ impl LeaderContact {
     fn ensure_connections(&mut self, links: &PeerLinks, is_lost: bool) {
         if !is_lost {
             self.lost = 0;
-            // If the leader uses a connection for `control` that this member has opened, it may be
-            // unable to open one for the log.
+            // If this member had to open the connection for `control`, the leader may be unable to
+            // open one for the log, too. So this member opens that as well.
             if links.control.has_opened() && !links.log.has_opened() {
                 if self.without_log.is_multiple_of(RETRY_CHECKS) {
                     links.log.ping_or_connect();

@@ -2,8 +2,8 @@
 //! leader needs.
 //!
 //! A new connection needs a name server, valid certificates and a file descriptor, and the fault
-//! that ends a leader may take these away, too. So the links are opened in advance. The task sleeps
-//! while all links are open, or while the member does not respond.
+//! that makes a leader fail may take these away, too. So the links are opened before an election
+//! needs them. The task sleeps as long as all links are open, or the member does not respond.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +29,7 @@ const LOGGED_ATTEMPT: u32 = 4;
 
 pub(super) struct Reconnector {
     pub(super) peer_id: u64,
+    /// The request with which this member introduces itself. It contains this member's IDs.
     pub(super) hello: HelloRequest,
     pub(super) control: FrameClient,
     pub(super) log: FrameClient,
@@ -61,8 +62,8 @@ impl Reconnector {
             }
 
             tokio::select! {
-                // When a frame connection ends, the member counts as inactive until its next
-                // response. So this event also follows the end of such a connection.
+                // The end of a frame connection needs no event of its own. It makes the member
+                // inactive, so the member's next response notifies `on_active`.
                 () = self.metrics.on_active.notified() => {}
                 () = self.calls.wait_closed() => {}
                 () = self.bulk.wait_closed() => {}

@@ -25,12 +25,14 @@ fn filter(bytes: &[u8]) -> Vec<u8> {
 
 /// Creates a connection whose requests have an invalid authority: `a:1,b:2`, and a compressed one.
 fn connection() -> Vec<u8> {
+    // The kinds of frames are 0 for DATA, 1 for HEADERS and 4 for SETTINGS.
     let frame = |kind: u8, payload: &[u8]| {
         let length = (payload.len() as u32).to_be_bytes();
         let header = [length[1], length[2], length[3], kind, 4, 0, 0, 0, 1];
         [&header[..], payload].concat()
     };
 
+    // 0x83 is `:method: POST`. 0x41 starts a value of `:authority`, whose length follows.
     let plain = [&[0x83, 0x41, 7][..], b"a:1,b:2"].concat();
     let compressed = [0x83, 0x41, 0x84, 0x1d, 0xc0, 0xdc, 0x17];
     [

@@ -12,7 +12,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::timeout;
 
-/// How long an attempt may take before the next address is tried beside it.
+/// How long an attempt may take before the next address is tried in parallel.
 const FALLBACK_DELAY: Duration = Duration::from_millis(300);
 
 /// Calls `connect` for one address after the other, and returns the first connection. The caller

@@ -21,7 +21,8 @@ const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for a name whose lookups have all failed so far. It is short, so that the name
 /// hardly delays the member's other URLs.
 const REPEATED_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
-/// Pause between two lookups while the last address does not respond.
+/// The pause between two lookups, which are repeated for as long as the dial to the last known
+/// addresses has not finished.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A lookup that takes this long is logged.
 const SLOW_LOOKUP_TIME: Duration = Duration::from_secs(1);
@@ -48,8 +49,9 @@ impl KnownAddresses {
         }
     }
 
-    /// Calls `dial` with the last addresses of a URL. If a lookup finds other addresses before that
-    /// call has finished, it is dropped, and `dial` is called with the new ones.
+    /// Calls `dial` with the last known addresses of a URL, and looks the name up meanwhile. If the
+    /// lookup finds other addresses before that call has finished, the call is cancelled, and
+    /// `dial` is called with the new ones.
     pub(super) async fn dial<T, F: Future<Output = io::Result<T>>>(
         &self,
         url: &Url,

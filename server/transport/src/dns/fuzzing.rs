@@ -9,8 +9,9 @@ use simple_dns::{CLASS, Name, Packet, PacketFlag, ResourceRecord};
 use super::question::{Question, RecordType, Reply};
 use super::{Resolver, Srv};
 
-/// Reads the input as the response to a query for SRV records, and to a query for names. The ID in
-/// the input is replaced by that of the query, which is random.
+/// Reads the input as the response to a query for SRV records, and as the response to a reverse
+/// lookup, whose PTR records are read as `String`. The ID in the input is replaced by that of the
+/// query, which is random.
 pub const RESPONSE: Decoder = Decoder {
     name: "dns-response",
     generate: || {
@@ -20,7 +21,8 @@ pub const RESPONSE: Decoder = Decoder {
         ]
     },
     decode: |input| has_records::<Srv>(SERVICE, input) | has_records::<String>(ADDRESS, input),
-    // The factor is high because a record of 14 bytes can refer to two names of 254 bytes.
+    // This is the memory that is allowed for each byte of input. It is high because a record of 14
+    // bytes can refer to two names of 254 bytes.
     memory_factor: 1_000,
 };
 
@@ -34,7 +36,8 @@ pub const CONFIGURATION: Decoder = Decoder {
         // Invalid parts are ignored, so the input counts as valid if it has any effect.
         !names.is_empty() && resolver != Resolver::read(b"")
     },
-    // The factor is high because a search domain of two bytes already results in a whole name.
+    // The memory for each byte of input is high, because a search domain takes only two bytes in
+    // the input, but a whole name is built for it.
     memory_factor: 200,
 };
 

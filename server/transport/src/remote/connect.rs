@@ -19,9 +19,9 @@ use crate::stream::Stream;
 use crate::tls::{PeerClientTls, TlsOptions};
 use crate::url::Url;
 
-/// The other scheme is tested only once for this many failed greetings. The test takes a connection
-/// of its own. If it followed every failure, a round-robin load balancer could always give its only
-/// working server to the test.
+/// The other scheme is tested only at the first of each this many failed greetings. The test takes
+/// a connection of its own. If it followed every failure, a round-robin load balancer could always
+/// give its only working server to the test, and never to a real connection.
 const SCHEME_TEST_PERIOD: u32 = 8;
 
 /// The start of the text that `tls::handshake_text` returns for an alert of the server.
@@ -152,8 +152,8 @@ impl Connector {
             return result;
         }
 
-        // The greeting is repeated first, because a load balancer also closes the connection if one
-        // of its servers is down.
+        // The greeting is repeated first, because its failure need not mean a wrong scheme: a load
+        // balancer also closes the connection if one of its servers is down.
         let result = greet().await;
         if result.is_ok() || !self.speaks_other_scheme(&url).await {
             return result;
@@ -238,7 +238,8 @@ impl Connector {
     }
 }
 
-/// Returns whether an endpoint is a URL rather than `host:port`. A host can have the name `unix`.
+/// Returns whether an endpoint is a URL rather than `host:port`. `unix:2379` is not a URL, but a
+/// host with the name `unix` and a port.
 pub fn has_scheme(endpoint: &str) -> bool {
     match endpoint.split_once(':') {
         Some(("unix" | "unixs", rest)) => rest.parse::<u16>().is_err(),

@@ -24,8 +24,8 @@ thread_local! {
     static LAST_REJECTION: Cell<Option<Rejection>> = const { Cell::new(None) };
 }
 
-/// Replaces a verifier's error by one for which rustls sends Go's alert. `usage` is that of the
-/// rejected certificate.
+/// Replaces a verifier's error by one for which rustls sends Go's alert, and stores the real reason
+/// for `take_reason`. `usage` says whether the rejected certificate is a client's or a server's.
 pub(super) fn with_alert(error: Error, usage: Usage) -> Error {
     let Error::InvalidCertificate(reason) = error else {
         return error;
@@ -52,10 +52,12 @@ fn error_with_alert(reason: &CertificateError, usage: Usage) -> CertificateError
     // For this error, rustls sends the alert `bad_certificate`.
     let bad_certificate = CertificateError::BadEncoding;
     if usage == Usage::Server {
-        // A client does not report why it rejects a server.
+        // Go's client sends the same alert for every reason for which it rejects a server.
         return bad_certificate;
     }
 
+    // A CA with the right name but an invalid signature counts as unknown. An unknown CA and an
+    // invalid time have alerts of their own.
     match reason {
         CertificateError::Other(other)
             if matches!(

@@ -87,8 +87,9 @@ impl PeerClientTls {
             .map_err(with_handshake_text)
     }
 
-    /// Returns a configuration that verifies `host` as it is written. rustls removes a dot at its
-    /// end, and rejects names that Go accepts, such as `etcd.1`.
+    /// Returns a configuration that verifies `host` as it is written. The server name of the
+    /// handshake is not used for that, because rustls removes a dot at its end, and rejects names
+    /// that Go accepts, such as `etcd.1`.
     fn config_for(&self, host: &str) -> Arc<ClientConfig> {
         let loaded = self.loaded.current();
         let mut config = loaded.config.clone();
@@ -106,7 +107,8 @@ impl PeerClientTls {
 }
 
 /// Returns the certificate and key files to present: those for outgoing connections if there are
-/// any, otherwise those of the port. As long as the port has none, nothing is presented.
+/// any, otherwise those of the port. If the port has no files, or a generated certificate, nothing
+/// is presented, even if there are files for outgoing connections.
 fn client_key_pair(options: &TlsOptions) -> Result<Option<(PathBuf, PathBuf)>, Error> {
     if options.is_self_signed() {
         return Ok(None);
@@ -139,6 +141,7 @@ fn read_identity(
 ) -> Result<Arc<CertifiedKey>, Error> {
     let identity = files::read_key_pair(cert, key, provider)?;
     let name = common_name(identity.end_entity_cert()?).unwrap_or_default();
+    // A proxy must present no common name, because etcd would take it as the user of all requests.
     if options.forbids_common_name && !name.is_empty() {
         let path = cert.to_owned();
         return Err(Error::CommonName { name, path });

@@ -18,13 +18,16 @@ pub(super) fn value<'c>(certificate: &X509Certificate<'c>, oid: &Oid<'_>) -> Opt
     Some(extension.value)
 }
 
-/// Rejects a certificate with critical extensions that Go does not know.
+/// Rejects a certificate with critical extensions that Go does not know, and one that has
+/// extensions although its version is before 3.
 pub(super) fn check(certificate: &X509Certificate<'_>) -> Result<(), CertificateError> {
     if certificate.version() != X509Version::V3 && !certificate.extensions().is_empty() {
         return Err(CertificateError::BadEncoding);
     }
 
     for extension in certificate.extensions() {
+        // As in Go, alternative names count as known if at least one is of a known kind. Name
+        // constraints must all be of known kinds, because none may be ignored.
         let is_known = match extension.parsed_extension() {
             ParsedExtension::SubjectAlternativeName(names) => {
                 names.general_names.iter().any(is_known_name)
@@ -72,6 +75,8 @@ fn is_known_name(name: &GeneralName<'_>) -> bool {
     )
 }
 
+/// Returns whether all constraints are on kinds of names that Go knows. They are in two optional
+/// lists: the permitted names and the excluded ones.
 fn has_known_names(constraints: &NameConstraints<'_>) -> bool {
     [
         &constraints.permitted_subtrees,

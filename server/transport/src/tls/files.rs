@@ -22,8 +22,8 @@ use super::pem::{self, Content, Skipped};
 use super::system;
 use super::x509::{parse, validity};
 
-/// CA certificates in two forms: `anchors` for webpki's verification, and `certificates` for the
-/// verification by Go's rules.
+/// CA certificates in two forms, because a chain is verified twice: `anchors` for webpki, the
+/// library that rustls uses, and `certificates` for the verification by Go's rules.
 #[derive(Debug)]
 pub(super) struct CaCertificates {
     pub(super) anchors: Arc<RootCertStore>,
@@ -58,6 +58,7 @@ fn read_certificates(
     let mut certificates = CertificateDer::pem_slice_iter(&bytes)
         .collect::<Result<Vec<_>, _>>()
         .map_err(|error| content(path, skipped.explain(pem::describe_error(&error))))?;
+    // A file of CAs may also have certificates with another PEM label than `CERTIFICATE`.
     if kind == Content::Cas {
         certificates.extend(pem::relabelled_cas(&bytes));
     }

@@ -16,8 +16,9 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Returns the log message for a failed handshake, as in Go: `remote error` if the other side has
 /// rejected the connection, and otherwise this side's reason.
 ///
-/// The caller must call this directly after the handshake. The reason is kept in a thread-local
-/// variable, which the next handshake on this thread replaces.
+/// The caller must call this directly after the handshake. The reason for a rejected certificate is
+/// kept in a thread-local variable (see `alert.rs`), which the next handshake on this thread
+/// replaces.
 pub fn handshake_text(error: &io::Error) -> String {
     let inner = error
         .get_ref()

@@ -16,7 +16,8 @@ pub struct TlsOptions {
     pub client_key_file: Option<PathBuf>,
     /// Whether client certificates are mandatory.
     pub client_cert_auth: bool,
-    /// The trusted CAs. Setting only this makes client certificates mandatory, too.
+    /// The trusted CAs. Setting this makes client certificates mandatory, even without
+    /// `client_cert_auth`.
     pub trusted_ca_file: Option<PathBuf>,
     /// The revoked certificates, of clients and of the servers of outgoing connections.
     pub crl_file: Option<PathBuf>,
@@ -32,8 +33,9 @@ pub struct TlsOptions {
     pub server_name: Option<String>,
     /// For outgoing connections: whether every server certificate is accepted.
     pub insecure_skip_verify: bool,
-    /// For outgoing connections: whether the presented certificate must have no common name. etcd
-    /// would take that name as the user, but a proxy sends the requests of others.
+    /// For outgoing connections: whether this side's own certificate must have no common name. A
+    /// proxy needs this: it sends the requests of others, and etcd would take that name as their
+    /// user.
     pub forbids_common_name: bool,
     /// Whether a certificate is generated if none is given.
     pub auto: bool,

@@ -1,9 +1,9 @@
 //! Passes a client's TLS connection unchanged to another server, which performs the handshake. A
 //! member that waits in a switch does this to forward clients to etcd with their own identity.
 //!
-//! Guarantees: this port's lowest version of TLS and the timeout of the handshake still apply,
-//! because the server's first record shows the version. Nothing else can be checked: TLS 1.3
-//! encrypts the rest, including the certificate of the client.
+//! Guarantees: this port's lowest allowed version of TLS and the timeout of the handshake still
+//! apply, because the server's first TLS record shows the version. Nothing else can be checked: TLS
+//! 1.3 encrypts the rest, including the certificate of the client.
 
 use std::io;
 
@@ -41,6 +41,7 @@ pub(super) async fn pass(
     };
     let responses = async {
         let first = timeout(HANDSHAKE_TIMEOUT, read_record(&mut from_server)).await??;
+        // An alert of the server is passed on, so that the client learns the real reason.
         let is_alert = first.starts_with(&[ALERT_TYPE]);
         if min_version == Some(Version::Tls13) && !is_alert && !selects_tls13(&first) {
             to_client.write_all(&VERSION_ALERT).await?;

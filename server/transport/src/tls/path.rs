@@ -1,6 +1,6 @@
 //! Searches for a path of certificates from a client or server to a trusted CA, by Go's rules
 //! (`crypto/x509/verify.go`). These rules decide whose certificate etcd accepts, and they differ
-//! from webpki's. `verify.rs` applies both during a handshake.
+//! from those of webpki, the library that rustls uses. `verify.rs` applies both during a handshake.
 //!
 //! Guarantees: a certificate is accepted only if it is itself trusted, or if valid signatures of
 //! CAs lead from it to a trusted certificate, and if each certificate of this path is valid at the
@@ -78,7 +78,8 @@ enum Stage {
 #[derive(Default)]
 struct PathSearch {
     signature_checks: usize,
-    /// Why a candidate was rejected. As in Go, the reason of the latest stage has precedence.
+    /// Why a candidate was rejected. As in Go, the reason of the candidate that has passed the most
+    /// checks is reported.
     rejection: Option<(Stage, CertificateError)>,
 }
 
@@ -219,6 +220,7 @@ impl PathRules<'_> {
     }
 
     /// Checks whether `issuer` is a valid CA above a path that already has `issued` certificates.
+    /// All but the first of those are intermediate CAs.
     fn check_issuer(
         &self,
         issuer: &X509Certificate<'_>,

@@ -1,6 +1,6 @@
-//! Finds the blocks of a PEM file that the parser skips, and names the cause for each. The parser
-//! skips a malformed block silently, so the code that reads certificates and keys adds these causes
-//! to its errors and warnings.
+//! Finds the blocks of a PEM file that the parser of rustls skips, and names the cause for each.
+//! That parser skips a malformed block silently, so the code that reads certificates and keys adds
+//! these causes to its errors and warnings.
 //!
 //! Guarantees: a message contains line numbers, but nothing of a block's content, which can be a
 //! key. A skipped block is never repaired, because a CA that etcd does not trust must not become
@@ -16,7 +16,8 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 const BEGIN: &str = "-----BEGIN ";
 const DASHES: &str = "-----";
-/// Other labels of a certificate. etcd accepts them only in a file of CAs.
+/// The labels other than `CERTIFICATE` that a certificate can have. etcd accepts them only in a
+/// file of CAs.
 const CA_LABELS: [&str; 2] = ["TRUSTED CERTIFICATE", "X509 CERTIFICATE"];
 const MAX_REPORTED_BLOCKS: usize = 8;
 
@@ -117,8 +118,8 @@ impl Skipped {
     }
 }
 
-/// Returns a text for an error of the parser. The error's own text can contain a line of the file,
-/// and so a part of a key.
+/// Returns a fixed text for an error of the parser. The error's own text is not used, because it
+/// can contain a line of the file, and so a part of a key.
 pub fn describe_error(error: &pem::Error) -> &'static str {
     match error {
         pem::Error::NoItemsFound => "no PEM data",
@@ -143,6 +144,7 @@ fn describe_file(bytes: &[u8], content: Content) -> Option<&'static str> {
     match bytes {
         [] => Some("the file is empty"),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Some("the file is in UTF-16; save it as UTF-8"),
+        // A large ASN.1 sequence begins with these bytes. Revocation lists may be in DER.
         [0x30, 0x81..=0x83, ..] if content != Content::RevocationLists => {
             Some("the file is in the binary format DER; convert it to PEM with openssl")
         }

@@ -15,7 +15,8 @@ use super::x509;
 use crate::dns::{Resolver, hosts_file};
 use crate::lookup_cache::{Lookup, LookupCache};
 
-/// How long a connection waits for a name server to contradict an earlier match.
+/// How long a connection waits for a new lookup if the previous one has matched. After that time
+/// the earlier match counts.
 const RECHECK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The error if the names of a certificate do not match the address.
@@ -144,8 +145,8 @@ async fn is_match(lookup: Lookup<Option<String>>) -> bool {
     }
 }
 
-/// Returns a name of the address that matches one of the hosts. It fails if the address has no
-/// name, and it blocks.
+/// Returns a name of the address that matches one of the hosts, or `None` if its names do not
+/// match. It fails if the lookup finds no name at all. The call blocks.
 fn find_name(remote: IpAddr, hosts: &[String]) -> Result<Option<String>, String> {
     let first = dns_lookup::lookup_addr(&remote).map_err(|error| error.to_string())?;
     if matches_any(&first, hosts) {

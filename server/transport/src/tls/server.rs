@@ -119,8 +119,8 @@ impl ServerTls {
 
         let (_, connection) = stream.get_ref();
         let leaf = connection.peer_certificates().and_then(<[_]>::first);
-        // Only peers are checked. etcd also checks on its metrics ports, but scrapers rely on the
-        // absence of the check there.
+        // Only the peer port makes this check. etcd makes it on its metrics ports too, but with
+        // MetaStore, scrapers rely on it not being made there.
         if self.check_san
             && kind == EndpointKind::Peer
             && let Some(leaf) = leaf
@@ -167,6 +167,7 @@ fn log_rejection(
         EndpointKind::Client => "rejected connection on client endpoint",
         EndpointKind::Peer => "rejected connection on peer endpoint",
     };
+    // A client that just closes the connection, such as a TCP probe, causes no warning.
     if error == "unexpected eof" || error == "tls handshake eof" {
         tracing::debug!(remote_addr = %remote, error, "{message}");
     } else {

@@ -43,7 +43,8 @@ pub(super) fn verify_tls13(
     }
 }
 
-/// Returns whether webpki rejects a certificate only because it is not of version 3.
+/// Returns whether webpki, the library with which rustls parses certificates, rejects one only
+/// because it is not of version 3.
 fn is_unsupported_version(error: &Error) -> bool {
     webpki_error(error) == Some(&webpki::Error::UnsupportedCertVersion)
 }

@@ -1,8 +1,8 @@
 //! The verifiers that rustls calls for the certificate of the other side of a handshake.
 //!
-//! They apply three sets of rules in turn: the checks of webpki, which rustls uses by default; Go's
-//! rules for certificate paths, so that nothing is accepted that etcd would reject; and etcd's own
-//! rules for names and revocations.
+//! They apply three sets of rules in turn: the checks of webpki, the library that rustls uses by
+//! default; Go's rules for certificate paths, so that nothing is accepted that etcd would reject;
+//! and etcd's own rules for names and revocations.
 
 use std::sync::Arc;
 
@@ -56,7 +56,8 @@ impl ChainRules {
         let by_go = rules.verify(end_entity, intermediates);
         match by_webpki {
             Err(error) if !is_unsupported_form(&error) && !rules.trusts(end_entity) => {
-                // If both reject the chain, the reason is Go's.
+                // webpki's rejection counts. If Go's rules reject the chain too, their reason is
+                // reported.
                 Err(by_go.err().map_or(error, Error::from))
             }
             _ => Ok(by_go?),
@@ -64,8 +65,9 @@ impl ChainRules {
     }
 }
 
-/// Returns whether webpki rejects a certificate of a form that Go accepts: a CA as client or
-/// server, a version before 3, and the purpose "any".
+/// Returns whether webpki rejects a certificate for a form that Go may accept: a CA as client or
+/// server, a version before 3, or a list of purposes without the required one, because Go also
+/// accepts the purpose "any".
 fn is_unsupported_form(error: &Error) -> bool {
     let is_purpose = matches!(
         error,

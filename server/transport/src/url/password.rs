@@ -28,6 +28,8 @@ pub fn redact_passwords(text: &str) -> String {
 /// socket has no password.
 fn password_before(text: &str) -> Option<Range<usize>> {
     let (scheme, rest) = text.rsplit_once("://").unwrap_or(("", text));
+    // `text` may be a list, so its last endpoint is a socket in three cases: after `unix://`, after
+    // `unix:` behind a comma, and after `unix:` at the start.
     let is_socket = ["unix", "unixs"].iter().any(|name| {
         scheme.to_ascii_lowercase().ends_with(name)
             || rest.contains(&format!(",{name}:"))
