@@ -1,6 +1,6 @@
-//! Tracks the feature level that all members support. The prober passes each Hello request and
-//! response of another member to the tracker. `decision` computes the level from these messages,
-//! and `file` keeps it for the next start.
+//! Tracks the feature level that all members support. The prober, which is the task that regularly
+//! calls the other members, passes each of their Hello requests and responses to the tracker.
+//! `decision` computes the level from these messages, and `file` keeps it for the next start.
 
 mod decision;
 pub(crate) mod file;
@@ -55,6 +55,8 @@ impl LevelTracker {
         // The lock is taken before the members are read, so that an older list of members cannot
         // replace a newer one.
         let mut cluster = self.cluster.lock();
+        // A member has caught up when it has applied everything that was committed at its start.
+        // Only then is its list of members complete.
         if self.replica.visible.has_caught_up() {
             cluster.set_caught_up();
         }

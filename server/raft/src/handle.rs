@@ -113,8 +113,8 @@ impl RaftHandle {
     }
 
     /// Like [`Self::propose`], but for a command of a client, which waits for its connection's
-    /// turn. `work` is the cost of applying the command, as a number of bytes that take as long to
-    /// write.
+    /// turn. `work` is the cost of applying the command. It is given as the number of bytes whose
+    /// writing would take as long.
     pub fn propose_for_client(
         &self,
         flow: &ProposalFlow,
@@ -176,8 +176,11 @@ impl RaftHandle {
     }
 
     /// Returns whether a member that has caught up may serve clients: it has applied the entries of
-    /// its leader, and not other entries with the same terms and indexes. A new member also waits
-    /// until these entries are durable. So a member that has served and has no log has lost data.
+    /// its leader, and not other entries with the same terms and indexes. A member that has never
+    /// served also waits until these entries are durable. So a member that has served and has no
+    /// log has lost data.
+    ///
+    /// The call first waits until the search for a twin has shown that this process may run.
     pub async fn confirm_history(&self) -> bool {
         let replica = &self.replica;
         replica.process.wait_cleared().await;
@@ -298,6 +301,7 @@ impl RaftHandle {
     /// election.
     pub async fn transfer_leadership(&self, limit: Duration) {
         let replica = &self.replica;
+        // The two round trips and syncs that are added are limited to the request timeout.
         let delays = replica.peers.longest_round_trip() + replica.log.metrics().last_sync_time();
         let limit = limit + (delays * 2).min(replica.timeouts.request_timeout);
         let transfer = transfer::transfer_leadership(replica, |_| true);
@@ -326,8 +330,8 @@ impl RaftHandle {
         voters
     }
 
-    /// Adds a snapshot that a client has requested to the metric of the snapshots that are sent to
-    /// members.
+    /// Adds the duration of a snapshot that a client has requested to the same metric that has the
+    /// durations of the snapshots for other members.
     pub fn record_client_snapshot(&self, took: Duration) {
         let metrics = &self.replica.shared.group_metrics;
         metrics.state_sending.observe_duration(took);
@@ -382,7 +386,8 @@ impl RaftHandle {
         }
 
         // The tasks that usually publish the leader and answer the waiting clients may not run
-        // again.
+        // again. So this function publishes that there is no leader, ends the reads that need no
+        // round of raft, and fails the waiting reads and proposals.
         let shared = &self.replica.shared;
         shared.set_leadership(0, 0);
         shared.sole_member.clear();
@@ -390,8 +395,9 @@ impl RaftHandle {
         shared.waiters.fail_all(ProposeError::Stopped);
     }
 
-    /// Resolves when raft must be stopped, because its core, the log or the engine has failed, or
-    /// their files are gone.
+    /// Resolves when raft must be stopped, because its core, the log or the engine has failed,
+    /// their files are gone, or another member has shown that this member's data is not that of the
+    /// cluster.
     pub async fn wait_failed(&self) -> Failure {
         tokio::select! {
             failure = self.core_failed() => failure,

@@ -5,6 +5,9 @@
 //! The machine does no I/O and reads no clock: each call gets the time. Other tasks record events
 //! in it. The task in `leadership_io/task.rs` ticks it, and executes the actions that a tick
 //! returns.
+//!
+//! As in openraft, a *vote* is a term together with a candidate, so it also identifies the leader
+//! of a term. Votes are ordered by their terms.
 
 mod check_timer;
 mod contacts;
@@ -82,7 +85,8 @@ pub(crate) enum Action {
     /// Logs that no quorum responds to the heartbeats of this member any more.
     ReportQuorumLoss,
     /// Checks the connections to the other members for missing responses. If another member leads,
-    /// `leader` has its id, and whether it has been in contact within the failover timeout.
+    /// `leader` has its id, and whether it has been in contact within the failover timeout. That is
+    /// the time after which a silent connection is replaced by another one.
     CheckConnections {
         leader: Option<(u64, bool)>,
     },
@@ -202,7 +206,8 @@ impl LeadershipMachine {
             Event::HeartbeatAccepted => self.checks.record_heartbeat(now),
             Event::RequestSent => self.checks.record_request(now),
             Event::ConnectionsChecked { is_answered } => {
-                // A member without a leader is not idle, so that it soon notices one.
+                // The connections of an idle member are checked less often. A member without a
+                // leader does not count as idle, so that it soon notices one.
                 self.checks.record_result(is_answered && self.leader != 0);
             }
             Event::Polled { id, asked, answer } => {
@@ -253,8 +258,9 @@ impl LeadershipMachine {
             actions.push(Action::ReportQuorumLoss);
         }
 
-        // A follower whose log stalls applies no more entries. It reports no leader, so that
-        // clients that require a leader move their watches to another member.
+        // A follower's log stalls if its disk hangs or is full, or if entries do not reach it. It
+        // then applies no more entries. It reports no leader, so that clients that require a leader
+        // move their watches to another member.
         let is_hidden = observed.is_log_stalled && self.leader != self.options.member_id;
         // A halted leader only replicates its log. It must not expire leases or change members by
         // its outdated state.
@@ -272,8 +278,10 @@ impl LeadershipMachine {
     ///
     /// openraft remembers a leader until it votes for another one, even after a restart. So this
     /// function does not count a leader that has been out of contact for an election timeout, that
-    /// could not reach a quorum for as long, or that this member could not reach for as long. A
+    /// this member could not reach for as long, or that has had no quorum for twice as long. A
     /// leader without a quorum cannot step down in openraft, so its followers must leave it.
+    ///
+    /// This member counts itself as the leader only as long as a quorum responds to it.
     fn find_leader(&self, now: Instant, observed: &Observation) -> u64 {
         let Some(leader) = observed.raft.leader else {
             return 0;

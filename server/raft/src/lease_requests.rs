@@ -35,7 +35,8 @@ pub struct Renewal {
     /// The TTL in seconds.
     pub ttl: i64,
     /// Whether the log contains a checkpoint with the remaining TTL of the lease. The renewal has
-    /// made that checkpoint outdated, but a new leader would still use it.
+    /// made that checkpoint outdated, but a new leader would still use it. So the caller must clear
+    /// it.
     pub checkpointed: bool,
 }
 
@@ -126,6 +127,8 @@ impl Leases {
         wait_for_committed(replica).await.ok_or(NoAnswer)?;
 
         let result = query(&*self.lessor).map_err(|_| NoAnswer)?;
+        // A lease that is not found needs the confirmation even on a sole voter, because that also
+        // waits for the grants that were acknowledged before.
         if result.is_some() && replica.is_sole_voter() {
             // Without other voters no other member can have been elected.
             return Ok(result);
@@ -171,7 +174,8 @@ async fn confirm_leadership(replica: &Replica) -> Option<()> {
     readable(replica, index).await
 }
 
-/// Waits until a read may use this member's state as of `index`. Returns none after a timeout.
+/// Waits until this member's state has everything up to `index` that a client may have seen.
+/// Returns none after a timeout.
 async fn readable(replica: &Replica, index: u64) -> Option<()> {
     let readable = wait_readable(replica, index);
     let limit = replica.timeouts.request_timeout;

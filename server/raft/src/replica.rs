@@ -121,7 +121,8 @@ impl Replica {
     /// Returns whether this member has lost its leader, so that it may vote for another one.
     pub(crate) fn is_without_leader(&self) -> bool {
         // The published leader is checked too, because the state machine of leadership keeps its
-        // last leader when raft has ended. But a halted member hides its leader only from clients.
+        // last leader when raft has ended. That check is skipped for a halted member, which
+        // publishes no leader even though it has one.
         (self.shared.leadership().leader == 0 && !self.shared.damage.is_halted())
             || self.shared.leadership_machine().is_without_leader()
     }
@@ -165,7 +166,8 @@ impl Replica {
     ) -> Option<T> {
         let replaced = async {
             let mut leadership = self.shared.watch_leadership();
-            // A member that was just elected is asked before it counts itself as the leader.
+            // `leader` can be this member itself, which is asked right after its election, before
+            // it has published that it leads.
             let mut leads = leader == self.shared.member_id || leadership.borrow().leader == leader;
             while leads {
                 leads = leadership.changed().await.is_ok() && leadership.borrow().leader == leader;
@@ -194,8 +196,8 @@ impl Replica {
         is_removed && self.membership().get_node(&id).is_none()
     }
 
-    /// Returns whether a member's vote counts, or may count again: an uncommitted change may be
-    /// undone.
+    /// Returns whether a member's vote counts, or may count again. That is true for any id while
+    /// the last change of the membership is not committed, because that change may be undone.
     pub(crate) fn may_vote(&self, id: u64) -> bool {
         let now = self.membership();
         let changed_at = now.log_id().map(|changed| changed.index);
@@ -246,8 +248,8 @@ impl Replica {
     }
 
     /// Returns the other voter with the longest log, of those for which `is_candidate` returns
-    /// true. Only a leader knows the logs, so a follower returns none. A voter that cannot
-    /// replicate is the last choice.
+    /// true. Only a leader knows the logs, so a follower returns none. A voter is the last choice
+    /// if entries do not reach it, or if its own entries did not get through when it led.
     pub(crate) fn most_up_to_date_voter(&self, is_candidate: impl Fn(u64) -> bool) -> Option<u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -305,7 +307,7 @@ pub(crate) trait PeerView {
 impl PeerView for Replica {
     fn has_caught_up(&self, id: u64) -> bool {
         // On a slow connection some entries are always in flight. So it is also enough to have the
-        // entries that the log had an election ago.
+        // entries that the log had `max_election_time` ago.
         let earlier = self.earlier_length.load(Relaxed);
         let is_close = |LogProgress { replicated, total }| {
             replicated > 0 && (replicated + MAX_LEARNER_LAG >= total || replicated >= earlier)

@@ -3,7 +3,8 @@
 //! a leader every second.
 //!
 //! Guarantees: a leader hands over only to a quorum whose members exchange large messages. Slow
-//! links and slow disks change nothing. While entries are acknowledged, the task sends no message.
+//! networks and slow disks change nothing. As long as entries are acknowledged, the task sends no
+//! message.
 
 mod follower;
 mod handover;
@@ -20,7 +21,7 @@ use leader::LeaderCheck;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs until the group is stopped.
+/// Runs until raft is stopped.
 pub(crate) async fn watch_replication(replica: Arc<Replica>) {
     let mut follower = FollowerCheck::default();
     let mut leader = LeaderCheck::new(&replica);

@@ -30,8 +30,8 @@ pub struct Leadership {
     /// The leader; 0 if it is unknown or has lost contact with this member.
     pub leader: u64,
     pub term: u64,
-    /// Whether this member is a learner in the table of members. A member that gets its vote as
-    /// soon as it has caught up already counts as a voter.
+    /// Whether this member is a learner in the table of members. A member that was added as a voter
+    /// is none, even while raft withholds its vote until it has caught up.
     pub is_learner: bool,
 }
 
@@ -53,7 +53,8 @@ pub(crate) struct SharedState {
     /// The term of the last entry that was applied, and whose clients have their responses.
     settled: watch::Sender<u64>,
     members: watch::Sender<Arc<Members>>,
-    /// The origin of `members`. It has its own field, because each append needs it.
+    /// The origin of the history, which is stored with `members`. It has its own field, because
+    /// each append needs it.
     origin: AtomicU64,
     removed: watch::Sender<bool>,
     voters: AtomicUsize,

@@ -1,10 +1,10 @@
 //! Sends the state of the leader to a follower that lacks entries which are purged already.
 //!
 //! A snapshot contains all rows of the engine as they were between two batches. The rows are read
-//! in key order from a snapshot of the engine, which stays pinned meanwhile, and are split into
-//! numbered chunks with checksums. The receiver writes the chunks into a staged engine as they
-//! arrive. An interrupted transfer resumes after the last received chunk. Both members keep serving
-//! requests.
+//! in key order from a snapshot of the engine, which is *pinned*, that is, kept open meanwhile.
+//! They are split into numbered chunks with checksums. The receiver writes the chunks into a new
+//! engine beside its current one as they arrive. An interrupted transfer resumes after the last
+//! received chunk. Both members keep serving requests.
 
 mod cache;
 mod chunks;
@@ -71,9 +71,9 @@ pub(crate) async fn send(
         tracing::warn!(snapshot_index, remote_peer_id, %error, "failed to send database snapshot");
     };
 
-    // The receiver is first asked how many chunks it has. openraft repeats this ten times a second
-    // while the receiver is down or its disk is full, so that the receiver catches up at once. So
-    // only the first rejection for a full disk is logged.
+    // The receiver is first asked how many chunks it has. While the receiver is down or its disk is
+    // full, openraft repeats this ten times a second, which lets the receiver catch up as soon as
+    // it can. Only the first rejection for a full disk is logged, because there are so many.
     let progress = client.snapshot_progress(request).await;
     let progress = progress.inspect_err(|error| {
         if error.code() == Code::ResourceExhausted && rejections.record_full_disk() {

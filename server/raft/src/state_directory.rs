@@ -87,8 +87,8 @@ impl StateDirectory {
         let number = current.unwrap_or(1);
         let state = path.join(number.to_string());
 
-        // The steps below delete files in these cases, so the state must be shown to be complete
-        // first.
+        // The steps below delete files if there are several engines, or if the engine has files
+        // that it considers obsolete. So the state must be shown to be complete first.
         if offline::needs_recovery(kind, &state)? || numbers.len() > 1 {
             check_complete(kind, &state, log)?;
         }
@@ -128,6 +128,7 @@ impl StateDirectory {
     pub fn verify(path: &Path, log: &Path, kind: Kind) -> Result<(), StateError> {
         let numbers = list_states(path).map_err(io_error(path))?;
         let state = path.join(read_current(path, &numbers)?.unwrap_or(1).to_string());
+        // Only an error matters here, such as that for a missing file of the engine.
         offline::needs_recovery(kind, &state)?;
         check_complete(kind, &state, log)
     }
@@ -136,6 +137,8 @@ impl StateDirectory {
     /// nothing.
     pub fn read_history(path: &Path, log: &Path, kind: Kind) -> KnownHistory {
         let marker = marker::read(path);
+        // This marker says that the member has founded its cluster a second time, and has accepted
+        // no write. So its files have no history that a repair could lose.
         if marker == Some(Marker::LOST_EVERYTHING) {
             return KnownHistory::default();
         }

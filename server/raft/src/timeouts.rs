@@ -8,7 +8,7 @@ pub(crate) const SYNC_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// equally slow members from passing leadership around.
 pub(crate) const MAX_PEER_SYNC_TIME: Duration = Duration::from_secs(5);
 
-/// Timeouts of the group. All follow from the heartbeat interval and the election timeout.
+/// The timeouts that follow from the heartbeat interval and the election timeout.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Timeouts {
     pub(crate) heartbeat: Duration,
@@ -20,8 +20,9 @@ pub(crate) struct Timeouts {
     pub(crate) max_election_time: Duration,
     /// Timeout for a request that another member answers without its disk.
     pub(crate) call_timeout: Duration,
-    /// How long a response or a heartbeat may be missing before another connection is used. One
-    /// late heartbeat is not enough for that, but the time is shorter than an election timeout.
+    /// How long a response or a heartbeat may be missing before the member switches to another
+    /// connection to the same peer. One late heartbeat is not enough for that, but the time is
+    /// shorter than an election timeout.
     pub(crate) failover_timeout: Duration,
     /// How long a follower that lacks entries may receive no new byte before it counts as blocked.
     pub(crate) replication_timeout: Duration,

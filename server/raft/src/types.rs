@@ -38,8 +38,9 @@ openraft::declare_raft_types!(
 pub type LogId = LogIdOf<TypeConfig>;
 /// A vote: term, the member it is for, and whether a quorum granted it.
 pub type Vote = VoteOf<TypeConfig>;
-/// An entry of the log. It is not defined as `EntryOf<TypeConfig>`, because the compiler would take
-/// an implementation of a trait for that alias as one for every type of other crates.
+/// An entry of the log. It is not defined as `EntryOf<TypeConfig>`, because that alias names an
+/// associated type. The compiler would reject an implementation of a trait for it, as one that
+/// might apply to any type of another crate.
 pub type Entry = openraft::Entry<CommittedLeaderId, EntryPayload<Proposal, Membership>>;
 /// The voters and the learners.
 pub type Membership = openraft::Membership<u64, PeerNode>;
@@ -47,7 +48,7 @@ pub type Membership = openraft::Membership<u64, PeerNode>;
 pub type StoredMembership = StoredMembershipOf<TypeConfig>;
 /// The last log id of a snapshot and its membership.
 pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
-/// The committed part of a leader id: the term.
+/// The part of a leader id that a log id contains, which is the term.
 pub type CommittedLeaderId = openraft::vote::leader_id_std::CommittedLeaderId<u64>;
 
 #[must_use]

@@ -39,6 +39,9 @@ pub(crate) fn from_vote(vote: Option<peerpb::Vote>) -> Result<Vote, Malformed> {
     })
 }
 
+/// Converts entries or a heartbeat. `history` is none if an earlier request has carried it. The
+/// origin is sent as well, for earlier versions that compare nothing else. The callers set
+/// `is_question` and `lacks_quorum` where these apply.
 pub(crate) fn append_request(
     request: &AppendEntriesRequest<TypeConfig>,
     origin: u64,

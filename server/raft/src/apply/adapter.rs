@@ -34,8 +34,8 @@ use crate::types::{self, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
 type C = TypeConfig;
 
-/// Maximum number of entries that are applied before they are published. It limits how long a
-/// reader waits for new data while a long log is replayed.
+/// Maximum number of responses to clients and to openraft that wait before the applied entries are
+/// published. It limits how long a reader waits for new data while a long log is replayed.
 const MAX_ENTRIES_PER_BATCH: usize = 64;
 
 /// An entry with more commands than this counts as slow, so it is not applied on raft's thread.
@@ -81,6 +81,8 @@ impl StateMachineAdapter {
         pending_outcomes: &mut PendingOutcomes,
     ) -> io::Result<()> {
         let position = log_position(entry.log_id);
+        // The field `origin` of a batch has the id of its proposer. It is 0 if no running member
+        // has proposed the batch.
         let proposal = match (&entry.payload, batch) {
             (EntryPayload::Normal(proposal), Some(batch)) if batch.origin != 0 => {
                 Some(ProposalSource {
@@ -92,8 +94,9 @@ impl StateMachineAdapter {
         };
         self.history.record(&mut self.machine, position, proposal);
 
-        // A proposal can reach the leader although this member has given up its connection. Then
-        // only the applied entry shows that the proposal was not lost.
+        // This member counts its large proposals that get lost on the way to the leader. A proposal
+        // can arrive although this member has given up its connection. Then only the applied entry
+        // shows that the proposal was not lost.
         if let (EntryPayload::Normal(proposal), Some(batch)) = (&entry.payload, batch)
             && batch.origin == self.shared.member_id
         {
@@ -149,6 +152,7 @@ impl StateMachineAdapter {
         for (sequence, outcomes) in pending_outcomes.drain(..) {
             self.shared.waiters.complete(sequence, outcomes);
         }
+        // This tells the proposer that no entry of an earlier term can be applied any more.
         self.shared
             .set_settled_term(last.committed_leader_id().term);
         responders
@@ -157,7 +161,8 @@ impl StateMachineAdapter {
     }
 
     /// Asserts that an installed snapshot continues the state that it has replaced. The caller must
-    /// not have published the snapshot's members yet, because the former origin is compared.
+    /// not have published the snapshot's members yet, because the shared state must still have the
+    /// origin of the replaced state.
     fn assert_installed(&self, meta: &SnapshotMeta, previous_revision: i64) {
         assert_eq!(
             self.machine.applied(),
@@ -173,15 +178,17 @@ impl StateMachineAdapter {
         );
     }
 
-    /// Returns a snapshot of the current state, or the one that a transfer is reading.
+    /// Returns a snapshot of the current state, or an earlier one that is still kept for a
+    /// transfer.
     fn pin_snapshot(&mut self) -> io::Result<Arc<PinnedSnapshot>> {
         if let Some(pinned) = self.snapshot_cache.reusable() {
             return Ok(pinned);
         }
 
         // An engine without disk space may lag behind the store, but the state that it has
-        // persisted is a valid snapshot, too. That state is also the fallback, because an error
-        // would stop raft, and no entry is applied while this function waits.
+        // persisted is a valid snapshot, too. It is used then, because no entry is applied while
+        // this function waits for the engine. It is also used if the other snapshot fails, because
+        // an error would stop raft.
         let snapshot = if self.store.has_backlog() {
             self.store.persisted_snapshot()
         } else {
@@ -307,6 +314,8 @@ impl RaftStateMachine<C> for StateMachineAdapter {
             // proposal is read from the log now.
             if matches!(&entry.payload, EntryPayload::Normal(proposal) if proposal.is_placeholder())
             {
+                // The stream of stored entries reaches as far as the entries of this call, if their
+                // number is known.
                 let first = entry.log_id.index;
                 let end = entries
                     .size_hint()
@@ -412,6 +421,8 @@ impl RaftStateMachine<C> for StateMachineAdapter {
 
         self.assert_installed(meta, previous_revision);
         self.flusher.set_durable(meta.clone());
+        // The state that could not be read has been replaced, so a halted member applies entries
+        // again.
         self.shared.damage.clear(Severity::Halted);
         self.shared.set_members(self.view.members());
         self.shared.set_applied(incoming_leader_snapshot_index);

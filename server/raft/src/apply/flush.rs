@@ -44,6 +44,8 @@ impl StateFlusher {
     /// retry after [`io::ErrorKind::StorageFull`], and after [`io::ErrorKind::Interrupted`], which
     /// means that a received snapshot has replaced the state or that the store has stopped.
     pub(crate) fn flush(&self) -> io::Result<()> {
+        // The engines are compared afterwards, because the failure of an engine that a received
+        // snapshot has replaced meanwhile does not matter.
         let engine = self.store.engine();
         self.flush_once().map_err(|error| {
             let replaced = !Arc::ptr_eq(&engine, &self.store.engine());

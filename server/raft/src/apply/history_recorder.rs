@@ -32,7 +32,8 @@ pub(crate) struct HistoryRecorder {
 
 struct Recorded {
     history: History,
-    /// A random number that changes when the member restarts or receives a snapshot.
+    /// A random number that changes when the member restarts or receives a snapshot. Other members
+    /// then forget the differences that they have found in its earlier reports.
     state_id: u64,
     /// The buffer in which the current run is encoded for the engine.
     row: Vec<u8>,
@@ -84,6 +85,8 @@ impl HistoryRecorder {
         };
         let Recorded { history, row, .. } = &mut *self.recorded.lock();
         let run = chain::extend(history, link);
+        // In a history that may have begun in etcd, each proposer is recorded, because its proposal
+        // proves that it has switched to MetaStore.
         let is_new_proposer = match proposal {
             Some(proposal) => chain::add_proposer(history, proposal.member_id),
             None => false,
@@ -111,7 +114,7 @@ impl HistoryRecorder {
         self.recorded.lock().history.switched_members.clone()
     }
 
-    /// Returns the origin of the state, or none while the member has applied nothing.
+    /// Returns the origin of the state, or none as long as the member has applied nothing.
     pub(crate) fn origin(&self) -> Option<u64> {
         if self.shared.applied() == 0 {
             return None;
@@ -125,7 +128,7 @@ impl HistoryRecorder {
         let members = self.shared.members();
 
         // The log is read before the history. Otherwise an entry that is applied meanwhile would be
-        // missing from both.
+        // missing from both. The report has the last entry of each term that is not applied yet.
         let unapplied_terms = self.log.last_ids_per_term(shared.applied());
 
         let ids = || members.iter().map(|member| member.id);
@@ -138,6 +141,7 @@ impl HistoryRecorder {
             revision: self.store.revision(),
             unapplied_terms: unapplied_terms.into_iter().map(wire::log_id).collect(),
             members: ids().collect(),
+            // A member publishes its client URLs in the state when it first serves.
             started_members: ids().filter(|id| members.has_published(*id)).collect(),
             voters: shared.voters() as u64,
             is_leader: shared.leadership().leader == shared.member_id,

@@ -48,6 +48,8 @@ pub fn apply_log(
     member_id: Option<u64>,
     at_gap: AtGap,
 ) -> io::Result<Replayed> {
+    // A sole voter commits only what it has synced, so for it any state that is ahead of the log
+    // proves a loss.
     let is_alone = match continuity::sole_voter(machine.raft_membership()) {
         Some(voter) => member_id.is_none_or(|id| id == voter),
         None => false,
@@ -75,6 +77,8 @@ pub fn apply_log(
             replayed
                 .gaps
                 .push((gap.clone(), machine.store().revision()));
+            // Empty entries take the place of the missing ones, so that the next entry follows the
+            // state.
             if let Some(LogPosition { term, .. }) = machine.applied() {
                 gap.for_each(|index| machine.apply_empty_entry(LogPosition { term, index }));
             }
@@ -110,6 +114,7 @@ pub(crate) fn apply_entry(machine: &mut StateMachine, entry: &Entry) -> io::Resu
         EntryPayload::Membership(membership) => apply_membership(machine, entry.log_id, membership),
         EntryPayload::Normal(proposal) => {
             let batch = proposal.take_entry().map_err(io::Error::other)?;
+            // The last argument says that no outcomes are needed.
             machine
                 .apply(position, &batch, false)
                 .map_err(io::Error::other)?;

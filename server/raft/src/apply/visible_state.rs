@@ -47,6 +47,8 @@ impl Comparison {
     /// Returns whether a read can use this result. The read has started at `since`, when `index`
     /// was the last committed entry.
     pub(crate) fn is_valid_for(&self, index: u64, since: Instant) -> bool {
+        // A positive result must be from after the start of the read, or the read could miss a
+        // write. A negative one only makes the read wait, so any recent one will do.
         if self.is_newest {
             self.started >= since && self.last_log >= Some(index)
         } else {

@@ -35,7 +35,8 @@ pub(super) enum Place {
     Log(ScrubPosition),
 }
 
-/// How the member gets rid of a damaged file whose content it has elsewhere.
+/// How the member gets rid of a damaged file whose content it has elsewhere. This needs neither
+/// another member nor `--auto-repair`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repair {
     /// The state is flushed, which makes the memory engine write a new dump.
@@ -77,6 +78,9 @@ impl FileCheck {
 
     /// Returns whether the member has lost its files, which is final. The caller must check this
     /// before it writes anything under their paths, because these may belong to a restore by now.
+    ///
+    /// The call that first finds the loss also sets the severity `Gone`, and stops the background
+    /// work of the log and the engine in their directories.
     pub(crate) fn is_gone(&self) -> bool {
         let damage = &self.shared.damage;
         let log = self.log.wal();

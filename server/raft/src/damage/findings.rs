@@ -2,8 +2,8 @@
 //! module after the start. Every call may block on the disk.
 //!
 //! A finding is a place in the state or in the log that cannot be read. It ends when the place can
-//! be read again. The marker file only tells the next start where to read, so no content of that
-//! file can cause a false alarm.
+//! be read again. The marker file does not keep the member from starting. It only tells the next
+//! start where to read, so no content of that file can cause a false alarm.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -89,7 +89,8 @@ impl Findings {
         !self.list.is_empty() || self.files.shared.damage.is_halted()
     }
 
-    /// Reads about `max_bytes` from `place` on, and advances `place`, at most up to the damage.
+    /// Reads about `max_bytes` from `place` on, and moves `place` behind what was read. It is never
+    /// moved past damage, so the next read meets that damage again.
     pub(super) fn verify(&self, place: &mut Place, max_bytes: u64) -> Verdict {
         match place {
             Place::State(position) => {
@@ -138,6 +139,7 @@ impl Findings {
     pub(super) fn update(&mut self) {
         for mut finding in std::mem::take(&mut self.list) {
             match self.verify(&mut finding.place, STEP_BYTES) {
+                // The damage is gone, but it may have hidden further damage behind it.
                 Verdict::Intact { .. } => self.needs_scrub = true,
                 Verdict::Corrupt(_) | Verdict::Unreadable(_) => self.list.push(finding),
             }
@@ -191,6 +193,7 @@ impl Findings {
         match finding.place {
             Place::State(_) => Some(Repair::Flush),
             Place::Log(position) => {
+                // The log first has to continue in another segment. Until then, there is no repair.
                 let log = self.files.log.wal();
                 let last = log.retire_segment(position.segment())?;
                 Some(Repair::Purge(last + 1))
@@ -210,6 +213,8 @@ impl Findings {
             }
         }
 
+        // A halted member has the file even without a finding, so that its next start begins a
+        // scrub.
         let marker = self.is_pending().then_some(content);
         if marker == self.marker {
             return Ok(());

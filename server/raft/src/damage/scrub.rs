@@ -37,11 +37,12 @@ pub(crate) fn start(files: &Arc<FileCheck>) {
     tokio::spawn(run(files.clone(), findings));
 }
 
-/// Runs until the group is stopped.
+/// Runs until raft is stopped.
 async fn run(files: Arc<FileCheck>, findings: Findings) {
     let shared = &files.shared;
     let engine = files.store.engine();
-    // This fails only when the runtime is shut down.
+    // The engine opens its files in advance, so that they stay readable if they are deleted. This
+    // fails only when the runtime is shut down.
     let _ = metastore_blocking::spawn_blocking(move || engine.open_files()).await;
 
     let mut scrub = Scrub {

@@ -18,10 +18,11 @@ use crate::wire;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Runs until the group is stopped.
+/// Runs until raft is stopped.
 pub(crate) async fn transfer_leadership_when_damaged(replica: Arc<Replica>) {
     let shared = &replica.shared;
-    // openraft is asked, because a halted member publishes no leader, even if it leads.
+    // openraft is asked, because a halted member tells its clients and tasks that there is no
+    // leader, even if it leads.
     let is_leading = || replica.view().leader == Some(shared.member_id);
     while !shared.is_stopped() {
         tokio::select! {
@@ -49,6 +50,8 @@ pub(crate) async fn transfer_leadership_when_damaged(replica: Arc<Replica>) {
                 .set_failed(&damage.cause, DataState::Corrupt);
         }
 
+        // A better leader has less damage and all committed entries. It also needs free disk space
+        // (`has_room`), unless this member is halted and so cannot serve at all.
         let is_better = |hello: &HelloResponse| {
             hello.damage < damage.severity as u32
                 && (hello.has_room || is_halted)

@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const FULL_GRACE_PERIOD: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Runs until the group is stopped.
+/// Runs until raft is stopped.
 pub(crate) async fn transfer_leadership_when_full(replica: Arc<Replica>) {
     let mut full_since = None;
     while !replica.shared.is_stopped() {

@@ -2,15 +2,15 @@
 //! that are retained only for slow followers. The task that purges the log asks before each purge.
 //! This module does no I/O.
 //!
-//! Guarantees that the log gives this space up well before writes are rejected, which begins at 128
-//! MiB of free space, and before backups on the same disk are deleted, which begins at 256 MiB.
+//! Guarantees that the log gives this space up well before the free space falls to 128 MiB, where
+//! writes are rejected, and before it falls to 256 MiB, where backups on the same disk are deleted.
 
-/// The retained entries use at most half of the space that remains after this reserve.
+/// The retained entries use at most half of the space that remains if this much is left free.
 const RESERVED_BYTES: u64 = 512 << 20;
 /// With less free space than this, no follower can delay a purge.
 const SCARCE_BYTES: u64 = 256 << 20;
-/// This much of the log is retained for followers that are slightly behind, unless writes are
-/// rejected.
+/// At least this much of the log is retained for followers that are slightly behind. While writes
+/// are rejected, it is the maximum instead.
 const MIN_RETAINED_BYTES: u64 = 16 << 20;
 
 /// The use of the log's file system at one moment.

@@ -1,5 +1,6 @@
 //! The background task that flushes the state and purges the log. It decides how long log entries
-//! are retained, and also runs the regular checks of the files and of expired snapshots.
+//! are retained. It also regularly checks that the member's files still exist, and releases the
+//! snapshots that were kept for interrupted transfers.
 //!
 //! An entry can be purged after the engine has flushed it and every follower has received it.
 //! Entries for slow followers are retained up to a limit, which also depends on the free disk
@@ -28,8 +29,8 @@ use crate::timeouts::SYNC_STALL_TIMEOUT;
 use crate::types::error_cause::is_corruption;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A flush is due when the log has grown by this size since the last flush, or when that flush has
-/// the age below.
+/// A flush is due when the log has grown by this size since the last flush, or when that flush is
+/// older than `MAX_UNFLUSHED_AGE`.
 const MAX_UNFLUSHED_BYTES: u64 = 128 << 20;
 const MAX_UNFLUSHED_AGE: Duration = Duration::from_secs(60);
 /// This many of the newest entries are retained even if no follower is known to lack them. Only the
@@ -37,11 +38,11 @@ const MAX_UNFLUSHED_AGE: Duration = Duration::from_secs(60);
 const RECENT_ENTRIES: u64 = 10_000;
 /// The maximum size of those newest entries while all members respond.
 const RECENT_BYTES: u64 = 64 << 20;
-/// How long a follower that acknowledges nothing can postpone a purge. A follower whose sync hangs
-/// rejects snapshots by then.
+/// How long a follower that acknowledges nothing can postpone a purge. By then a follower whose
+/// sync hangs rejects snapshots, so it cannot postpone the purge as their receiver either.
 const FOLLOWER_TIMEOUT: Duration = SYNC_STALL_TIMEOUT.saturating_add(Duration::from_secs(5));
-/// For how long the requests to such a follower are abandoned. Once is not enough, because openraft
-/// can have another request ready behind the one that hangs.
+/// For how long the requests to such a follower are abandoned, once in each round of the task. Once
+/// is not enough, because openraft can have another request ready behind the one that hangs.
 const RELEASE_TIME: Duration = POLL_INTERVAL.saturating_mul(2);
 
 pub(crate) struct LogRetention {
@@ -67,7 +68,7 @@ struct FlushPoint {
 }
 
 impl LogRetention {
-    /// Runs until the group is stopped.
+    /// Runs until raft is stopped.
     pub(crate) async fn run(self) {
         let mut tick = tokio::time::interval(POLL_INTERVAL);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -105,7 +106,9 @@ impl LogRetention {
                 Some(Repair::Flush) | None => None,
             };
 
-            // Entries that should be purged must be flushed first.
+            // Entries that should be purged must be flushed first. `is_unflushed` tells whether the
+            // entries before an index are applied, but not yet durable. So besides the regular
+            // flush, there is one for a log that is too long, and one for each kind of repair.
             let is_unflushed =
                 |end| self.flusher.durable().last_log_id.next_index() < end && end <= now.applied;
             let excess_end = self.excess_end(budget.max_retained_bytes());
@@ -166,6 +169,8 @@ impl LogRetention {
         let start = durable.saturating_sub(RECENT_ENTRIES);
         let Replica { shared, peers, .. } = &*self.replica;
         let responds = |id| id == shared.member_id || peers.active_for(id).is_some();
+        // While a member is down, the limit for the size does not apply, so that it is more likely
+        // to need no snapshot when it returns.
         if shared.members().iter().all(|member| responds(member.id)) {
             start.max(self.excess_end(RECENT_BYTES).unwrap_or(0))
         } else {
@@ -257,6 +262,7 @@ impl LogRetention {
         let retained = RetentionNeeds {
             durable,
             recent: self.recent_start(durable),
+            // For a corrupt member, 0 acts like a follower that lacks all entries.
             followers: if is_damaged {
                 Some(0)
             } else {
@@ -304,6 +310,7 @@ impl RequestedPurge {
             self.behind.entry(id).or_insert((matched, now));
         }
 
+        // A stalled follower is forgotten after `RELEASE_TIME`, so its time then starts again.
         let mut stalled = Vec::new();
         self.behind.retain(|id, (_, since)| {
             if now - *since >= FOLLOWER_TIMEOUT {

@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// after twice the time.
 const MIN_LOGGED_TIME: Duration = Duration::from_secs(2);
 
-/// Runs until the group is stopped.
+/// Runs until raft is stopped.
 pub(crate) async fn watch_syncs(replica: Arc<Replica>) {
     let metrics = replica.log.metrics();
     let mut logged = Duration::ZERO;
@@ -41,6 +41,8 @@ pub(crate) async fn watch_syncs(replica: Arc<Replica>) {
 
         if running >= SYNC_STALL_TIMEOUT {
             handle_long_sync(&replica).await;
+        // The stall ends when no sync is running, or when the last one was short. It does not end
+        // between two long syncs that follow each other.
         } else if running.is_zero() || metrics.last_sync_time() < SYNC_STALL_TIMEOUT {
             let was_stalled = replica.is_log_stalled.swap(false, Relaxed);
             if was_stalled {
@@ -79,6 +81,7 @@ async fn handle_long_sync(replica: &Replica) {
 async fn quorum_that_keeps_up(replica: &Replica) -> Option<BTreeSet<u64>> {
     let synced = replica.raft.watch_log_progress().get();
     let lacks_entries = replica.log.committed() > synced.and_then(|synced| synced.last_log_id);
+    // The log has a vote at once, and the replica reports it only when it is durable.
     let lacks_vote = replica.log.vote() > Some(replica.vote());
     if !lacks_entries && !lacks_vote {
         return None;

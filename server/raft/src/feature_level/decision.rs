@@ -2,9 +2,10 @@
 //! module does no I/O.
 //!
 //! Guarantees: the level is never above that of this binary, nor above the last level that any
-//! member has announced. A member that is down does not change the level, even after a restart of
-//! this member, because the log indexes that level 1 makes comparable are needed most when a quorum
-//! is lost. A member that has never started does not count.
+//! member has announced. A member that has never started does not count. A member that is down does
+//! not change the level, even after a restart of this member. That matters for level 1, from which
+//! on the `raftIndex` of the members grows with each revision: these indexes are compared above all
+//! when a quorum is lost.
 
 use std::collections::BTreeMap;
 

@@ -9,6 +9,7 @@ use std::{fs, io};
 
 use metastore_proto::FeatureLevel;
 
+/// The file has the name of level 1, which was the only one when the file was introduced.
 const FILE: &str = "COUNTS_REVISIONS";
 
 pub(super) fn load(state_directory: &Path) -> FeatureLevel {

@@ -15,7 +15,7 @@ use crate::membership::removal::confirms_removal;
 use crate::replica::Replica;
 
 /// Minimum timeout for the Hello requests (etcd: BootstrapTimeout). Members that start at the same
-/// time do not answer each other yet, so they wait this long.
+/// time do not answer each other yet, so each of them waits for the whole timeout.
 const MIN_HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 const REMOVAL_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -88,7 +88,7 @@ fn knows_members(replica: &Replica) -> bool {
 }
 
 /// Asks the initial members whether this member was removed, until a log or a snapshot has told
-/// raft who the members are. From then on the prober asks those members.
+/// raft who the members are. From then on the regular Hello calls ask those members.
 async fn poll_removal(replica: Arc<Replica>, peers: InitialPeers) {
     loop {
         tokio::time::sleep(REMOVAL_POLL_INTERVAL).await;
@@ -149,9 +149,12 @@ impl InitialPeers {
 }
 
 /// Checks whether this empty member can form a cluster with the member `id`, which has sent
-/// `response`. A member of another cluster is expected to be replaced, so this member starts and
-/// waits for that (etcd: `isMemberBootstrapped` in server/etcdserver/cluster_util.go), unless the
-/// other cluster knows this member's id.
+/// `response`. In the response, the asker is this member, and `asker_known` says that it has run
+/// before.
+///
+/// If `id` belongs to another cluster, it is expected to be replaced, so this member starts and
+/// waits for that (etcd: `isMemberBootstrapped` in server/etcdserver/cluster_util.go). The
+/// exception is another cluster that knows this member's id.
 fn check_peer(id: u64, response: &HelloResponse, options: &Options) -> Result<(), StartError> {
     if response.cluster_id != options.cluster_id {
         return if response.asker_known {

@@ -12,9 +12,9 @@
 //! versions would not do the same. Instead this member changes its state directly and purges the
 //! log, so members that join later get a snapshot.
 //!
-//! Guarantees: the append of the two entries is the only decision. A crash before it changes no
-//! data. After it, every start completes the remaining steps before raft runs, with or without the
-//! flag. Such a start may raise the revision a second time.
+//! Guarantees: the append of the two entries is the point of no return. A crash before it changes
+//! no data. After it, every start completes the remaining steps before raft runs, with or without
+//! the flag. Such a start may raise the revision a second time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -36,8 +36,8 @@ const MAX_RAISED_REVISION: i64 = 1 << 62;
 
 /// Logs why the revision is not raised, if an administrator has asked for that.
 fn warn_without_effect(bump: &RevisionBump, reason: &str) {
-    // A bump with `if_any_key` is the default, which applies only to a store with one of these
-    // keys. The administrator has not asked for it.
+    // A bump with keys in `if_any_key` is the default, which applies only to a store of Kubernetes.
+    // The administrator has not asked for it.
     let is_requested = bump.amount > 0 && bump.if_any_key.is_empty();
     if is_requested {
         tracing::warn!(
@@ -176,6 +176,8 @@ impl Survivor<'_> {
         let Some(bump) = request.revision_bump else {
             return Ok(());
         };
+        // The default bump, which has keys in `if_any_key`, applies only to a store of Kubernetes.
+        // Such a store has the namespace `kube-system`, or one of these keys.
         let store = self.machine.store();
         let exists = |key: &String| store.count_keys(key.as_bytes(), &[]) > 0;
         let is_kubernetes = store.has_system_namespace() || bump.if_any_key.iter().any(exists);
@@ -186,9 +188,10 @@ impl Survivor<'_> {
             return Ok(());
         }
 
-        // After the first purge no member can build the state from the log, even if an earlier
-        // version continues after a crash. The last entry stays until the revision is raised, so
-        // that a start after a crash finds it.
+        // The log is purged in two steps. After the first one, no member can build the state from
+        // the log and so miss the higher revision, even if an earlier version of MetaStore
+        // continues after a crash. The last entry stays until the revision is raised, so that a
+        // start after a crash finds it.
         let term = last.committed_leader_id().term;
         self.purge(log_id(term, last.index - 1)).await?;
         self.bump_revision(bump.amount)?;
@@ -221,7 +224,8 @@ impl Survivor<'_> {
     }
 
     /// Commits and applies all entries, and flushes the state. So no former leader can replace the
-    /// entries, and no later start finds a removal of this member that they have undone.
+    /// entries. And if this member had been removed, which the entries undo, no later start finds
+    /// that removal in the state.
     async fn apply_log(&mut self) -> io::Result<()> {
         let last = self.log.last();
         self.log.save_committed(last).await?;

@@ -50,13 +50,14 @@ pub struct Options {
     /// Whether an empty member joins an existing cluster, and waits for its log instead of
     /// bootstrapping.
     pub joins: bool,
-    /// Set if all other members are permanently lost (etcd: --force-new-cluster). The revision is
-    /// raised as given if one of these members is a voter.
+    /// Set if all other members are permanently lost (etcd: --force-new-cluster). If one of these
+    /// members is a voter, the revision is raised by the amount in this value.
     pub force_new: Option<RevisionBump>,
     /// The peer URLs of this member in its flags. With `force_new` they are used if the cluster has
     /// forgotten this member.
     pub peer_urls: Vec<String>,
-    /// The peer URLs that the flags give to other members, which may be long outdated.
+    /// The peer URLs that the flags give to other members, which may be long outdated. A restored
+    /// member that is alone searches there for a twin.
     pub configured_urls: Vec<String>,
     pub log_directory: PathBuf,
     pub settings: Settings,

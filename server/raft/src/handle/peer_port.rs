@@ -14,6 +14,7 @@ use super::RaftHandle;
 use crate::peer_check::admission::admit;
 
 impl RaftHandle {
+    /// Returns the check of the cluster id and the member id in the headers of a request.
     fn peer_header_check(&self) -> PeerHeaderCheck {
         let replica = &self.replica;
         PeerHeaderCheck::new(replica.peers.cluster_id(), replica.shared.member_id)
@@ -39,6 +40,8 @@ impl RaftHandle {
         let Some(upgrade) = upgrade else {
             return response;
         };
+        // The request is refused if another process runs as the sender's member, as after a machine
+        // was cloned.
         if let Err(status) = admit(&self.replica, upgrade.from).await {
             return upgrade.refuse(status.message());
         }
@@ -48,8 +51,8 @@ impl RaftHandle {
     }
 
     async fn serve_connection(self, upgrade: PeerUpgrade) {
-        // The member with the longer timeout sends fewer pings, so that timeout applies to both
-        // ends.
+        // The member with the longer timeout sends fewer pings, so that timeout must apply to both
+        // ends. Otherwise this end could close a connection that works.
         let idle_timeout = self.peer_idle_timeout.max(upgrade.idle_timeout);
         let incoming_peer = IncomingPeer {
             peers: self.replica.peers.clone(),

@@ -22,7 +22,7 @@ use crate::replica::{PeerView, Replica};
 use crate::rpc::prober::PeerProber;
 use crate::types::Proposal;
 
-/// The access of a repair to this member's replica.
+/// The calls that a repair makes on this member's part of raft.
 pub struct Replacer {
     replica: Arc<Replica>,
     prober: Arc<PeerProber>,
@@ -128,14 +128,17 @@ impl Replacer {
         self.replica.shared.members().get(new_id).is_some()
     }
 
-    /// Stops this member, because `sender` lists its peer URLs under a newer id, so that no other
-    /// request reaches this member. `history` is that of the sender.
+    /// Stops this member, because `sender` lists its peer URLs under a newer id. The cluster then
+    /// sends it nothing but offers, so it would not learn of its removal otherwise. `history` is
+    /// that of the sender.
     ///
-    /// An administrator may have restored this member on purpose. If that is known, or possible
-    /// because it is the sole voter, the comparison of the histories decides whether it stops.
+    /// An administrator may have restored this member on purpose. That is known if the sender's
+    /// data is not from this member's restore, and is possible if this member is the sole voter. In
+    /// both cases, the comparison of the histories decides whether it stops.
     pub fn report_replaced(&self, sender: u64, mut history: HistoryReport) {
         if self.replica.is_sole_voter() || is_restored_without(&self.replica, &history) {
-            // The comparison only stops a member that the sender lists.
+            // The comparison only stops a member that the sender lists, so this member is added to
+            // the list.
             history.members.push(self.replica.shared.member_id);
             // The check itself stops the member.
             let _ = check_report(&self.replica, sender, None, history);
@@ -145,11 +148,14 @@ impl Replacer {
     }
 }
 
-/// Returns the commands that replace `old` by `new_id`. All released versions know these commands.
-/// Together they add `new_id` only if `old` is still a member:
+/// Returns the commands that replace `old` by `new_id`, and that clear the alarms of `old`. All
+/// released versions know these commands. Together they add `new_id` only if `old` is still a
+/// member:
 ///
-/// - If it is, the first two commands fail, because its URLs are taken.
-/// - Otherwise the first two commands use up the new id, so the second addition fails.
+/// - If it is, the first addition fails, because `old` still has the URLs, and so does the removal
+///   of the new id. The second addition succeeds.
+/// - Otherwise the first two commands add and remove the new id. A removed id cannot be added
+///   again, so the second addition fails.
 fn replacement(old: &Member, new_id: u64) -> [Request; 6] {
     let add = || {
         Request::MemberAdd(MemberAdd {

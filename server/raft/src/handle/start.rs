@@ -147,7 +147,8 @@ impl RaftHandle {
     }
 }
 
-/// A running replica, and the parts that openraft shares with the task that purges the log.
+/// A running replica, which is this member's part of raft, and the objects that openraft shares
+/// with the task that purges the log.
 struct OpenedReplica {
     replica: Arc<Replica>,
     flusher: Arc<StateFlusher>,
@@ -291,6 +292,8 @@ fn peers(options: &Options, process: &OwnProcess, timeouts: Timeouts, runtime: &
         idle: idle_timeout(options),
         failover: timeouts.failover_timeout,
     };
+    // These connections are opened only after the search for a twin has shown that this process may
+    // run. The search itself uses `options.connect`.
     let connect = process.connect_when_cleared(options.connect.clone());
     Peers::new(local, connect, times, runtime.clone())
 }
@@ -305,8 +308,8 @@ async fn open_log(
     let directory = &options.log_directory;
     let mut log = LogStore::open_checked(log_options(options, disk_space), |log| {
         continuity::check_start(log, directory, machine.applied())?;
-        // Without syncs a crash can take the end of the log, and a forced cluster continues with
-        // whatever is left.
+        // Without syncs a crash can lose the end of the log, and a forced cluster continues with
+        // whatever is left. So in both cases a lost end is no error.
         let accepts_loss = options.force_new.is_some() || !options.settings.fsync;
         let is_alone = continuity::sole_voter(machine.raft_membership()) == Some(options.member_id);
         if !accepts_loss && continuity::has_lost_end(log, machine.applied(), is_alone) {
@@ -424,6 +427,8 @@ fn config(cluster_id: u64, times: Timeouts) -> Result<Config, openraft::ConfigEr
         // A leader must survive a follower that has lost entries, even in the cases in which
         // `rpc/network.rs` cannot detect the loss and hide it from openraft.
         allow_log_reversion: Some(true),
+        // openraft must not make a restarted leader lead again by itself. The module `leadership`
+        // decides about its election.
         enable_leader_restore: Some(false),
         ..Config::default()
     }

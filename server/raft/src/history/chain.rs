@@ -23,9 +23,10 @@ pub(crate) struct Link {
     pub(crate) position: LogPosition,
     /// The revision of the store before the entry.
     pub(crate) revision: i64,
-    /// The checksum of the encoded batch, if a running member has proposed it. Such a batch
-    /// contains a random sequence number, so no other history has the same checksum. The other
-    /// entries have none here, because each member encodes them itself.
+    /// The checksum of the encoded batch of commands, if a running member has proposed it. Such a
+    /// batch contains a random sequence number, so no other history has the same checksum. The
+    /// other entries have none here, because each member encodes them itself, so their bytes may
+    /// differ.
     pub(crate) proposal: Option<u32>,
 }
 
@@ -105,6 +106,7 @@ pub(crate) fn extend(history: &mut History, link: Link) -> HistoryRun {
     let run = history.runs.last_mut().expect("a run has begun");
     run.end += 1;
     let checksum = link.proposal;
+    // The checksum of the proposal goes into the upper half, and is combined with the revision.
     let content = link.revision ^ (i64::from(checksum.unwrap_or(0)) << 32);
     run.checksum = crc32c::crc32c_append(run.checksum, &content.to_le_bytes());
     if let Some(checksum) = checksum {
@@ -138,6 +140,7 @@ pub(super) fn end_of(run: &HistoryRun) -> Checkpoint {
 
 fn begin_run(history: &mut History, term: u64, start: u64) {
     if history.runs.len() >= MAX_RUNS {
+        // The second run is dropped, because the first one is always kept.
         history.runs.remove(1);
     }
     history.checkpoints.clear();

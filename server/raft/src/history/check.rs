@@ -17,6 +17,7 @@ use crate::timeouts::Timeouts;
 pub(crate) type Checked = Result<(), String>;
 
 pub(crate) struct HistoryCheck {
+    /// Keeps a newly restored member out of a cluster that has known it before its restore.
     pub(crate) restore: RestoreCheck,
     pub(crate) reports: Mutex<PeerReports>,
     /// The length of the log at the start.
@@ -60,6 +61,7 @@ impl HistoryCheck {
     }
 
     /// Records in the marker file that this member's files have no write that a repair could lose.
+    /// This replaces any earlier marker. The member still cannot start with these files.
     pub(crate) fn record_without_writes(&self) -> std::io::Result<()> {
         let reason = "it has founded its cluster again, and has accepted no write";
         marker::save(&self.state_directory, Marker::LOST_EVERYTHING, reason)

@@ -2,7 +2,9 @@
 //! module does no I/O.
 //!
 //! A report lists the applied entries as runs. A run covers consecutive entries of one term, from
-//! `start` to before `end`, and has a checksum of them.
+//! `start` to before `end`, and has a checksum of them. It also has the checksum of its first
+//! *proposal*, which is an entry with a random number that no other history has. A *checkpoint* is
+//! the checksum of a run up to some index.
 
 use metastore_proto::peerpb::{Checkpoint, History, HistoryReport, HistoryRun, LogId};
 
@@ -58,13 +60,14 @@ pub(crate) fn find(one: &HistoryReport, other: &HistoryReport) -> Option<Differe
     Some(Difference::Checksum(index))
 }
 
-/// Returns false only if both origins are known and differ. A member without a state has no origin
-/// yet, and the first release reports none.
+/// Returns false only if both origins are known and differ. A member that has applied nothing
+/// reports no origin, not even 0, and neither does the first release of MetaStore.
 pub(crate) fn is_same_origin(one: Option<u64>, other: Option<u64>) -> bool {
     one.zip(other).is_none_or(|(one, other)| one == other)
 }
 
-/// Returns whether both members have a checksum of all their restored data, and these differ.
+/// Returns whether both members have a checksum of all their restored data, and these differ. The
+/// origin itself covers only a part of that data.
 fn has_other_content(one: &HistoryReport, other: &HistoryReport) -> bool {
     !is_same_origin(one.origin_content, other.origin_content)
 }
@@ -109,6 +112,8 @@ pub(crate) fn presence(report: &HistoryReport, entry: LogId) -> Presence {
         return Presence::NotMissing;
     }
 
+    // The entry is not applied. For the rest of the log, the report has the last entry of each
+    // term.
     let mut terms = report.unapplied_terms.iter();
     match terms.find(|last| entry.index <= last.index) {
         Some(last) if last.term == entry.term => Presence::NotMissing,

@@ -31,12 +31,14 @@ impl RestoreCheck {
     /// member's own state has its client URLs, which a restore removes.
     pub(crate) fn new(vote: Option<Vote>, purged: Option<u64>, has_published: bool) -> Self {
         Self {
+            // The log of a restored member is purged from the beginning, and has the vote that the
+            // restore has written.
             was_restored: !has_published && purged.is_some() && is_initial_vote(vote),
             cleared: Mutex::default(),
         }
     }
 
-    /// Records the response of a member that has not known this one.
+    /// Records that member `id` has said in its response that it did not know this one.
     pub(crate) fn clear(&self, id: u64, response: &HelloResponse) {
         let mut cleared = self.cleared.lock();
         cleared.ids.insert(id);

@@ -2,10 +2,12 @@
 //! this member must stop. Reports arrive with Hello messages, with vote requests, and with the
 //! first requests of a leader. This module does no I/O.
 //!
-//! Guarantees: if two quorums have different histories, at most one of them stops, and only for a
-//! leader that knows all its started members and more. A candidate gets no vote if it lacks an
-//! entry that another member is known to have applied. Unless a member has lost data, such a
-//! candidate cannot win anyway.
+//! Guarantees: if two quorums have different histories, at most one of them stops. It stops only
+//! for a leader in whose cluster all its started members have run, and further ones, too. A member
+//! has *started* if it has published its client URLs.
+//!
+//! A candidate gets no vote if it lacks an entry that another member is known to have applied.
+//! Unless a member has lost data, such a candidate cannot win anyway.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -23,6 +25,7 @@ const MAX_REPORTS: usize = 64;
 pub(crate) struct Local {
     pub(crate) id: u64,
     pub(crate) report: HistoryReport,
+    /// The last vote in the member's log. It is `committed` if its candidate has won the term.
     pub(crate) vote: Option<Vote>,
     /// The last entry that the member knows to be committed.
     pub(crate) committed: Option<LogId>,
@@ -105,12 +108,15 @@ impl PeerReports {
             *peer = Peer::default();
         }
 
-        // The checkpoint that has proved a difference expires. So a known difference is remembered
-        // as long as neither member's state is replaced.
+        // Members keep the checksums of earlier indexes only for a while, so the proof of a
+        // difference expires. A known difference is therefore remembered until one of the two
+        // members restarts or receives a snapshot.
         let known = peer.difference.filter(|known| match known {
             // The sender may be a former leader of this history, which soon notices that it has no
-            // quorum. So this difference lasts only while the sender claims to lead.
+            // quorum. So this difference lasts only while the sender claims to lead. With a vote,
+            // `check_leader` below checks it again.
             Difference::Term(_) => report.is_leader && vote.is_none(),
+            // The report of an earlier version has no history, so it is judged by itself.
             _ => report.applied.is_some(),
         });
         let found = difference::find(&local.report, &report)
@@ -118,6 +124,9 @@ impl PeerReports {
             .or_else(|| check_leader(local, vote?, &report))
             .or_else(|| check_sole_voter(local, id, &report));
 
+        // A member with a leader belongs to a working quorum, which yields only if the sender's
+        // cluster is a later stage of it. A member without a leader yields unless its own side can
+        // still become a quorum.
         let must_yield = if local.has_leader {
             is_superseded(local, id, &report)
         } else {
@@ -172,7 +181,8 @@ impl PeerReports {
     /// itself, that has committed an entry which the candidate lacks.
     pub(crate) fn find_witness(&self, local: &Local, candidate: &HistoryReport) -> Option<u64> {
         for (id, peer) in &self.peers {
-            // A founder that was rolled back commits entries by itself, which prove nothing.
+            // A founder that was rolled back is its only voter, and commits entries by itself.
+            // These prove nothing against a candidate with another history.
             let is_fork =
                 peer.report.voters == 1 && difference::find(candidate, &peer.report).is_some();
             let has_same_history = local.report.members.contains(id)
@@ -246,8 +256,9 @@ fn is_outdated(local: &Local, id: u64, report: &HistoryReport, found: Difference
     let is_proof = is_stranger(local, id, report)
         || match found {
             Difference::Entries(_) => true,
+            // The sender may be a former leader that does not know yet that it was replaced.
             Difference::Term(_) => false,
-            // A learner can differ by its own fault.
+            // A learner can differ by its own fault, so the sender must know of other voters.
             _ => report.voters > 1,
         };
     local.voters == [local.id]
@@ -282,7 +293,8 @@ fn is_superseded(local: &Local, id: u64, report: &HistoryReport) -> bool {
 }
 
 /// Returns whether this member and the voters that the sender does not list are a quorum. Those
-/// voters may only be starting late, and then they need this member to make the sender stop.
+/// voters may only be starting late. If this member stopped, they could not form the quorum that
+/// makes the sender stop instead.
 fn can_regain_quorum(local: &Local, report: &HistoryReport) -> bool {
     if local.voters.len() < 2 || difference::is_restored_without(report, &local.report) {
         return false;

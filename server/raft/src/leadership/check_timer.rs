@@ -81,6 +81,8 @@ impl CheckTimer {
         true
     }
 
+    /// Records the result of a check. If the member is not idle, the next check follows after
+    /// `CHECK_INTERVAL`, as after a request.
     pub(super) fn record_result(&mut self, is_idle: bool) {
         if !is_idle {
             self.record_request(self.checked);

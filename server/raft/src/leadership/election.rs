@@ -6,6 +6,9 @@
 //! and would accept its log; this is the pre-vote. The candidates take turns: members with longer
 //! logs go first, and among equal logs those with smaller ids.
 //!
+//! As in openraft, a *vote* is a term together with a candidate. It is `committed` once that
+//! candidate has won the term.
+//!
 //! Guarantees: a leader that is in contact with a quorum is not disturbed, because every member of
 //! a quorum must have lost it first. Each wait includes the measured durations of round trips and
 //! syncs, and grows after failed elections, so an election gets the time that it needs
@@ -190,6 +193,9 @@ impl Elections {
                     let lost = if self.is_restart { None } else { raft.leader };
                     let wait = pre_vote.time_until_turn(&self.options, observed, lost, is_starting);
                     let turn = pre_vote.agreed_at.map(|agreed_at| agreed_at + wait);
+                    // The member campaigns at its turn, or at the deadline if that is earlier.
+                    // Until then it continues to poll, and the next tick is due at the next poll or
+                    // at that time.
                     let turn = turn.into_iter().chain(pre_vote.deadline).min();
                     if turn.is_none_or(|turn| now < turn) {
                         return turn.into_iter().chain(pre_vote.poll(now, actions)).min();
@@ -211,6 +217,8 @@ impl Elections {
     ) -> Phase {
         let raft = &observed.raft;
         let is_own = raft.vote.leader_id.voted_for == raft.member_id;
+        // A sole voter needs no other member, so it campaigns at once. The exception is a vote for
+        // itself that it has cast in this run, because that election is still in progress.
         if raft.is_sole_voter() && (self.is_restart || !is_own) {
             self.elect(now, observed, actions)
         } else if self.is_restart && !self.options.early_election {
@@ -243,7 +251,8 @@ impl Elections {
 
     /// Starts an election, and returns the phase that waits for it.
     fn elect(&self, now: Instant, observed: &Observation, actions: &mut Vec<Action>) -> Phase {
-        // If the log has a later vote that still waits for its sync, no election is started.
+        // If the log has a later vote that still waits for its sync, no election is started. The
+        // observed vote is the last durable one.
         let is_current = |saved: Vote| saved.leader_id == observed.raft.vote.leader_id;
         if observed.saved_vote.is_none_or(is_current) {
             actions.push(Action::Elect);
@@ -302,6 +311,8 @@ impl PreVote {
 
         // This member waits one turn for each voter that goes before it.
         let earlier = rivals().filter(|(id, voter)| {
+            // A voter goes first if its log is longer, or if the logs are equal and its id is
+            // smaller.
             let goes_first = |answer: Answer| answer.log.then(options.member_id.cmp(id)).is_gt();
             voter
                 .answer
@@ -309,8 +320,9 @@ impl PreVote {
         });
         let mut turns: Duration = earlier.map(|_| turn).sum();
 
-        // A member that would be a bad leader goes after all others, although they may wait a turn
-        // for it.
+        // A member that would be a bad leader, because its files are damaged or its entries did not
+        // get through, goes after all others. The others do not know that, and may wait a turn for
+        // it.
         if observed.damage > Severity::Intact || observed.cannot_replicate {
             let round: Duration = rivals().map(|_| turn).sum();
             turns += round + turn;

@@ -34,6 +34,8 @@ pub(crate) fn accept_heartbeat(
     request: &AppendEntriesRequest<TypeConfig>,
     log: FollowerLog,
 ) -> Acceptance {
+    // A heartbeat names the last entry that this member has acknowledged. Only the entries up to
+    // that one are known to match the leader's, so the commit index counts only up to there.
     let follows_sender = log.vote == Some(request.vote);
     if !follows_sender || !log.has_previous || !request.entries.is_empty() {
         Acceptance::Undecided

@@ -45,7 +45,8 @@ impl Observation {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RaftView {
     pub(crate) member_id: u64,
-    /// The last durable vote.
+    /// The last durable vote, which is a term together with a candidate. It is `committed` once
+    /// that candidate has won the term.
     pub(crate) vote: Vote,
     /// The member that has won the term of `vote`, however long ago.
     pub(crate) leader: Option<u64>,
@@ -57,7 +58,8 @@ impl RaftView {
     pub(crate) fn new(metrics: &RaftServerMetrics<TypeConfig>) -> Self {
         let vote = metrics.vote;
         let has_won = |id: &u64| vote.committed && vote.leader_id.voted_for == *id;
-        // A removed leader keeps its vote when it steps down.
+        // A removed leader keeps its vote for itself when it steps down, so the vote alone does not
+        // show that this member leads.
         let is_in_office = |id: &u64| *id != metrics.id || metrics.state.is_leader();
         Self {
             member_id: metrics.id,
@@ -91,8 +93,8 @@ impl RaftView {
         self.is_quorum(|id| id == self.member_id)
     }
 
-    /// Returns whether the members for which `agrees` returns true are a quorum, in both halves of
-    /// a membership change in progress.
+    /// Returns whether the members for which `agrees` returns true are a quorum. During a change of
+    /// the membership, openraft can have two sets of voters, and then both need a majority.
     pub(crate) fn is_quorum(&self, agrees: impl Fn(u64) -> bool) -> bool {
         let mut configs = self.membership.get_joint_config().iter();
         configs.all(|voters| voters.iter().filter(|id| agrees(**id)).count() > voters.len() / 2)

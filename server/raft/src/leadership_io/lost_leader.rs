@@ -42,6 +42,8 @@ async fn has_process_exited(replica: &Replica, leader: u64) -> bool {
             .hello_over_new_connection(&node.peer_urls)
             .await
         {
+            // A process that answers without knowing a leader has been started again, or has
+            // stopped leading.
             Ok(response) => !response.knows_leader,
             // A new connection can also fail because of an expired certificate, or a lack of
             // file descriptors on this member.

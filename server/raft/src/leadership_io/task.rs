@@ -56,7 +56,8 @@ async fn tick(replica: &Arc<Replica>, previous: Option<&RaftView>) -> RaftView {
         execute(replica, action, now).await;
     }
 
-    // A leader without other members can serve linearizable reads without raft.
+    // A leader without other members can serve linearizable reads without raft. `sole_member` tells
+    // from these positions when that is safe.
     if observed.raft.is_sole_leader() {
         // The length is read first, so it does not include a membership that is appended meanwhile.
         let log_length = replica.log.length();
@@ -123,6 +124,8 @@ async fn execute(replica: &Arc<Replica>, action: Action, now: Instant) {
                 "{:x} is starting a new election at term {term}",
                 replica.shared.member_id
             );
+            // The argument turns openraft's own pre-vote off, because the machine has polled the
+            // voters.
             drop(trigger.elect(false).await);
         }
         Action::BeginTransfer(target) => drop(trigger.transfer_leader(target).await),
@@ -152,8 +155,8 @@ fn publish(replica: &Replica, leader: u64, term: u64, now: Instant) {
 /// Asks a voter whether it has a leader and where its log ends, and records the answer.
 async fn poll(replica: Arc<Replica>, id: u64, asked: Instant) {
     // The logs may still grow by entries that the leader has sent. This member's last log id is
-    // read first, so it is never too high: two members rather wait for each other than campaign at
-    // the same time.
+    // read first, so the comparison never favours this member. It is better that two members wait
+    // for each other than that both campaign at the same time.
     let own_last = replica.log.last();
     let response = call_hello(&replica, id).await;
     let answer = response.map(|response| Answer {

@@ -28,6 +28,8 @@ pub(crate) async fn transfer_leadership(replica: &Replica, is_candidate: impl Fn
 pub(crate) async fn transfer_leadership_to(replica: &Replica, target: u64) {
     while replica.shared.leadership().leader != target {
         let votes = replica.other_voters().contains(&target);
+        // This is false if entries do not reach the target, or if the target has given up an
+        // earlier leadership because its own entries did not get through.
         let can_replicate = replica.shared.replication.can_follower_replicate(target);
         // The leader accepts no writes during a transfer, so none begins that would fail.
         if votes && can_replicate && replica.has_caught_up(target) {
@@ -74,7 +76,8 @@ async fn wait_for_transfer(replica: &Replica, target: u64) {
     }
 }
 
-/// Returns whether a reachable member is about to become a voter.
+/// Returns whether a reachable member is about to become a voter: the table of members lists it as
+/// one and it has caught up, but raft has not given it its vote yet.
 fn has_pending_promotion(replica: &Replica) -> bool {
     let members = replica.shared.members();
     let voters = replica.other_voters();

@@ -18,7 +18,8 @@ pub(crate) fn check_start(
     directory: &Path,
     applied: Option<LogPosition>,
 ) -> Result<(), StartError> {
-    // A restored or received state always has a log with a vote.
+    // A state that was restored, or received as a snapshot, can have a log without entries. But
+    // that log always has a vote.
     if applied.is_some() && log.vote.is_none() && log.last.is_none() {
         return Err(StartError::LogMissing(directory.to_owned()));
     }
@@ -78,7 +79,8 @@ pub(crate) fn has_other_history(
     crc32c::crc32c(&encode_entry(&entry)) != proposal.checksum
 }
 
-/// Returns the term and the checkpoint of the last proposal in the history of a state.
+/// Returns the term and the checkpoint of the last proposal in the history of a state. The
+/// checkpoint has the index after that entry, and the entry's checksum.
 fn last_proposal(machine: &StateMachine) -> Option<(u64, Checkpoint)> {
     let history = chain::decode(machine.raft_history().ok()?, machine.applied());
     let mut newest_first = history.runs.iter().rev();

@@ -125,7 +125,8 @@ impl LogStore {
     }
 
     /// Returns the index after the last entry with a membership that raft has appended since the
-    /// start; 0 if there is none. The result changes before a new member can receive anything.
+    /// start; 0 if there is none. The result changes before a new member can receive anything. So a
+    /// member that was alone learns from it in time that its reads need a round of raft again.
     pub(crate) fn membership_end(&self) -> u64 {
         self.membership_end.load(Ordering::Acquire)
     }
@@ -159,6 +160,8 @@ impl LogStore {
 
     /// Returns whether an entry other than `id` is known to be committed at the index of `id`.
     pub(crate) fn has_committed_other(&self, id: LogId) -> bool {
+        // Log ids are ordered by their terms first. So `id > committed` means that `id` has a later
+        // term at an index that is committed. That also proves a difference if the index is purged.
         self.committed().is_some_and(|committed| {
             id.index <= committed.index && (id > committed || !self.covers(id))
         })
@@ -241,8 +244,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             granted: vote.committed,
         };
 
-        // A vote that only changes to granted needs no sync. After a crash it does not matter
-        // whether a vote was granted, and the next entry is written after the vote anyway.
+        // A vote is granted when its candidate has won the term. A vote that only changes to
+        // granted needs no sync. After a crash it does not matter whether a vote was granted, and
+        // the next entry is written after the vote anyway.
         let is_same = |saved: wal::Vote| saved.term == vote.term && saved.member == vote.member;
         if vote.granted && self.wal.vote().is_some_and(is_same) {
             return Ok(self.wal.save_granted_vote(vote)?);
@@ -327,9 +331,9 @@ impl LogReader {
 }
 
 impl RaftLogReader<TypeConfig> for LogReader {
-    /// Returns the entries with a placeholder in the place of each proposal. openraft collects this
-    /// stream before it applies the first entry, which would keep a backlog of any size in memory.
-    /// The state machine's adapter reads the proposals when it needs them.
+    /// Returns the entries with an empty proposal, a placeholder, in the place of each real one.
+    /// openraft collects this stream before it applies the first entry, which would keep a backlog
+    /// of any size in memory. The state machine's adapter reads the proposals when it needs them.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,

@@ -17,6 +17,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// has.
 pub(crate) async fn confirmed_progress(replica: &Replica, member: u64) -> Option<LogProgress> {
     let progress = replica.local_progress(member)?;
+    // Only the confirmation by a quorum is needed, and not the index.
     read_index(replica).await?;
     Some(progress)
 }

@@ -1,10 +1,10 @@
 //! Waits until raft no longer counts the vote of a removed member, which must not exit before that.
 //!
-//! The table of members removes the member first, and raft's own membership follows. If the member
-//! exited between these two steps, the others could lose their quorum forever. The entry that
-//! removes its vote is not sent to the removed member, so it asks the others. Raft runs on
-//! meanwhile, and the member can still vote. If no other member responds any more, it exits anyway;
-//! after a restart it would ask again.
+//! The table of members in the state removes the member first, and raft's own membership follows.
+//! If the member exited between these two steps, the others could lose their quorum forever. The
+//! entry that removes its vote is not sent to the removed member, so it asks the others. Raft runs
+//! on meanwhile, and the member can still vote. If no other member responds any more, it exits
+//! anyway; after a restart it would ask again.
 
 use std::time::Duration;
 
@@ -78,9 +78,9 @@ where
     false
 }
 
-/// Returns whether a response shows that this member was removed and has lost its vote. One such
-/// response is enough, because it reflects committed entries. Other members may lag behind, or may
-/// have been removed too.
+/// Returns whether a response shows that this member, the asker, was removed and has lost its vote.
+/// One such response is enough, because it reflects committed entries. The responses of other
+/// members may not show it, because these lag behind, or have been removed too.
 pub(crate) fn confirms_removal(response: &HelloResponse) -> bool {
     response.asker_removed && !response.asker_votes
 }

@@ -73,8 +73,9 @@ pub(crate) async fn sync_membership(replica: Arc<Replica>) {
             take_step(&replica).await;
         }
 
-        // While the log grows, its length is read at intervals, because each entry would wake this
-        // task.
+        // The leader polls if a member may be about to catch up, or if the log has grown recently.
+        // It then reads the length of the log at intervals, because each entry would wake this
+        // task. Otherwise it sleeps until the log grows, or until something else changes.
         let is_leader = replica.is_leader();
         let may_need_step = || current_step(&replica, &AllCaughtUp).is_some();
         let polls = is_leader && (growth.is_pending() || may_need_step());
@@ -120,6 +121,8 @@ async fn take_step(replica: &Replica) {
     let changed = match step {
         MembershipStep::UpdateNodes(nodes) => {
             let change = ChangeMembers::SetNodes(nodes);
+            // With `true`, openraft would keep removed voters as learners. This change removes
+            // none.
             replica.raft.change_membership_if(change, true, base).await
         }
         MembershipStep::ChangeVoters(next) => {
@@ -148,7 +151,8 @@ fn report(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) {
     }
 }
 
-/// Records the length of the log, and publishes the length that it had an election ago.
+/// Records the length of the log, and publishes the length that it had `max_election_time` ago. A
+/// member that has all entries up to that length counts as caught up.
 fn record_log_length(replica: &Replica, growth: &mut LogGrowth) {
     let earlier = match replica.log_length() {
         Some(length) => growth.record(Instant::now(), length, replica.timeouts.max_election_time),

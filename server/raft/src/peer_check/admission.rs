@@ -1,7 +1,10 @@
 //! Admits the process that calls under a member's id, unless another process runs at that member's
 //! registered peer URLs, or still answers over its open connections. This keeps a clone of a
 //! machine from acting as its original. The peer port asks before it accepts a connection, a vote
-//! request, a snapshot or a history.
+//! request, a snapshot or a history. This admission is unrelated to that of writes.
+//!
+//! The *holder* of a member's id is the process that currently counts as that member. A member's
+//! *turn* is a lock, which allows only one call of its URLs at a time.
 //!
 //! Guarantees: a process is rejected only after a call that began after its request, so it is never
 //! rejected because of an earlier run with the same directory. An admitted process waits for no
@@ -61,8 +64,8 @@ pub(crate) async fn admit(replica: &Arc<Replica>, sender: Sender) -> Result<(), 
         return Ok(());
     }
 
-    // The decision has its own task, so that it continues if the sender gives up, whose timeout
-    // may be shorter.
+    // The decision has its own task, so that it continues if the sender gives up. The sender's
+    // timeout may be shorter than the decision takes.
     let replica = replica.clone();
     let admission = tokio::spawn(async move {
         let _turn = turn;
@@ -85,7 +88,8 @@ pub(crate) fn record_responder(replica: &Arc<Replica>, member: u64, response: &H
     }
 
     // Another process has counted as the member so far. The connection of this call may lead to
-    // former URLs, and the responder has not heard of its stand-in. So it is called again.
+    // former URLs of the member, and the responder has not been told that it had a stand-in. So it
+    // is called again, over a new connection and with that information.
     let Ok(turn) = replica.admissions.turn(member).try_lock_owned() else {
         return;
     };
@@ -151,6 +155,7 @@ async fn decide(replica: &Replica, sender: Sender) -> Result<(), Status> {
                 return Err(reject(replica, sender, &original));
             }
         }
+        // The process at the URLs cannot act as the member, so it does not keep the sender out.
         Answer::Stopping(_) | Answer::OtherHistory(_) => {}
     }
 
@@ -179,7 +184,8 @@ async fn find_connected_rival(replica: &Replica, sender: Sender) -> Option<Origi
         return None;
     }
 
-    // Earlier versions only know the first field, and so answer with the process id 0.
+    // The request has the kind `ReadIndex`, but only asks for the process id. Earlier versions know
+    // only its first field, and so answer with the process id 0.
     let request = ReadIndexRequest {
         visible: true,
         asks_process: true,

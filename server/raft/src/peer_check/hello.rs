@@ -1,6 +1,9 @@
 //! Sends Hello requests to other members, and checks their responses. A response tells the history
 //! of the other member, and what it knows about this one. So each call can show that this member
 //! was removed, was restored into a running cluster, or runs on an older copy of its data.
+//!
+//! In a response, the *asker* is this member. `asker_known` says that it has run before, and
+//! `asker_votes` that its vote counts.
 
 use std::collections::BTreeSet;
 
@@ -55,7 +58,8 @@ pub(crate) async fn find_voters(
     found
 }
 
-/// Checks another member's response to a Hello request.
+/// Checks another member's response to a Hello request. This stops this member if the response
+/// proves that its data is not that of the cluster.
 pub(crate) fn check_hello(replica: &Replica, id: u64, response: &HelloResponse) -> Checked {
     if replica.is_newly_restored() {
         if response.asker_known {
@@ -97,7 +101,9 @@ fn report_of_earlier_version(replica: &Replica, response: &HelloResponse) -> His
     report
 }
 
-/// Returns whether a response proves that this member was removed from its cluster.
+/// Returns whether a response proves that this member was removed from its cluster. A member with
+/// the data from before this member's restore proves nothing, because a restored cluster can have
+/// ids that the former one has removed.
 pub(crate) fn is_removed_by(replica: &Replica, response: &HelloResponse) -> bool {
     if !response.asker_removed {
         return false;

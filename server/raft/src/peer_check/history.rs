@@ -4,6 +4,9 @@
 //! Guarantees: a member accepts no entry, snapshot or candidate of a history that is known to
 //! differ, and none at all after it has found that it must stop. It changes neither its log nor its
 //! state because of a difference.
+//!
+//! A check returns an error to reject the message. `fail` also stops this member, and
+//! `fail_permanently` also keeps it from starting again.
 
 use std::time::Instant;
 
@@ -107,6 +110,8 @@ pub(crate) fn check_acknowledged(
     let Some(acknowledged) = heartbeat.prev_log_id else {
         return Ok(());
     };
+    // The state can be ahead of the log, so it is asked, too. The heartbeat of a former leader
+    // proves nothing, because a later leader may have truncated the entry.
     let is_lost = acknowledged.index >= replica.log.length()
         && acknowledged.index >= replica.shared.applied()
         && Some(heartbeat.vote) >= replica.log.vote();
@@ -255,6 +260,8 @@ pub(crate) fn check_report(
             );
             history.fail_permanently(reason, Marker::Diverged)
         }
+        // No marker is written here. Without a leader this member cannot serve anyway, and an
+        // administrator may still decide to keep its data.
         Verdict::Diverged(difference) => {
             let advice = match difference {
                 Difference::Origin => RESTORE_ADVICE,
@@ -267,8 +274,9 @@ pub(crate) fn check_report(
     }
 }
 
-/// Checks a leader or a candidate whose version sends no report. The sender lists this member
-/// as one of its own, or it would not call.
+/// Checks a leader or a candidate whose version sends no report. Usually only the origins can be
+/// compared. But if this member has always been alone, the call itself shows that the sender lists
+/// it as a member of another group of voters. That is judged like a report.
 fn check_earlier_version(replica: &Replica, id: u64, origin: Option<u64>) -> Checked {
     if replica.has_always_been_alone() {
         let report = HistoryReport {

@@ -49,8 +49,9 @@ pub(crate) fn check_stand_in(replica: &Replica, witness: u64, stand_in: &Process
         return Ok(());
     }
 
-    // The address is kept in any case, because the leader may have later acknowledgements of
-    // the stand-in, and the message about those names it.
+    // The address is kept even if no entry is lost so far. A heartbeat of the leader may still show
+    // that the stand-in has acknowledged later entries, and the error message then names the
+    // address.
     replica
         .process
         .set_stand_in_address(describe_address(stand_in));
@@ -58,8 +59,9 @@ pub(crate) fn check_stand_in(replica: &Replica, witness: u64, stand_in: &Process
         return Ok(());
     };
 
-    // A member with a leader is judged by that leader's heartbeats. An emptied or restored
-    // member is no copy, and has checks of its own.
+    // A member with a leader is judged by that leader's heartbeats. A member that was emptied, and
+    // so has at most the first entry, or that was newly restored, is no copy, and has checks of its
+    // own.
     if !replica.is_without_leader() || replica.log.length() <= 1 || replica.is_newly_restored() {
         return Ok(());
     }
@@ -71,7 +73,8 @@ pub(crate) fn check_stand_in(replica: &Replica, witness: u64, stand_in: &Process
     fail_for_lost_entry(replica, lost_index, &proof)
 }
 
-/// Checks the status with which another member has rejected this process.
+/// Checks the status with which another member has rejected this process. If the status describes
+/// an original of which this process is a copy, this process stops for good.
 pub(crate) fn check_rejection(replica: &Replica, status: &Status) {
     if let Ok(original) = Original::decode(status.details()) {
         check_original(replica, &original);
@@ -81,16 +84,17 @@ pub(crate) fn check_rejection(replica: &Replica, status: &Status) {
 /// Stops this process for good if it is a copy of `original`, the process that runs as its
 /// member.
 pub(super) fn check_original(replica: &Replica, original: &Original) {
-    // Until it is cleared, this process has accepted nothing from a client, so the entries that
-    // it has added since its start do not count.
+    // This process is cleared when its first search for a twin has ended. Until then it has
+    // accepted nothing from a client, so the entries that it has added since its start do not
+    // count.
     let progress = if replica.process.is_cleared() {
         own_progress(replica)
     } else {
         replica.process.progress_at_start
     };
 
-    // A stopping process writes no marker, because its directory may belong to its successor
-    // already.
+    // A stopping process writes no marker, because the next process of this member may already use
+    // the directory.
     if replica.is_stopping() || !is_copy(progress, original) {
         return;
     }
@@ -140,6 +144,7 @@ pub(super) fn report_twin(replica: &Replica, address: &str) {
     if !replica.process.is_twin_log_due() {
         return;
     }
+    // The origin 0 means that the cluster was not restored.
     if replica.other_members().is_empty() && replica.shared.origin() != 0 {
         tracing::error!(peer_url = address, "{RESTORED_TWINS}");
     } else {

@@ -1,8 +1,12 @@
 //! Searches for a twin, which is another process with the cluster id and the member id of this one.
+//! The search is a background task that begins at the start. The process neither serves clients nor
+//! calls other members until the first search has *cleared* it, which means that it may run.
 //!
-//! A member whose flags have other peer URLs than its data calls those in its data: it has moved,
-//! or is a clone. A restored sole member calls the other members in its flags: each of them may
-//! have been restored alone, too. All other members call nobody.
+//! - A member whose flags have other peer URLs than its data calls those in its data, which are the
+//!   *registered* ones: it has moved, or is a clone.
+//! - A restored sole member calls the other members in its flags, at the *configured* URLs: each of
+//!   them may have been restored alone, too.
+//! - All other members call nobody, and are cleared at once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,7 +60,8 @@ impl TwinSearch {
         }
     }
 
-    /// Clears this process after the first search, and repeats that while there is a reason.
+    /// Clears this process after the first search, unless that search has stopped it. Repeats the
+    /// search as long as a twin may still appear.
     pub(crate) async fn run(mut self) {
         let mut pause = MIN_RETRY_INTERVAL;
         while !self.replica.is_stopping() {
@@ -78,13 +83,16 @@ impl TwinSearch {
         }
     }
 
-    /// The registered URL of a sole member proves nothing: each restore without member flags has
-    /// the same one, also a restore for a test beside a running member.
+    /// Searches for a twin of a restored sole member, at the URLs of the other members in its
+    /// flags. Its own registered URL would prove nothing: each restore without member flags has the
+    /// same one, also a restore for a test beside a running member.
     async fn search_configured_urls(&self) -> Search {
         let replica = &self.replica;
         if replica.shared.origin() == 0 || self.configured_urls.is_empty() {
             return Search::Ended;
         }
+        // A member that has served before is not stopped by a twin, so it need not wait for the
+        // calls.
         if self.has_served() {
             replica.process.set_cleared();
         }
@@ -108,6 +116,8 @@ impl TwinSearch {
         Search::Continues
     }
 
+    /// Searches for the original at this member's registered peer URLs, if its flags have other
+    /// ones.
     async fn search_registered_urls(&mut self) -> Search {
         let replica = self.replica.clone();
         let member_id = replica.shared.member_id;
@@ -136,7 +146,8 @@ impl TwinSearch {
             return Search::Continues;
         }
 
-        // Without a leader, the member may not know of an update yet.
+        // Without a leader, the member may not have learned of a `member update` yet, so it does
+        // not warn.
         if !self.has_warned && !replica.is_without_leader() {
             self.has_warned = true;
             tracing::warn!(
@@ -182,7 +193,8 @@ impl TwinSearch {
         Some(own.peer_urls)
     }
 
-    /// A member publishes its client URLs just before it serves, and a restore removes them.
+    /// Returns whether this member has served clients since its restore. A member publishes its
+    /// client URLs just before it serves, and a restore removes them.
     fn has_served(&self) -> bool {
         let shared = &self.replica.shared;
         shared.members().has_published(shared.member_id)

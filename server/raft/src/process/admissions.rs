@@ -32,6 +32,7 @@ impl Admissions {
         let _ = table.wait_for(|table| table.is_replaced(sender)).await;
     }
 
+    /// Returns the id of the process that currently counts as `member`.
     pub(crate) fn holder(&self, member: u64) -> Option<u64> {
         self.table.borrow().holder(member)
     }
@@ -40,6 +41,8 @@ impl Admissions {
         self.table.borrow().was_rejected(sender)
     }
 
+    /// Records the process that has answered at the member's registered peer URLs. The connections
+    /// of any other process with that member's id are then closed.
     pub(crate) fn register(&self, member: u64, process: u64) {
         self.table
             .send_if_modified(|table| table.register(member, process));
@@ -61,6 +64,7 @@ impl Admissions {
         self.turns.lock().entry(member).or_default().clone()
     }
 
+    /// Forgets all members except `members`.
     pub(crate) fn retain(&self, members: &[u64]) {
         self.turns.lock().retain(|id, _| members.contains(id));
         self.change(|table| table.retain(members));

@@ -1,6 +1,8 @@
 //! What this process knows about itself, for the case that another process runs under the same
-//! member id. The checks in `peer_check` keep this state up to date. The process neither serves
-//! clients nor calls members until its first search for such a twin has cleared it.
+//! member id. The checks in `peer_check` keep this state up to date.
+//!
+//! The process neither serves clients nor makes the calls of raft until its first search for such a
+//! twin has *cleared* it. The search itself uses a dialer that does not wait for that.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,14 +21,17 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct OwnProcess {
     /// The peer URLs in the flags.
     pub(crate) peer_urls: Vec<String>,
-    /// What the member had before raft ran. The current progress can mislead, because a sole voter
-    /// adds entries as soon as it runs.
+    /// What the member had before raft ran. Until this process is cleared, this is compared with
+    /// the progress of a twin, to decide which of the two is the copy. The current progress could
+    /// make a copy look newer, because a sole voter adds entries as soon as it runs.
     pub(crate) progress_at_start: Progress,
     /// Whether this process is cleared: the first search for a twin has ended, and has not stopped
     /// it.
     is_cleared: watch::Sender<bool>,
     /// The address at which another process has stood in for this member, according to a witness.
+    /// It is only used in the error message, if this process turns out to lack entries of that one.
     stand_in_address: Mutex<Option<String>>,
+    /// When a twin was last logged.
     twin_logged: Mutex<Option<Instant>>,
 }
 
@@ -78,6 +83,8 @@ impl OwnProcess {
         *self.stand_in_address.lock() = Some(address);
     }
 
+    /// Returns whether the caller should log a warning about a twin now. If so, records the time,
+    /// so that further calls return false for `LOG_INTERVAL`.
     pub(crate) fn is_twin_log_due(&self) -> bool {
         let mut logged = self.twin_logged.lock();
         if logged.is_some_and(|time| time.elapsed() < LOG_INTERVAL) {
@@ -88,6 +95,9 @@ impl OwnProcess {
     }
 }
 
+/// Returns how far the log and the state reach. `applied` is the index after the last applied
+/// entry, and the length of the log is the index after its last entry. `end` takes the higher of
+/// the two, because a crash can leave the state ahead of the log.
 pub(crate) fn read_progress(log: &LogStore, applied: u64) -> Progress {
     Progress {
         last: log.last().map(wire::log_id),

@@ -19,14 +19,15 @@ pub(crate) struct Progress {
     pub(crate) term: u64,
 }
 
-/// Returns whether this process is a needless copy of the original. If this process has later
-/// entries, the member has moved here, and the original is the older copy.
+/// Returns whether this process is a needless copy of the original. It is not if it has later
+/// entries: the member has then moved here, and the process at the registered URLs is the older
+/// copy.
 pub(crate) fn is_copy(own: Progress, original: &Original) -> bool {
     // Terms alone can mislead, because an older copy that has followed a leader since also has a
-    // later term. If the original lacks the last entry of this process, that entry may be
-    // committed, even if this process has not recorded that. So this process continues. But once
-    // the original has applied another entry in its place, this process could only wait to displace
-    // the original, so it counts as a copy.
+    // later term. If the original lacks the last entry of this process (`Missing`), that entry may
+    // be committed, even if this process has not recorded that. So this process continues. That
+    // does not hold once the original has applied another entry in its place. This process could
+    // then only wait to displace the original, so the last entries decide below.
     if let Some(history) = &original.history
         && own
             .last

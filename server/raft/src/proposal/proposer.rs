@@ -6,10 +6,10 @@
 //! stay in the queue.
 //!
 //! Each attempt is bound to one term. An entry that its leader has not appended in that term will
-//! never be appended. An entry is in doubt while this member does not know whether it was. When
-//! this member has applied an entry of a later term, it knows the result of all earlier attempts.
-//! Then it proposes the commands of the clients that are still waiting again. Commands that this
-//! member proposed as the leader are dropped when its term ends.
+//! never be appended. An entry is *in doubt* while this member does not know whether it was. A term
+//! is *settled* when this member has applied an entry of a later term. It then knows the result of
+//! all attempts of that term, and proposes the commands of the clients that are still waiting
+//! again. Commands that this member proposed as the leader are dropped when its term ends.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -60,7 +60,8 @@ pub(crate) struct Proposer {
     /// term. Members of earlier versions do not confirm it. Each term has its own flag, because its
     /// attempts can outlast the next election.
     checks_term: Arc<AtomicBool>,
-    /// Whether the last entry was large, or could not take all waiting commands.
+    /// Whether the last entry was large, or could not take all waiting commands. Even a sole voter
+    /// then has two entries in flight.
     is_busy: bool,
 }
 
@@ -120,8 +121,9 @@ impl Proposer {
                     .iter()
                     .any(|waiter| waiter.is_expired(now, limit))
                 {
-                    // This process was suspended for a while, so the commands have not expired in
-                    // time.
+                    // This process was suspended for a while, so the regular check has not yet
+                    // failed the commands that have waited for too long. That is done now, before
+                    // they are proposed.
                     self.queue.put_back(batch);
                     self.expire();
                     continue;
@@ -367,6 +369,7 @@ impl Attempt {
         let response = links.control.call(Kind::Propose, &request).await;
 
         let shared = &self.replica.shared;
+        // Losses and arrivals are recorded to notice a network that drops large packets.
         match &response {
             Ok(_) => shared.replication.record_arrival(request.entry.len()),
             // If no client waits any more, this member has probably applied the entry already.
@@ -435,6 +438,8 @@ fn classify_timeout(
     leaderless: Duration,
     is_connected: Option<bool>,
 ) -> ProposeError {
+    // The command was proposed in the time without a leader, shortly before this member was
+    // elected.
     let fell_between = |elected: Duration| waited > elected && waited - elected < leaderless;
     if elected.is_some_and(fell_between) {
         return ProposeError::LeaderFailure;

@@ -6,10 +6,10 @@
 //! at most two expensive entries are ahead of it.
 //!
 //! In each lane the connections get equal shares of the cost (start-time fair queueing). For that,
-//! a lane has a virtual time, which is measured in cost. Each command gets a start in that time,
-//! and moves the start of its connection's next command on by its charge. This delays the next
-//! command by about one pass through the lane at most, and not at all if the first command is never
-//! proposed.
+//! a lane has a virtual time, which is measured in cost, and commands are taken in the order of
+//! their *start* in that time. Each command moves the start of its connection's next command on by
+//! an amount that is called its *charge*. This delays the next command at most until the commands
+//! that wait now have been taken, and not at all if the first command is never proposed.
 //!
 //! The number and size of the commands are limited, and so is the cost of a batch. The proposer is
 //! woken once for many commands.
@@ -29,8 +29,8 @@ use crate::shared_state::waiters::Waiter;
 
 /// Maximum number of waiting commands. More are rejected.
 const MAX_QUEUED_COMMANDS: usize = 50_000;
-/// A full queue still accepts one in this many parts of its limits as a reserve, from connections
-/// that have little in the queue.
+/// A full queue has a reserve, which is its limits divided by this number. Only connections that
+/// have little in the queue, and the member itself, may use it.
 const RESERVE_SHARE: usize = 8;
 /// A connection may use the reserve while its waiting commands cost less than this.
 const MAX_RESERVE_BACKLOG: u64 = 1 << 20;
@@ -76,8 +76,9 @@ struct QueuedCommand {
     start: u64,
     /// The virtual time by which the command has delayed the later commands of its connection.
     charge: u64,
-    /// The virtual end time of the command's connection, if the command had to wait for its turn.
-    /// That time is reduced by the charge if the command is removed without being proposed.
+    /// The virtual end time of the command's connection, if more than one batch was waiting in the
+    /// lane, so that the order matters. That time is reduced by the charge if the command is
+    /// removed without being proposed.
     payer: Option<Arc<AtomicU64>>,
     /// The only term in which this member may append the command as the leader; none for other
     /// commands.
@@ -95,6 +96,7 @@ struct Lane {
 }
 
 impl Lane {
+    /// Returns whether all waiting commands fit into one batch.
     fn is_one_batch(&self, max_cost: u64) -> bool {
         self.cost <= max_cost && self.commands.len() <= MAX_BATCH_COMMANDS
     }
@@ -123,6 +125,7 @@ impl Lane {
             cost: 0,
         };
         let mut end = self.now;
+        // The first command is always taken. Further ones must fit, and be bound to the same term.
         while let Some(next) = self.commands.pop_front_if(|next| {
             let fits = batch.cost + next.cost <= max_cost && batch.commands.len() < count;
             batch.commands.is_empty() || fits && next.term == batch.term
@@ -246,6 +249,7 @@ impl Queue {
         let count = queued.len();
         let now = queued.lanes[lane].now;
         let start = end.map_or(0, |end| end.load(Relaxed).max(now));
+        // The distance of `start` from the lane's time is what the connection has waiting already.
         let may_use_reserve = start.saturating_sub(now) < MAX_RESERVE_BACKLOG;
         let limit = |max: usize| {
             if may_use_reserve {

@@ -1,5 +1,7 @@
 //! Runs one ReadIndex round, on which linearizable reads rely: it gets the commit index from a
 //! leader that a quorum confirms, and waits until this member has applied the log up to that index.
+//! The wait can end before a slow entry is applied, if no client of any member can have seen that
+//! entry.
 
 use std::time::{Duration, Instant};
 
@@ -22,6 +24,8 @@ pub(crate) async fn run_read_index(replica: &Replica) -> Result<(), ReadError> {
     let deadline = Instant::now() + replica.timeouts.request_timeout;
     let index = find_read_index(replica, deadline).await?;
     wait_until(deadline, wait_readable(replica, index)).await?;
+    // If the wait has included all entries, this member has everything that its clients saw before
+    // its last start. That is recorded, because only then may it skip the wait for a slow entry.
     if replica.shared.applied() > index {
         replica.visible.set_caught_up();
     }

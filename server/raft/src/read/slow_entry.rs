@@ -84,7 +84,8 @@ async fn compare_visible_states(replica: &Replica, membership: &StoredMembership
     let Some(slow_entry) = replica.visible.slow_entry() else {
         return false;
     };
-    // Before its last start this member may have shown more to its clients.
+    // Before its last start this member may have shown more to its clients. There is no description
+    // until it has caught up with that.
     if replica.visible.describe().is_none() {
         return false;
     }
@@ -104,6 +105,8 @@ async fn compare_visible_states(replica: &Replica, membership: &StoredMembership
     let visible = join_all(peers.into_iter().map(|id| visible_state_of(replica, id))).await;
 
     let revision = replica.visible.store.revision();
+    // The clients of a member can see the entries below its `index`. They can see the keys of the
+    // slow entry earlier, which its revision shows.
     visible.into_iter().all(|state| {
         state.is_some_and(|state| state.index <= slow_entry && state.revision <= revision)
     })

@@ -3,7 +3,7 @@
 //!
 //! Guarantees that commands that need disk space are rejected while there is still some left for
 //! what must continue: votes, entries in flight, and the flush after which the log can be purged.
-//! The caller that starts the group defines which commands need disk space.
+//! The node, which starts raft, defines which commands need disk space.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,7 +24,8 @@ use crate::types::Proposal;
 /// Bytes that are left free on the engine's file system for its flushes and merges.
 const RESERVED_BYTES: u64 = 64 << 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Used while at least [`AMPLE_BYTES`] are free, which hardly any disk can write in that time.
+/// The interval while at least [`AMPLE_BYTES`] are free, which hardly any disk can write in that
+/// time.
 const AMPLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const AMPLE_BYTES: u64 = 4 << 30;
 
@@ -146,7 +147,7 @@ impl DiskSpace {
         failure.unwrap_or_default()
     }
 
-    /// Monitors the disk of `directory` until the group is stopped.
+    /// Monitors the disk of `directory` until raft is stopped.
     pub(crate) async fn monitor_disk(
         self: Arc<Self>,
         directory: PathBuf,

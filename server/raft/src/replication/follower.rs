@@ -1,6 +1,7 @@
-//! The checks with which a follower notices, once a second, that large messages do not pass. A
-//! follower that committed entries do not reach reports no leader, so that clients move their
-//! watches to another member. A follower whose proposals get lost tells its leader.
+//! The checks with which a follower notices, once a second, that large messages do not pass. If
+//! committed entries do not reach the follower, it reports no leader, so that clients move their
+//! watches to another member. If its proposals get lost, it tells its leader in its responses to
+//! heartbeats.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};

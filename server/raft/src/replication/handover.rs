@@ -2,7 +2,9 @@
 //! returning to this member while the fault persists.
 //!
 //! A former leader whose large outgoing packets are dropped is still a good follower, so nothing
-//! else would keep an operator from making it the leader again.
+//! else would keep an administrator or the operator from making it the leader again. The flag
+//! `cannot_replicate` does that: with it, the member is not ready, goes last in elections, and is
+//! avoided as the target of a transfer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,8 +37,9 @@ pub(super) struct Handovers {
 }
 
 impl Handovers {
-    /// Gives up the leadership because of the blocked `paths`. If `successor` lacks entries, the
-    /// transfer ends in an election among the others, in which this member goes last.
+    /// Gives up the leadership because of the blocked `paths`, each of which is a sender and a
+    /// receiver. If `successor` lacks entries, the transfer ends in an election among the others,
+    /// in which this member goes last.
     pub(super) fn begin(&mut self, replica: &Arc<Replica>, successor: u64, paths: BTreeSet<Path>) {
         tracing::warn!(
             member = format_args!("{successor:x}"),
@@ -71,7 +74,8 @@ async fn wait_until_fit(replica: Arc<Replica>, hold_time: Duration) {
     let hold_end = Instant::now() + hold_time;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        // While the others are no quorum without this member, it is ready and may lead after all.
+        // The member avoids leadership only as long as the others are a quorum without it.
+        // Otherwise it is ready, and may lead after all.
         state.set_cannot_replicate(has_quorum_of_others(&replica).await);
 
         if Instant::now() >= hold_end && can_reach_quorum(&replica).await {
@@ -104,6 +108,7 @@ async fn can_reach_quorum(replica: &Replica) -> bool {
     for id in report::ping(replica, &other_followers(replica), Ping::Large).await {
         let is_reached_back = match report::ask(replica, id, &[view.member_id]).await {
             Answer::Report(report) => report.reached.contains(&view.member_id),
+            // A member of an earlier version cannot ping back, so one direction has to suffice.
             Answer::Unsupported => true,
             Answer::Missing => false,
         };

@@ -67,7 +67,8 @@ impl LeaderCheck {
 
         let successor = find_successor(replica).await;
         let is_same_term = replica.is_leader() && replica.shared.leadership().term == term;
-        // Small writes are committed even while large proposals get lost.
+        // A new commit shows that entries get through again. It shows nothing about lost proposals,
+        // because small writes are committed even while large proposals get lost.
         let has_recovered = unheard.is_empty() && replica.committed() != committed;
         if !is_same_term || has_recovered {
             return;
@@ -141,6 +142,8 @@ async fn find_successor(replica: &Replica) -> Option<u64> {
     }
 
     let view = replica.view();
+    // Each voter that could lead has a group: itself, and the others of that kind that its large
+    // pings have reached.
     let mut groups = healthy_groups(&reports);
     groups.retain(|_, group| view.is_quorum(|id| group.contains(&id)));
     replica.most_up_to_date_voter(|id| groups.contains_key(&id))

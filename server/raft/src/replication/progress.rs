@@ -11,7 +11,8 @@ use metastore_proto::peerpb::ReplicationReport;
 pub(super) enum Answer {
     /// The follower is unreachable, or has not answered in time.
     Missing,
-    /// The follower has an earlier version, so a slow link cannot be told from a broken one.
+    /// The follower has an earlier version and sends no report, so a slow network cannot be told
+    /// from one that drops the entries.
     Unsupported,
     Report(ReplicationReport),
 }
@@ -75,7 +76,9 @@ impl Followers {
         };
 
         let is_stalled = match answer {
-            // A large proposal of the follower can hold up its answers for a while.
+            // A large proposal of the follower can hold up its answers for a while. So a follower
+            // that has reported before still counts as stalled. After the timeout it counts as down
+            // instead.
             Answer::Missing => {
                 follower.unanswered_for += elapsed;
                 follower.arrivals.is_some() && follower.unanswered_for < self.timeout
@@ -86,6 +89,8 @@ impl Followers {
             }
             Answer::Report(report) => {
                 follower.unanswered_for = Duration::ZERO;
+                // The follower is stalled if no byte has arrived since its last report, and its own
+                // disk is not the reason.
                 let previous = follower.arrivals.replace(report.arrivals);
                 previous == Some(report.arrivals) && !report.waits_for_disk
             }

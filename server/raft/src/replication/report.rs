@@ -61,7 +61,8 @@ pub(super) async fn ask(replica: &Replica, id: u64, probed: &[u64]) -> Answer {
         limit += ping_timeout(replica, Ping::Large);
     }
 
-    // Earlier versions only know the first field.
+    // The query travels in a request of the kind `ReadIndex`. Earlier versions know only its first
+    // field, so they respond at once, and without a report.
     let request = ReadIndexRequest {
         visible: true,
         asks_process: false,

@@ -1,5 +1,5 @@
-//! Logs each new connection between members with the same line as etcd. The prober calls this
-//! around each of its rounds of Hello calls.
+//! Logs each new connection between members with the same line as etcd. The task that regularly
+//! sends Hello requests to the other members calls this before and after each of its rounds.
 //!
 //! Scripts such as Bitnami's entry point take that line as proof that this process is still a
 //! member. But the others also accept the connections of a removed member, whose vote may still

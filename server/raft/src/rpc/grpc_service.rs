@@ -41,7 +41,8 @@ pub(crate) struct PeerService {
 }
 
 impl PeerService {
-    /// Rejects a call unless its process counts as the member that it names.
+    /// Rejects a call if another process than its sender counts as the member that it names, as
+    /// after a machine was cloned. A call that names no sender is accepted.
     async fn admit(&self, sender: Option<Sender>) -> Result<(), Status> {
         match sender {
             Some(sender) => admit(&self.replica, sender).await,
@@ -86,9 +87,9 @@ impl Peer for PeerService {
     ) -> Result<Response<peerpb::HelloResponse>, Status> {
         let sender = sender_of(&request);
         let request = request.into_inner();
-        // A request without a history is only a query, and needs no admission. The call that admits
-        // a process names no sender, so two members that admit each other do not wait for each
-        // other.
+        // A request without a history is only a query, and needs no admission. To admit a process,
+        // a member calls the URLs of that process. That call names no sender, so two members that
+        // admit each other do not wait for each other.
         if request.history.is_some() {
             self.admit(sender).await?;
         }
@@ -145,6 +146,7 @@ impl Peer for PeerService {
         if replica.is_removed(candidate) {
             return Err(Status::failed_precondition(MEMBER_REMOVED_MESSAGE));
         }
+        // A newly restored member first asks whether the candidate has known it before its restore.
         if !may_follow(replica, candidate).await {
             return Err(Status::failed_precondition(JUST_RESTORED_MESSAGE));
         }
@@ -152,7 +154,8 @@ impl Peer for PeerService {
 
         // A member that still has a leader grants no vote, unless that leader transfers leadership.
         let is_free = is_transfer || replica.is_without_leader();
-        // Only earlier versions send a pre-vote.
+        // Only earlier versions send a pre-vote. That and a refusal change nothing, so both are
+        // answered without openraft.
         let response = if pre_vote || !is_free {
             let vote = replica.vote();
             let last = replica.log.last();
@@ -175,7 +178,8 @@ impl Peer for PeerService {
         let revision = request.into_inner().revision;
         let response = query::hash_kv_response(self.store.clone(), revision).await?;
         // If the histories differ, this member is the one to stop. Its hash would raise an alarm on
-        // the others, or keep them from starting.
+        // the others, or keep them from starting. A member that has always been alone cannot share
+        // a history with any caller.
         if self.replica.has_always_been_alone() || !has_history_of_cluster(&self.replica) {
             return Err(Status::failed_precondition(
                 "the member has another history",
@@ -245,7 +249,8 @@ impl Peer for PeerService {
         }
         if self.replica.disk_space.is_full() {
             // The leader sends a snapshot only in place of committed entries that this member
-            // lacks, so it has committed at least one more.
+            // lacks, so it has committed at least one more than this log has. That is recorded, so
+            // that this member knows that it falls behind for lack of space.
             let committed = self.replica.log.length() + 1;
             self.replica.disk_space.record_rejection(committed);
             return Err(Status::resource_exhausted(NO_SPACE_MESSAGE));

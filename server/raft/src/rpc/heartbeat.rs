@@ -101,6 +101,8 @@ impl HeartbeatSender {
 impl HeartbeatLink {
     /// Sends one heartbeat, and records the contact unless the member has a higher vote.
     async fn exchange(&self, mut request: AppendRequest) -> Result<AppendResponse, CallError> {
+        // A leader counts as being without a leader when no quorum responds to it. It tells its
+        // followers, so that they can leave it.
         request.lacks_quorum = self.shared.leadership_machine().is_without_leader();
         let sent = Instant::now();
         let response: AppendResponse = self.control.call(Kind::Heartbeat, &request).await?;
@@ -138,7 +140,8 @@ pub(crate) async fn respond(
     request: AppendEntriesRequest<TypeConfig>,
 ) -> Result<AppendResult<TypeConfig>, String> {
     let previous = request.prev_log_id;
-    // Without a vote the heartbeat goes to openraft, so a stopped member acknowledges none.
+    // A stopped member must acknowledge no heartbeat. So its vote is left out here, which sends the
+    // heartbeat to openraft, where it fails.
     let vote = replica.log.vote();
     let log = FollowerLog {
         vote: if replica.shared.is_stopped() {
@@ -152,8 +155,8 @@ pub(crate) async fn respond(
 
     match accept_heartbeat(&request, log) {
         Acceptance::Accepted => {}
-        // The first poll passes the commit index to openraft, and the response is not awaited. If
-        // that poll cannot pass it on, the next heartbeat does.
+        // The heartbeat has a higher commit index. Polling the future once passes that to openraft,
+        // and the response is not awaited. If that poll cannot pass it on, the next heartbeat does.
         Acceptance::AcceptedWithCommit => drop(replica.raft.append_entries(request).now_or_never()),
         Acceptance::Undecided => {
             // Without a limit, the heartbeats would pile up while a sync hangs.

@@ -121,6 +121,7 @@ pub(crate) struct PeerNetwork {
 }
 
 impl PeerNetwork {
+    /// Converts the error of a gRPC call. openraft pauses before it retries after `Unreachable`.
     fn failed(&self, status: &tonic::Status) -> RPCError<C> {
         let error = AnyError::error(format!("member {:x}: {}", self.target, status.message()));
         match status.code() {
@@ -224,8 +225,8 @@ impl PeerNetwork {
         match &result {
             Ok(matched) => self.matched_end = self.matched_end.max(matched.next_index()),
             // The member lacks an entry that it has acknowledged. The conflict is hidden from
-            // openraft, which must remember the acknowledgement, so that its next heartbeat shows
-            // the member its loss.
+            // openraft, which would forget the acknowledgement. So the next heartbeat still names
+            // that entry, and shows the member its loss.
             Err(AppendError::Conflict { log_id, .. }) if log_id.index < self.matched_end => {
                 return Err(self.failed(&tonic::Status::unavailable("it has lost entries")));
             }
@@ -308,6 +309,8 @@ impl NetSnapshot<C> for PeerNetwork {
     ) -> Result<SnapshotResponse<C>, StreamingError<C>> {
         let sending = async {
             let sent = self.send_snapshot(vote, snapshot).await;
+            // After a rejection this pauses, because openraft would send the whole state again at
+            // once.
             self.snapshot_rejections.wait().await;
             sent.map_err(|error| Unreachable::new(&AnyError::error(error)))
         };

@@ -1,5 +1,6 @@
-//! A background task that regularly sends a Hello request to every other member. It finds out
-//! whether the member responds, its round-trip time, and whether it belongs to this cluster.
+//! The prober: a background task that regularly sends a Hello request to every other member. It
+//! finds out whether the member responds, its round-trip time, and whether it belongs to this
+//! cluster. A response can also show that this member was removed, or must stop.
 //!
 //! Followers rarely send messages to each other, so without this a member would not know which
 //! others are reachable (etcd: `server/etcdserver/api/rafthttp/probing_status.go`).
@@ -105,7 +106,7 @@ impl PeerProber {
         }
     }
 
-    /// Runs until the group is stopped.
+    /// Runs until raft is stopped.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut calls = 0;
         let mut connections = ConnectionLog::default();
@@ -169,11 +170,14 @@ impl PeerProber {
                 self.levels.record_response(id, &response);
                 record_responder(&self.replica, id, &response);
             }
+            // The member has rejected this process, because another one runs under the same id.
+            // This process stops if it is the copy.
             Ok(Err(status)) if status.code() == Code::AlreadyExists => {
                 check_rejection(&self.replica, &status);
                 self.log_inactive(id, status.message());
             }
-            // The failure has already been counted by the client.
+            // The client has already counted the failure. A new connection is tried to find out
+            // whether some other server answers at the member's URLs.
             Ok(Err(status)) => match timeout_at(deadline, links.control.rejection_reason()).await {
                 Ok(Some(reason)) => self.log_once(
                     id,
@@ -189,9 +193,9 @@ impl PeerProber {
         standing
     }
 
-    /// Marks this member as removed, as member `id` has reported. That also holds if `id` was
-    /// forced to be a new cluster and lacks entries: as in etcd, it ends the old cluster, because
-    /// otherwise both would accept writes.
+    /// Marks this member as removed, as member `id` has reported. The removal is accepted even if
+    /// `id` was started with `--force-new-cluster` and lacks entries of this member. As in etcd,
+    /// that ends the old cluster, because otherwise both would accept writes.
     fn accept_removal(&self, id: u64, response: &HelloResponse) {
         if let Err(error) = check_hello(&self.replica, id, response)
             && !self.replica.shared.is_removed()
@@ -243,7 +247,8 @@ impl PeerProber {
         }
     }
 
-    /// Logs why a member that responds cannot take part in this cluster, if there is a reason.
+    /// Checks the response of a member, which can stop this member. Logs why the other member
+    /// cannot take part in this cluster, if there is a reason.
     fn check_compatibility(&self, id: u64, response: &HelloResponse) {
         let history = check_hello(&self.replica, id, response);
         let local_engine = self.identity.engine();

@@ -60,6 +60,8 @@ impl PeerRequestHandler {
                 ));
             }
             Kind::Propose => self.propose(decode_request(body)?).await?.encode_to_vec(),
+            // This kind of request also carries two other questions: which process this is, and
+            // whether entries reach this member.
             Kind::ReadIndex => {
                 let request: peerpb::ReadIndexRequest = decode_request(body)?;
                 if request.asks_process {
@@ -90,9 +92,9 @@ impl PeerRequestHandler {
 
     /// Handles a leader's request of the kind `Append` or `Heartbeat`.
     ///
-    /// The first poll passes the request to openraft, unless tokio makes a task wait that has used
-    /// up its budget. The connection's `OrderedStart` prevents that, and so keeps the order of the
-    /// requests.
+    /// The requests must reach openraft in their order. The first poll of the future passes the
+    /// request on, unless tokio suspends the task because it has run for too long without yielding.
+    /// The connection polls the future with `OrderedStart`, which prevents that.
     fn append_entries(
         &self,
         body: Bytes,
@@ -122,8 +124,9 @@ impl PeerRequestHandler {
                 return Err(rejection(Reason::Unavailable, MEMBER_REMOVED_MESSAGE));
             }
             if needs_hello(&replica, leader) {
-                // The request loses its place in the order during this call, so the leader must
-                // send it again.
+                // This member was newly restored, and must first ask whether the leader has known
+                // it before. The request loses its place in the order during that call, so the
+                // leader must send it again.
                 Box::pin(call_hello(&replica, leader)).await;
                 return Err(rejection(Reason::Unavailable, JUST_RESTORED_MESSAGE));
             }
@@ -160,6 +163,8 @@ impl PeerRequestHandler {
             };
             let result = result.map_err(unavailable)?;
 
+            // After a conflict the leader searches for the last common entry. That counts as
+            // progress, so that this member is not taken for blocked.
             if !is_heartbeat && matches!(result, Err(AppendError::Conflict { .. })) {
                 replica.shared.replication.arrivals.lock().record_conflict();
             }
@@ -239,6 +244,7 @@ impl PeerRequestHandler {
             };
         }
         let index = read_index(&self.replica).await;
+        // The follower uses only the index.
         let id = index.map(|index| peerpb::LogId { term: 0, index });
         peerpb::ReadIndexResponse {
             leader: id.is_some(),

@@ -1,5 +1,6 @@
 //! Receives the snapshot that a leader sends when this member lacks entries that are purged. The
-//! chunks are written into a staged engine, which openraft then installs in place of the state.
+//! chunks are written into a *staged* engine, which is a new one beside the engine in use. openraft
+//! then installs it in place of the state.
 //!
 //! Only one transfer is accepted at a time. A new transfer cancels the previous one, whose
 //! connection may be dead.
@@ -147,6 +148,8 @@ impl SnapshotReceiver {
 
         let this = self.clone();
         let header_copy = header.clone();
+        // While this count is above 0, the checks of replication know that this member waits for
+        // its own disk, and not for the network.
         let writes = &replica.shared.replication.snapshot_writes;
         let writing = writes.track();
         blocking(move || this.begin(&header_copy)).await?;
@@ -204,6 +207,8 @@ impl SnapshotReceiver {
         // the leader backs off.
         let staged = self.directory.stage();
         let staged = staged.map_err(|error| Status::resource_exhausted(error.to_string()))?;
+        // The member's memory may have been resized since its start, which the options of a new
+        // engine do not reflect.
         if let Some(sizes) = self.store.changed_sizes() {
             staged.engine.set_memory_budget(sizes.engine_bytes);
         }
@@ -304,8 +309,8 @@ async fn next_chunk(
     }
 }
 
-/// Converts an error of the staged engine. After either status the leader sends the snapshot again
-/// later.
+/// Converts an error of the staged engine. After either status the leader sends the snapshot again,
+/// but it pauses first if the disk is full.
 fn write_error(error: metastore_engine::Error) -> Status {
     if error.is_out_of_space() {
         Status::resource_exhausted(error.to_string())

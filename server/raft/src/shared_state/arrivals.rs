@@ -1,5 +1,5 @@
 //! Counts, on a follower, the progress of append requests that have added nothing to the log yet.
-//! The count tells a slow link from one that blocks entries.
+//! The count tells a slow network from one that blocks entries.
 //!
 //! A path that drops large packets may deliver the same beginning of a request over each new
 //! connection. That is no progress.
@@ -10,7 +10,7 @@ use metastore_peer::PartialFrame;
 
 use crate::types::LogId;
 
-/// A request that keeps arriving for this long is on a slow link. Its bytes count even if an
+/// A request that keeps arriving for this long is on a slow network. Its bytes count even if an
 /// interrupted request has brought them before.
 const MIN_SLOW_DURATION: Duration = Duration::from_secs(1);
 

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 /// A smaller proposal fits into one packet of any network.
 pub(crate) const MIN_LARGE_BYTES: usize = 1_000;
-/// The arrival of a proposal of this size shows that large packets pass, even with jumbo frames.
+/// The arrival of a proposal of this size shows that large packets pass, even with jumbo frames. So
+/// all larger sizes count as this one.
 const MIN_PROOF_BYTES: usize = 16 << 10;
 /// Sizes are compared in steps of this many bytes, because the attempts of one write differ by a
 /// few bytes.

@@ -17,7 +17,9 @@ use crate::shared_state::lost_proposals::{LostProposals, MIN_LARGE_BYTES};
 pub(crate) type Path = [u64; 2];
 
 pub(crate) struct ReplicationState {
+    /// The progress of the append requests that this follower is still receiving.
     pub(crate) arrivals: Mutex<Arrivals>,
+    /// The large proposals of this follower that have not reached the leader.
     pub(crate) lost_proposals: Mutex<LostProposals>,
     /// Above 0 while a chunk of a snapshot is stored, or a snapshot is installed.
     pub(crate) snapshot_writes: Gauge,
@@ -96,8 +98,8 @@ impl ReplicationState {
         }
     }
 
-    /// Returns false for a follower to which a transfer would fail, or that would have to give up
-    /// the leadership again.
+    /// Returns false for a follower to which a transfer of leadership would fail, because entries
+    /// do not reach it, or that would have to give the leadership up again.
     pub(crate) fn can_follower_replicate(&self, id: u64) -> bool {
         if self.blocked_followers.lock().contains(&id) {
             return false;

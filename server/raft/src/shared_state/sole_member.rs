@@ -22,6 +22,8 @@ impl SoleMember {
         let current = self.0.load(Ordering::Relaxed);
         if last_membership > membership {
             self.clear();
+        // The length is stored only when this member has become alone, for the first time or again
+        // after another change of the membership. Later entries have reached no other member.
         } else if current == 0 || last_membership > current {
             self.0.store(log_length, Ordering::Release);
         }

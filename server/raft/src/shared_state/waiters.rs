@@ -123,7 +123,9 @@ impl ProposalWaiters {
         }
     }
 
-    /// Fails the commands that have waited for longer than `limit`.
+    /// Fails the commands that have waited for longer than `limit`. `error` returns the error for
+    /// the time at which a command was queued. A batch is removed when all its commands have
+    /// failed.
     pub(crate) fn expire(
         &self,
         now: Instant,

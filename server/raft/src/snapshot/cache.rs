@@ -38,7 +38,8 @@ pub(crate) struct PinnedSnapshot {
     since: Instant,
     view: Mutex<Box<dyn EngineSnapshot>>,
     usage: Mutex<SnapshotUse>,
-    /// The known starts of chunks, at which a transfer can resume.
+    /// The known starts of chunks, at which a transfer can resume. The list grows as transfers read
+    /// on, so its length also shows how far any of them has come.
     pub(super) starts: Mutex<Vec<ChunkStart>>,
 }
 

@@ -29,7 +29,8 @@ impl Rejections {
         self.has_full_disk = false;
     }
 
-    /// Records a failed transfer. A transfer that was only interrupted resumes without a pause.
+    /// Records a failed transfer. These two codes mean that the member lacks a resource, or does
+    /// not accept the snapshot. A transfer that was only interrupted resumes without a pause.
     pub(super) fn record_failure(&mut self, code: Code) {
         self.is_due = matches!(code, Code::ResourceExhausted | Code::FailedPrecondition);
     }

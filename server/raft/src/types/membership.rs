@@ -15,8 +15,8 @@ use super::{DecodeError, LogId, Membership, StoredMembership, log_id};
 /// The name and the peer URLs of a member. Every member knows these from its flags alone, so all
 /// bootstrapping members write the same first entry.
 ///
-/// On a follower, openraft clones the leader's node ten times for each log entry, so clones share
-/// their content.
+/// On a follower, openraft clones the leader's `PeerNode` ten times for each log entry, so clones
+/// share their content.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PeerNode {
     pub name: Arc<str>,

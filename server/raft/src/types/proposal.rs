@@ -124,6 +124,7 @@ impl Proposal {
     /// # Errors
     /// The bytes are not a `commandpb.Entry`.
     pub fn take_entry(&self) -> Result<commandpb::Entry, DecodeError> {
+        // The bytes are encoded first, because that is no longer possible without the decoded form.
         let tagged = self.tagged_bytes();
         if let Some(entry) = self.0.entry.lock().take() {
             return Ok(entry);

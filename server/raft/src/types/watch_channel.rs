@@ -139,8 +139,8 @@ impl<T> Wait<'_, T> {
             return Poll::Ready(Ok(()));
         }
         if is_closed {
-            // A loop of openraft ignores this error until another task cancels it. So this future
-            // must yield to that task from time to time.
+            // A loop of openraft ignores this error, and calls again until another task cancels it.
+            // So this future must yield from time to time, or that other task would never run.
             ready!(tokio::task::coop::poll_proceed(context)).made_progress();
             return Poll::Ready(Err(RecvError(())));
         }
