@@ -28,8 +28,9 @@ use crate::metastore;
 
 /// Subdirectory of the scratch directory for `metastore follow`.
 const WORK_DIR: &str = "following";
-/// File in the scratch directory that is written whenever all changes are archived. It contains the
-/// number of seconds within which it is written again.
+/// File in the scratch directory that is written whenever the archive has caught up with the
+/// cluster. It contains the number of seconds within which it is expected to be written again.
+/// `check` compares the file's age with that number.
 const HEARTBEAT_FILE: &str = "stored";
 /// Time by which the next write of [`HEARTBEAT_FILE`] may be late, for example because a member
 /// restarts.
@@ -84,8 +85,8 @@ pub(crate) async fn archive_changes(
     }
 
     // After a signal the last changes are still uploaded, because the cluster may be deleted
-    // together with this pod. That is skipped if the backup was deleted, because a new file would
-    // then remain forever.
+    // together with this pod. That is skipped if the backup's file no longer exists: its change
+    // archive is deleted with it, so nothing would ever delete a file that is uploaded now.
     let finish = async {
         if args.location.open()?.size().await?.is_some() {
             storing.await?;
@@ -183,8 +184,9 @@ pub(crate) async fn store(
     wait_for_exit(child, last_message.await?).await
 }
 
-/// Uploads every complete file whose name comes after `last`, and advances `last`. Only the last
-/// uploaded file is kept in the local directory.
+/// Uploads every complete file whose name comes after `last`, and advances `last`.
+/// `metastore follow` gives a file the suffix `.changes` when it is complete. Each upload deletes
+/// the local file before it, so only the last uploaded file is kept in the local directory.
 async fn upload_completed(
     directory: &Path,
     changes: &ChangeArchive,

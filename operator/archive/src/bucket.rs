@@ -12,9 +12,11 @@
 //! If the arguments name no region or endpoint for S3, these come from `AWS_REGION` or
 //! `AWS_DEFAULT_REGION`, and from `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL`.
 //!
-//! Without credentials the command fails, unless it is told to use the cloud identity of the pod.
-//! For S3 and Azure that is never the identity of the node: see [`credentials`]. Google Cloud has
-//! one metadata server for both identities, so there it depends on the configuration of the node.
+//! Without credentials the command fails, unless `--own-identity` tells it to use the *cloud
+//! identity* of the pod: the permissions that the cloud provider gives to the pod's service
+//! account. The node has such an identity, too. For S3 and Azure that of the node is never used:
+//! see [`credentials`]. Google Cloud has one metadata server for both identities, so there it
+//! depends on the configuration of the node.
 
 mod aws;
 mod content_md5;
@@ -62,13 +64,15 @@ pub(crate) struct BucketArgs {
     own_identity: bool,
 }
 
-/// Returns the bucket of a file, and the file's path in it.
+/// Returns the client for the bucket of a file, and the file's path in it. `service` says how to
+/// connect to the storage service that has the bucket.
 pub(crate) fn open(
     url: &str,
     service: &BucketArgs,
 ) -> anyhow::Result<(Arc<dyn ObjectStore>, Path)> {
     let no_file = || format!("{url} names no file");
     let (scheme, location) = url.split_once("://").with_context(no_file)?;
+    // The first part of the location is the bucket, or for Azure the account.
     let (first, rest) = location.split_once('/').with_context(no_file)?;
 
     let (store, path) = match scheme {

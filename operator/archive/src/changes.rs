@@ -13,8 +13,9 @@ use tokio::io::AsyncWriteExt as _;
 use crate::compression::unpack;
 use crate::location::{BackupLocation, LocationArgs};
 
-/// Environment variable that is set if there is no change archive. Other versions of this binary
-/// ignore an unknown variable, but would reject an unknown argument.
+/// Environment variable with which the operator tells the commands `download` and `remove` that a
+/// backup has no change archive. It is a variable because earlier versions of this binary ignore an
+/// unknown variable, but would reject an unknown argument.
 pub(crate) const WITHOUT_CHANGES_ENV: &str = "METASTORE_WITHOUT_CHANGES";
 const DIRECTORY_SUFFIX: &str = ".changes";
 const BACKUP_SUFFIXES: [&str; 2] = [".db.gz", ".db"];
@@ -51,7 +52,9 @@ impl ChangeArchive {
         self.0.child(&format!("{name}{COMPRESSED_SUFFIX}"))
     }
 
-    /// Downloads the newest file into a local directory, if there is one. Returns its name.
+    /// Downloads the newest file into a local directory, if there is one. Returns its name. An
+    /// empty file, which a power failure may have left, is deleted from the archive, and the file
+    /// before it is taken.
     pub(crate) async fn download_newest(&self, to: &Path) -> anyhow::Result<Option<String>> {
         for name in self.names().await?.into_iter().rev() {
             let location = self.file_location(&name);
@@ -63,8 +66,8 @@ impl ChangeArchive {
         Ok(None)
     }
 
-    /// Uploads a local file, unless the archive has one with this name already. Such a file has the
-    /// same content.
+    /// Uploads a local file, unless the archive already has a file with this name that is not
+    /// empty. Such a file has the same content.
     pub(crate) async fn upload(&self, directory: &Path, name: &str) -> anyhow::Result<()> {
         let location = self.file_location(name);
         if location.sync_existing().await?.is_none() {

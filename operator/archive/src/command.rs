@@ -27,6 +27,8 @@ struct Arguments {
     scratch: PathBuf,
 }
 
+// An alias is the former name of a command. The operator's Jobs still use it, because their image
+// can be of an earlier version.
 #[derive(clap::Subcommand)]
 enum ArchiveCommand {
     /// Create a backup from a member's snapshot.

@@ -27,7 +27,8 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// cluster follow.
 const ORIGIN_PREFIX: &str = "MetaStore backup of ";
 
-/// The source cluster and the time of a backup, which its gzip header contains.
+/// The source cluster and the time of a backup, which its gzip header contains. "Origin" means
+/// these two in this crate, and not the checksum with which a restored history begins.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct BackupOrigin {
     /// Namespace and name of the cluster, separated by a slash.

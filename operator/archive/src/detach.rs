@@ -1,6 +1,6 @@
 //! The command `detach`, which the Job of the task `detachCopy` runs. It gives the data on a copied
 //! volume a new identity, by saving a snapshot of it and restoring that. The result is written next
-//! to the current data, as [`crate::prepare`] does for a backup. No member starts for that, so
+//! to the current data, as [`crate::prepare`] does for a backup. This needs no running member, so
 //! nothing connects to the cluster from which the volume was copied.
 
 use std::path::{Path, PathBuf};

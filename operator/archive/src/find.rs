@@ -36,7 +36,8 @@ pub(crate) struct FindArgs {
     location: LocationArgs,
 }
 
-/// Returns the name of the backup's file, and the note about skipped files if that is requested.
+/// Returns the name of the backup's file, and the note about skipped files if that is requested. It
+/// also writes the name into the scratch directory, for the restore.
 pub(crate) async fn find(args: &FindArgs, scratch: &Path) -> anyhow::Result<String> {
     let files = args.location.open()?.backups().await?;
     let (name, note) = select(&files, &args.origin, args.before)
@@ -55,9 +56,10 @@ pub(crate) async fn find(args: &FindArgs, scratch: &Path) -> anyhow::Result<Stri
 
 /// Returns the name of the newest backup of a cluster, and a note if unreadable files were skipped.
 ///
-/// An unreadable file may be the newest backup, and then the search fails. A backup is written
-/// after it was taken. So an unreadable file is skipped only if it was written before the selected
-/// backup was taken.
+/// The time of an unreadable file's data is unknown, so that file may be the newest backup, and
+/// then the search fails. But the storage knows when the file was written, and its data is older
+/// than that. So an unreadable file is skipped if it was written before the snapshot of the
+/// selected backup was taken.
 fn select(
     files: &[ListedBackup],
     cluster: &str,
@@ -65,6 +67,8 @@ fn select(
 ) -> anyhow::Result<(String, Option<String>)> {
     let unreadable = files
         .iter()
+        // `origin` is the source cluster and the time from the file's header, or the error with
+        // which reading it has failed.
         .filter_map(|file| Some((file, file.origin.as_ref().err()?)));
     let found = newest(files, cluster, before);
     let Some((last, error)) = unreadable.clone().max_by_key(|(file, _)| file.modified) else {

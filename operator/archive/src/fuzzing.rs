@@ -24,7 +24,8 @@ pub const BACKUP: Decoder = Decoder {
     memory_factor: 4_000,
 };
 
-/// Reads the description of a backup.
+/// Reads the description of a backup: the JSON file that the command `save` writes for the command
+/// `verify`.
 pub const DESCRIPTION: Decoder = Decoder {
     name: "backup-description",
     generate: || vec![serde_json::to_vec(&description()).expect("encoded")],

@@ -29,11 +29,11 @@ use tokio::time::{Sleep, sleep, timeout};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time without any transferred data after which a request fails.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Size of the pieces in which data is sent. Even a slow connection transfers one within
-/// [`IDLE_TIMEOUT`].
+/// Size of the portions in which the body of an upload is handed to the connection. Even a slow
+/// connection transfers one within [`IDLE_TIMEOUT`].
 const PIECE_BYTES: usize = 64 * 1024;
-/// Number of retries of a request. It is so low that the request's signature is still valid in the
-/// last attempt, even if each attempt times out.
+/// Number of retries of a request. The number is low enough for the request's signature to be still
+/// valid in the last attempt, even if each attempt times out.
 const MAX_RETRIES: usize = 5;
 /// Time after which nothing is retried, which is the deadline of the Jobs. It is this long because
 /// a retry continues a download, and a connection can break after hours.
@@ -213,7 +213,8 @@ fn has_io_error(error: &reqwest::Error) -> bool {
 
 /// Returns the body for `reqwest`, which counts in `sent` the bytes that are sent.
 fn request_body(body: HttpRequestBody, sent: &Arc<AtomicU64>) -> reqwest::Body {
-    // Bodies other than uploads are small, and their length must be known.
+    // A body that is a single buffer is not an upload. Such a body is small, and its length must be
+    // known, so it is passed on whole and is not counted.
     match body.as_bytes().cloned() {
         Some(bytes) => bytes.into(),
         None => reqwest::Body::wrap(UploadBody {
@@ -224,7 +225,8 @@ fn request_body(body: HttpRequestBody, sent: &Arc<AtomicU64>) -> reqwest::Body {
     }
 }
 
-/// The body of an upload. It hands the data out in small pieces, so that `sent` shows the progress.
+/// The body of an upload. It hands the data out in small portions, so that `sent` shows the
+/// progress.
 struct UploadBody {
     body: HttpRequestBody,
     /// Remainder of the last frame of `body`.

@@ -94,7 +94,8 @@ impl BackupLocation {
     }
 
     /// Returns the size of a file that an interrupted run may have written, and makes the file
-    /// durable. An empty file, which a power failure may leave, is deleted.
+    /// durable; `None` if there is no file. An empty file, which a power failure may leave, is
+    /// deleted and counts as missing.
     pub(crate) async fn sync_existing(&self) -> anyhow::Result<Option<u64>> {
         let size = self.size().await?;
         if size == Some(0) {
@@ -116,8 +117,8 @@ impl BackupLocation {
         sync_file(path).await.with_context(syncing)
     }
 
-    /// Writes a compressed copy of a local file, with `origin` in its header. Fails if a file
-    /// exists at this location already.
+    /// Writes a compressed copy of a local file. `origin` is the source cluster and the time for
+    /// its header. Fails if a file exists at this location already.
     pub(crate) async fn write(
         &self,
         from: &Path,
@@ -136,6 +137,7 @@ impl BackupLocation {
     /// it. An existing file is not overwritten unless it is empty, and must have the same content
     /// as the original.
     pub(crate) async fn copy(&self, from: &Self) -> anyhow::Result<FileDigest> {
+        // If the copy exists already, the original is read only to compute its size and hash.
         let original = if self.sync_existing().await?.is_some() {
             from.copy_to(&mut sink()).await?
         } else {

@@ -89,7 +89,8 @@ pub(crate) async fn choose_member(cluster: &ClusterArgs) -> anyhow::Result<Membe
 }
 
 /// Returns a key that sorts the preferred member first. In order of importance, that member has no
-/// damage, is no learner, is not behind the `newest` committed entry, and is not the leader.
+/// damage, is no learner, is at most `MAX_FOLLOWER_LAG` entries behind the `newest` committed
+/// entry, and is not the leader.
 fn rank(status: &StatusResponse, newest: u64) -> (bool, bool, bool, bool) {
     let id = status.header.as_ref().map(|header| header.member_id);
     let is_behind = status.applied_position() + MAX_FOLLOWER_LAG < newest;
@@ -127,6 +128,8 @@ impl Member {
 
     /// Waits until the member has all writes that a quorum has acknowledged by now.
     pub(crate) async fn catch_up(&self) -> anyhow::Result<()> {
+        // The list itself is not needed. The member answers a linearizable request only after its
+        // read barrier.
         let request = MemberListRequest { linearizable: true };
         let mut cluster = ClusterClient::new(self.channel.clone());
         timeout(REQUEST_TIMEOUT, cluster.member_list(request)).await??;
@@ -158,8 +161,10 @@ impl Member {
         let mut maintenance = MaintenanceClient::new(self.channel.clone());
         let status = maintenance.status(StatusRequest {}).await?.into_inner();
 
-        // If the revision is compacted, members return the hash from before the compaction only to
-        // a request for the newest revision. So that form of the request is tried first.
+        // A member may have compacted `revision` although that is still its newest revision. It
+        // then returns the hash only to a request for the newest revision (`revision: 0`), and not
+        // to one that names the number. So that form of the request is tried first. Its result is
+        // used unless another write has come in between.
         if status
             .header
             .is_some_and(|header| header.revision == revision)

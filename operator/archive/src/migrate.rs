@@ -3,8 +3,9 @@
 //! bootstrapped. The child process `metastore migrate` does the work, and continues until the
 //! clients of the source are stopped. Its output is added to this process's log.
 //!
-//! This can be interrupted and repeated at any point. It uses the same marker files as
-//! [`crate::restore`].
+//! This can be interrupted and repeated at any point. Like [`crate::restore`], it first writes a
+//! small file, the marker, which says for which cluster and from which source the volume is being
+//! filled. So a later run recognizes complete data as its own.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

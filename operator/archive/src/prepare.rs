@@ -1,6 +1,7 @@
 //! The command `prepare`, which the Jobs of an in-place restore run. It restores a backup next to
-//! the first member's data, and does not change that data. `metastore-volume` exchanges the two
-//! when the member's pod starts with the new incarnation.
+//! the first member's data, and does not change that data. When the member's pod starts with the
+//! new incarnation, its init container (`metastore-volume`) moves the current data aside and puts
+//! the restored data in its place.
 //!
 //! Without a volume the command only tests the backup, and the result is discarded.
 
@@ -59,7 +60,8 @@ pub(crate) fn pending_directory(
     Ok(Some(data))
 }
 
-/// Deletes the results of abandoned restores, which are no longer needed.
+/// Deletes the restored data of all other incarnations than `current`. Such data is left by
+/// restores that were abandoned before a pod switched to it.
 fn remove_abandoned(directory: &Path, current: &str) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;

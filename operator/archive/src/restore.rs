@@ -50,13 +50,16 @@ pub(crate) async fn restore_into_volume(
     Ok(id)
 }
 
+/// Returns the random ID that `metastore-volume` has given the volume. The operator records it, in
+/// order to know which volume has the data.
 pub(crate) fn volume_id(volume: &Path) -> anyhow::Result<String> {
     let id = fs::read_to_string(volume.join(VOLUME_ID_FILE)).context("the volume's id")?;
     Ok(id.trim().to_owned())
 }
 
-/// Returns whether the volume already contains the initial data of the cluster. It is an error if
-/// the volume has complete data of another cluster, or from another source.
+/// Returns whether the volume already contains the initial data of the cluster. `cluster` is
+/// `<UID of the cluster>/<ID of the source>`, or only the UID. It is an error if the volume has
+/// complete data of another cluster, or from another source.
 pub(crate) fn is_restored(volume: &Path, cluster: &str) -> anyhow::Result<bool> {
     if !volume.join(IDENTITY_FILE).try_exists()? {
         return Ok(false);
@@ -67,7 +70,9 @@ pub(crate) fn is_restored(volume: &Path, cluster: &str) -> anyhow::Result<bool> 
         marker => marker?,
     };
 
-    // A marker may have only the UID, because earlier operators name no source.
+    // The first check rejects data of this cluster from another source, and the second one data of
+    // another cluster. A marker with only the UID is accepted, because earlier operators name no
+    // source.
     let uid = cluster.split('/').next().unwrap_or_default();
     ensure!(
         marker == cluster || !marker.starts_with(&format!("{uid}/")),

@@ -26,7 +26,8 @@ const RESULT_FILE: &str = "saved.json";
 /// Environment variable with the namespace and the name of the source cluster. Other versions of
 /// this binary ignore an unknown variable, but would reject an unknown argument.
 const ORIGIN_ENV: &str = "METASTORE_ORIGIN";
-/// The revision that requests the hash of the newest revision, which is never compacted.
+/// The value that stands for the newest revision in a request for a hash. Such a request never
+/// fails because of a compaction.
 const LATEST_REVISION: i64 = 0;
 
 /// Create a backup from a member's snapshot.
@@ -96,7 +97,8 @@ pub(crate) async fn save_backup(args: &SaveArgs, scratch: &Path) -> anyhow::Resu
     let origin = args.origin.as_deref();
     let saving = save(&member, &location, former, origin, scratch);
     let saved = match args.every {
-        // An existing file has its change archive already.
+        // If an interrupted run has written the backup's file, it has also started the change
+        // archive, which must not be started again.
         Some(every) if former.is_none() => tokio::select! {
             saved = saving => saved?,
             never = follow(args, member.revision, every, scratch) => match never {},
@@ -110,8 +112,9 @@ pub(crate) async fn save_backup(args: &SaveArgs, scratch: &Path) -> anyhow::Resu
 }
 
 /// Archives changes while the backup is being written, starting at a revision from before the
-/// snapshot. Otherwise the cluster might compact them before the backup is complete. If this fails,
-/// the backup itself is still valid, so the function never returns.
+/// snapshot. Otherwise the cluster might compact them before the backup is complete. The function
+/// never returns, and the caller drops it when the backup is written. A failure is only logged,
+/// because the backup is valid without these changes.
 async fn follow(args: &SaveArgs, revision: i64, every: u32, scratch: &Path) -> Infallible {
     let archiving = async {
         let changes = ChangeArchive::for_backup(&args.location)?;
@@ -143,6 +146,8 @@ async fn save(
             (Some(FileDigest { sha256, bytes }), None)
         }
         None => {
+            // This hash is the fallback if the member compacts the snapshot's revision before its
+            // hash is requested below.
             let previous_hash = hash(member, LATEST_REVISION).await;
             member.snapshot(&copy).await.context("the snapshot")?;
             (None, previous_hash)

@@ -88,7 +88,8 @@ async fn wait_ready(mut process: Child, scratch: &Path) -> anyhow::Result<TrialM
     }
 }
 
-/// Returns a connection to the member if it is the leader already.
+/// Returns a connection to the member if it has elected itself the leader already. `catch_up` is a
+/// linearizable request, which succeeds only then.
 async fn connect_if_leader(tls: &ClientTlsConfig) -> anyhow::Result<Member> {
     let (member, _) = Member::connect(CLIENTS, Some(tls)).await?;
     member.catch_up().await?;

@@ -46,7 +46,8 @@ pub(crate) async fn verify_backup(
 }
 
 /// Returns the restored member's hash at the expected revision; `None` if that revision is
-/// compacted in the backup.
+/// compacted in the backup. The restored member is compacted first if the cluster was compacted
+/// further than the backup.
 async fn hash_at_expected(
     member: &Member,
     expected: &KeysHash,

@@ -47,8 +47,8 @@ pub struct User {
     /// nor deleted.
     pub login: Option<LoginMethod>,
     pub roles: BTreeSet<String>,
-    /// Whether the operator could no longer change users without this user. Such a user is never
-    /// deleted.
+    /// Whether the operator needs this user in order to change users at all. Such a user is never
+    /// deleted, not even to create it again with another login.
     pub is_essential: bool,
 }
 
@@ -77,6 +77,8 @@ pub struct ActualAccess {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccessRecord {
     /// The members' auth revision at which all passwords were known to be correct; 0 if unknown.
+    /// Passwords cannot be read, so any other revision means that a client may have changed one,
+    /// and they are all set again.
     pub revision: u64,
     /// The users that the operator created, each with its login. The login is `None` if the
     /// operator may have crashed before it set the login.
@@ -123,8 +125,9 @@ impl AccessRecord {
         concurrent_changes: ConcurrentChanges,
         failed: &[AuthCall],
     ) {
-        // A failed call leaves a doubt only if the record already has the requested login. If the
-        // recorded login differs from the requested one, the password is set again anyway.
+        // A password whose call has failed must be set again in the next pass. That happens anyway
+        // if the recorded login differs from the requested one. If the two are equal, only an
+        // unknown revision causes it.
         let needs_retry = |call: &AuthCall| match call {
             AuthCall::SetPassword(name, login) => {
                 self.users.get(name).and_then(Option::as_ref) == Some(login)
@@ -340,8 +343,9 @@ pub fn plan_auth_calls(
         let roles = roles.filter(|role| has_role(role, desired, actual, record));
         let roles: BTreeSet<String> = roles.cloned().collect();
 
-        // A user that is not taken over yet may belong to another client, whose password must not
-        // get the object's roles.
+        // Without a login, because the Secret is missing, the operator cannot take an existing user
+        // over by setting its password. Unless it has done so earlier, the user may belong to
+        // another client, who must not get the roles of the MetaStoreUser.
         let is_managed =
             user.login.is_some() || record.users.get(name).is_some_and(Option::is_some);
         match login_calls(name, user, actual, record) {
@@ -406,7 +410,8 @@ fn role_calls(
 enum LoginCalls {
     /// These calls create the user, or delete it and create it again. It has no roles afterwards.
     Create(Vec<AuthCall>),
-    /// The user is not created, and keeps the roles that it has. The call sets its password.
+    /// The user is not created, and keeps the roles that it has. The call, if there is one, sets
+    /// its password.
     Keep(Option<AuthCall>),
 }
 
@@ -437,8 +442,8 @@ fn login_calls(
         return LoginCalls::Create(vec![AuthCall::DeleteUser(name.to_owned()), add]);
     }
 
-    // Before authentication is enabled, any client may have set a password on a user that should
-    // have none.
+    // A user with a certificate needs no call once authentication is enabled. Before that, any
+    // client may have set a password on it, which is then replaced with a random one.
     let has_no_password = login == &LoginMethod::Certificate && actual.enabled;
     let has_recorded_password = recorded == Some(login) && record.revision == actual.revision;
     if has_no_password || has_recorded_password {

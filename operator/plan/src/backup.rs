@@ -216,14 +216,16 @@ fn container_condition(
     container: &str,
     success_message: &str,
 ) -> ConditionUpdate {
-    // A copy cannot start without its original, so a failed download stands in for the result of a
-    // container that has not run.
+    // Only the Job of a copy has a container that downloads the original. If that has failed, the
+    // containers after it have not run, so its error is reported as their result.
     let failed_fetch = job
         .container_results
         .get(FETCH_CONTAINER)
         .filter(|result| !result.succeeded);
     let container_result = job.container_results.get(container).or(failed_fetch);
 
+    // The first value is the result of the container, and the second that of the whole Job, which
+    // is `None` until the Job has ended.
     let (status, reason, message) = match (container_result, &job.result) {
         (Some(result), _) if result.succeeded => {
             (Some(true), Reason::AsWanted, success_message.to_owned())
@@ -251,12 +253,13 @@ pub fn has_succeeded(status: Option<&BackupStatus>) -> Option<bool> {
 }
 
 /// Returns the status from which the operator continues a backup. A backup that has written no file
-/// starts again with an empty status when its spec is corrected.
+/// starts again with an empty status when a user has changed its spec.
 pub fn status_for_spec(backup: &MetaStoreBackup) -> BackupStatus {
     let Some(status) = &backup.status else {
         return BackupStatus::default();
     };
 
+    // A status without a generation counts as that of the first spec.
     let observed_generation = status.observed_generation.or(Some(1));
     let has_new_spec = observed_generation < backup.metadata.generation;
     let has_file = status.location.is_some() || is_restorable(Some(status));

@@ -51,8 +51,10 @@ pub fn is_short(observed: &ObservedCluster) -> bool {
         && counted_pods(observed).count() < budget.min_available
 }
 
-/// Returns the UIDs of the pods that must still exist when the member `removed` is removed. These
-/// are all pods except that member's own pod and those that are terminating already.
+/// Returns the UIDs of the pods that must still exist when the member `removed` is removed. The
+/// operator checks them directly before the removal, because one may have been evicted since the
+/// observation. These are all pods except that member's own pod and those that are terminating
+/// already.
 pub fn other_pods(observed: &ObservedCluster, removed: u64) -> impl Iterator<Item = &str> {
     let removed_ordinal = observed.member_by_id(removed).map(|member| member.ordinal);
     let pods = observed.pods.iter();
@@ -97,7 +99,8 @@ fn min_available_with_quorum(observed: &ObservedCluster, removed: Option<u64>) -
         .filter(|(ordinal, pod)| Some(*ordinal) != removed_ordinal && !has_vote(*ordinal, pod))
         .count();
 
-    // The pod of the member that is being removed may also have become ready since it was observed.
+    // The pod of the member that is being removed was left out above. It always adds one, even if
+    // it was not ready, because it may have become ready since it was observed.
     if removed.is_some() {
         min_available += 1;
     }
@@ -114,6 +117,8 @@ fn min_available_without_quorum(observed: &ObservedCluster) -> usize {
     // A ready pod may belong to a member that was removed a moment ago.
     let pods = expected.max(counted_pods(observed).count());
     let min_available = pods.saturating_sub(tolerated_failures(observed, expected));
+    // `observed.min_available` is the value of the existing budget, which was computed from the
+    // last known members.
     min_available.max(observed.min_available)
 }
 
@@ -130,8 +135,9 @@ fn tolerated_failures(observed: &ObservedCluster, voters: usize) -> usize {
 
 /// Returns whether a drain must wait rather than interrupt the cluster. Clusters of one or two
 /// members tolerate no failure, so their nodes could never be drained without an interruption; it
-/// is forbidden only if their spec says so. A larger cluster has so few members only for a while,
-/// and a drain waits for that to end.
+/// is forbidden only if their spec says so. If the spec requests three or more members
+/// (`tolerates_failure`), it is always forbidden: such a cluster has fewer only for a while, and a
+/// drain waits for that to end.
 fn forbids_interruption(observed: &ObservedCluster) -> bool {
     observed.cluster.spec.scheduling.forbid_interruption || observed.tolerates_failure()
 }

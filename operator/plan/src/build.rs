@@ -126,8 +126,9 @@ pub fn obsolete_objects(cluster: &ClusterObject) -> Vec<Value> {
 /// `Delete`, the cluster owns its claims, and Kubernetes deletes them with the cluster.
 ///
 /// The cluster takes only the claims of its recorded members, which excludes claims with data of
-/// another cluster of the same name. A cluster with `deletionProtection` owns no claim, because no
-/// policy can keep it from being deleted with its CRD.
+/// another cluster of the same name. A cluster with `deletionProtection` owns no claim: if the CRD
+/// is deleted, no admission policy can keep the cluster's object from being deleted, and its claims
+/// would be deleted with it.
 pub fn claim_owner_patches(observed: &ObservedCluster) -> Vec<(Ordinal, Value)> {
     let cluster = &observed.cluster;
     let should_own = cluster.spec.storage.retention == VolumeRetention::Delete

@@ -78,8 +78,8 @@ impl PodProblem {
 
 /// Returns the first known reason why members do not run or respond, with its message.
 pub(crate) fn first_cause(observed: &ObservedCluster) -> Option<(Reason, String)> {
-    // The operator replaces removed members and those with corrupt data, and has other messages for
-    // them.
+    // The pods of removed members and those with corrupt data are left out: the operator replaces
+    // them, and has other messages for them.
     let is_needed = |(ordinal, pod): &(&Ordinal, &Pod)| {
         let is_removed = observed.members.is_some() && was_removed(observed, **ordinal, pod);
         !pod.is_terminating && !pod.has_corrupt_data && !is_removed
@@ -96,7 +96,9 @@ pub(crate) fn first_cause(observed: &ObservedCluster) -> Option<(Reason, String)
             .or_else(|| Some(problem.describe(&observed.name_of(*ordinal))))
     };
 
-    // A misplaced member still serves, so it is no cause.
+    // A misplaced member still serves, so it is no cause. The causes are tried in this order: names
+    // that cannot be resolved, a restart that is held back because the pod could not return to its
+    // node, a stranded member, and a problem of a pod.
     let mut stranded = stranded_members(observed).filter(|stranded| !stranded.is_misplaced());
     let (reason, message) = wrong_domain(observed)
         .or_else(|| held_restart(observed))
@@ -183,7 +185,8 @@ pub(crate) fn append_cause(observed: &ObservedCluster, message: String) -> Strin
     }
 }
 
-/// If a plan waits for members, replaces its reason with the reason why they do not run.
+/// If a plan only waits for members, or has nothing to do, replaces its reason with the reason why
+/// members do not run.
 pub(crate) fn with_cause(observed: &ObservedCluster, plan: Plan) -> Plan {
     if plan == Plan::idle() {
         let reason = idle_reason(observed);
@@ -207,6 +210,9 @@ pub(crate) fn with_cause(observed: &ObservedCluster, plan: Plan) -> Plan {
         return plan;
     }
 
+    // Without a known cause, `Starting` is reported only if all pods are in fact starting or
+    // serving. A cluster that has never responded has no ID in its record, and its lack of a quorum
+    // counts as starting, too.
     let is_first_start = plan.reason == Reason::NoQuorum && observed.record.cluster_id.is_none();
     let may_be_starting = is_first_start || plan.reason == Reason::Starting;
     let reason = match first_cause(observed) {

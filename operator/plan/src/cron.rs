@@ -24,8 +24,8 @@ const DESCRIPTORS: [(&str, &str); 7] = [
     ("@annually", "0 0 1 1 *"),
 ];
 
-/// Returns whether a scheduled time has passed since `last`, and is not too long ago to be made up
-/// for. An invalid schedule is never due (see [`schedule_error`]).
+/// Returns whether a scheduled time has passed since the last run at `last`, and is not too long
+/// ago to be made up for. An invalid schedule is never due (see [`schedule_error`]).
 pub fn is_due(schedule: &str, last: Option<i64>, now: i64) -> bool {
     let since = last.unwrap_or(0).max(now - STARTING_DEADLINE_SECONDS);
     next(schedule, since).is_ok_and(|next| next <= now)

@@ -87,6 +87,8 @@ fn first_allowed(ignored: &[Rule], input: PlanInput<'_>) -> Plan {
     let mut first_rejection = None;
     for proposal in stage::proposals(input) {
         let step = &proposal.step;
+        // `costs` lists what the step could cost, such as the quorum, each with the rule that
+        // prevents it. The preconditions are the rules that apply to all steps.
         let mut rules = costs(step).iter().map(Cost::rule);
         let broken = rules.find(|rule| !is_ignored(rule) && !(rule.allows)(observed, step));
         let rejection = match broken {
@@ -99,6 +101,7 @@ fn first_allowed(ignored: &[Rule], input: PlanInput<'_>) -> Plan {
         first_rejection = first_rejection.or(rejection);
     }
 
+    // No step is taken. `members` is `None` if no quorum responds.
     if observed.members.is_none() {
         return Plan::wait(Reason::NoQuorum);
     }

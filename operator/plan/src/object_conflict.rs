@@ -82,6 +82,8 @@ pub fn blocking_reason<'a>(input: impl Into<PlanInput<'a>>) -> Option<Reason> {
     let hides_members = |conflict: &ObjectConflict| {
         !is_bootstrapped && conflict.kind == "Service" && conflict.name == headless_service
     };
+    // A name that is taken blocks the cluster, and so does a terminating object of a former
+    // cluster. An object that the API server has rejected does not, except for that Service.
     let reason = |conflict: &ObjectConflict| match &conflict.cause {
         ConflictCause::NameTaken => Some(Reason::ObjectInTheWay),
         ConflictCause::Terminating => Some(Reason::FormerEnding),

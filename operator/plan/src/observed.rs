@@ -55,7 +55,8 @@ pub struct ObservedCluster {
     pub claims: BTreeMap<Ordinal, Claim>,
     /// `None` if the operator may not read nodes.
     pub nodes: Option<Nodes>,
-    /// The members according to a quorum; `None` if no quorum responds.
+    /// The members according to a quorum; `None` if no quorum responds. The decisions of this crate
+    /// test `members.is_none()` to find out whether the cluster has no reachable quorum.
     pub members: Option<Vec<Member>>,
     /// The last log entry of each member, as far as it is known. It is observed while there is no
     /// quorum.
@@ -73,7 +74,8 @@ pub struct ObservedCluster {
     pub restore_jobs: Vec<BackupJob>,
     /// Location of the backup that is being restored, if it was found by the name of its cluster.
     pub selected_backup: Option<String>,
-    /// UID of the pod whose node a user declared as shut down.
+    /// UID of the pod whose node a user has declared as shut down, in the task `replaceMember`.
+    /// That pod may be deleted by force.
     pub fenced: Option<String>,
     /// The user's active task, if any.
     pub task: Option<Task>,
@@ -81,6 +83,7 @@ pub struct ObservedCluster {
     /// members. It is 0 while a quorum responds, or after the spec changed, because then the value
     /// is not needed.
     pub min_available: usize,
+    /// The current time, the alarms, the sizes of the databases and the like.
     pub maintenance: MaintenanceState,
     /// Objects that are known to be in the way, invalid or refused before anything is written.
     pub conflicts: Vec<ObjectConflict>,
@@ -114,8 +117,8 @@ pub struct ClusterObject {
     /// Whether Kubernetes assigns the IDs of user and group to the pods, as OpenShift does.
     /// Otherwise they have fixed ones.
     pub has_assigned_ids: bool,
-    /// The revision of the code with which the pod template is built. See
-    /// `rollout::template_revision`.
+    /// The revision of the code with which the pod template is built. It has nothing to do with the
+    /// revisions of keys. See `rollout::template_revision`.
     pub template_revision: TemplateRevision,
     /// Whether the members require passwords. It is observed only if the spec requests
     /// `tls.client.passwordPort`.
@@ -291,8 +294,8 @@ impl ObservedCluster {
         self.known_members().filter(|member| !member.is_learner)
     }
 
-    /// Returns the incarnation for the pods of a new StatefulSet: that of the remaining pods, if
-    /// there are any.
+    /// Returns the incarnation for the pods of a new StatefulSet. If pods of the former StatefulSet
+    /// remain, it is the oldest incarnation among them, and otherwise the recorded one.
     pub fn incarnation(&self) -> i64 {
         let remaining = self.pods.values().map(|pod| pod.incarnation);
         remaining.min().unwrap_or(self.record.incarnation)

@@ -53,7 +53,9 @@ pub(crate) fn scale(set: &StatefulSetState, to: i32) -> Step {
     Step::Scale { from, to }
 }
 
-/// Proposes to delete the volume of an ordinal, if it has a claim.
+/// Proposes to delete the volume of an ordinal, if it has a claim. The reason is `ScalingOut`,
+/// because a new member follows on a new volume. `status/replacement.rs` corrects the reason if
+/// that member replaces another one.
 pub(crate) fn delete_volume(observed: &ObservedCluster, ordinal: Ordinal) -> Option<Plan> {
     let claim = observed.claims.get(&ordinal)?.uid.clone();
     Some(Plan::new(
@@ -95,7 +97,8 @@ pub(crate) fn stop_pods(observed: &ObservedCluster, reason: Reason) -> Option<Pl
         Some(set) if set.replicas > 0 => plan(scale(set, 0)),
         _ if observed.pods.is_empty() => None,
         Some(_) => Some(wait_for_termination(observed, reason)),
-        // Pods whose StatefulSet was deleted are deleted by a new StatefulSet without replicas.
+        // The StatefulSet was deleted, but its pods remain. A new StatefulSet without replicas
+        // adopts and deletes them.
         None => plan(Step::CreateStatefulSet { replicas: 0 }),
     }
 }

@@ -31,7 +31,8 @@ pub(crate) fn change_jobs(observed: &ObservedCluster) -> Vec<Plan> {
 fn next_change(observed: &ObservedCluster, job: &BackupJob) -> Option<JobChange> {
     let cluster = &observed.cluster;
 
-    // The Job belongs to a task.
+    // A Job with another name than that for the initial data belongs to a task. It is not replaced
+    // after a failure, because the task fails with it.
     if job.name != restore_name(cluster) {
         let change = job.next_change(&JobInputs::for_cluster(cluster), AfterFailure::Keep);
         return change.or_else(|| in_place_change(observed, job));
@@ -43,8 +44,8 @@ fn next_change(observed: &ObservedCluster, job: &BackupJob) -> Option<JobChange>
         return Some(job.change(JobAction::Delete));
     }
 
-    // An earlier operator did not record the request in its Job. Such a Job must not be replaced,
-    // and lose its work, for that reason.
+    // An earlier operator did not record in its Job which source the spec requests (`request`). The
+    // Job is compared without that, or it would be replaced and lose its work.
     let desired = match job.inputs.request {
         Some(_) => JobInputs::for_bootstrap(cluster),
         None => JobInputs::for_cluster(cluster),
@@ -63,8 +64,9 @@ fn in_place_change(observed: &ObservedCluster, job: &BackupJob) -> Option<JobCha
         return None;
     }
 
-    // Only a Job that waits or has succeeded is deleted, because the claim of a new Job may have
-    // been created after the claims were read.
+    // The Job starts again if the first member's claim is missing or lost. But a new Job's claim
+    // may only seem to be missing, because it was created after the claims were read. So only a Job
+    // that cannot start or has succeeded is deleted.
     let is_idle = job.pending_reason.is_some() || job.result == Some(Ok(()));
     if is_idle && !keeps_first_volume(observed) {
         return Some(job.change(JobAction::Delete));

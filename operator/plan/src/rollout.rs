@@ -5,7 +5,11 @@
 //!
 //! When all members run a template, the cluster's status records it. If a member fails with a later
 //! template, the StatefulSet returns to the recorded one
-//! (docs/decisions/0033-last-stable-template.md).
+//! (docs/decisions/0033-last-stable-template.md). So there are three templates:
+//!
+//! - `observed.template` is the desired one, which follows from the spec.
+//! - `set.template` is the current one, from which the StatefulSet creates pods.
+//! - `observed.record.rollout.template` is the recorded one, which all members ran last.
 
 pub mod approval;
 pub(crate) mod blockers;
@@ -129,6 +133,9 @@ fn depends_on_template(
 pub(crate) fn was_removed(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> bool {
     let last_members = &observed.record.members;
     let is_member = match (&observed.members, &pod.volume) {
+        // Without a quorum, the recorded members decide. If the operator is merely cut off from the
+        // others, a pod with data is not assumed to be a member, so that its failure is no evidence
+        // against a template.
         (Some(members), VolumeContent::Member(id)) => members.iter().any(|member| member.id == *id),
         (Some(_), _) => observed.member(ordinal).is_some(),
         (None, _) => {
@@ -184,8 +191,8 @@ pub fn retained_status(rollout: &RolloutStatus, desired: &str) -> RolloutStatus 
 ///
 /// The result is an earlier revision if an operator has created the template for the current spec
 /// with that revision. Such a cluster keeps its template until its spec requests another one.
-/// [`defer_operator_change`] would not wait that long: a deferred change is applied as soon as any
-/// member fails, and after a change that was taken back.
+/// [`defer_operator_change`] alone would not keep it that long: it applies a deferred change as
+/// soon as any member fails, and also when a user changes the spec and takes that change back.
 pub fn template_revision(
     cluster: &ClusterObject,
     current: Option<&str>,
@@ -274,6 +281,10 @@ fn deferred_template(
     let set = observed.set.as_ref().map(|set| &set.template);
     let current = set.or(previous.held.as_ref())?;
 
+    // In the record, `wanted` is the template that followed from the spec in the last pass, and
+    // `held` is the one that the members have kept instead. If the desired template is the same as
+    // then, a deferral continues. If it has changed, a deferral starts only if the operator is new
+    // and the spec is unchanged.
     let was_deferred = previous.held.as_ref() == Some(current);
     let is_deferred = if previous.wanted.as_ref() == Some(desired) {
         was_deferred

@@ -28,7 +28,8 @@ use crate::{ObservedCluster, Plan, PlanInput, Reason, task};
 /// A stage proposes steps for one kind of work, the best first. The rules select one.
 pub type Stage = fn(&ObservedCluster) -> Vec<Plan>;
 
-/// All stages. Repairs come before changes, and what a member needs to run comes first.
+/// All stages. Those that bring failed members back come before those that carry out a change of
+/// the spec, and what a member needs in order to run comes first.
 pub const STAGES: &[Stage] = &[
     bootstrap::respect_pause,
     pod_settings::wait_for_valid_patch,
@@ -38,7 +39,8 @@ pub const STAGES: &[Stage] = &[
     // This stage must run before the stages that use the result of a Job.
     crate::restore::change_jobs,
     restored_data::restart_on_restored_data,
-    // An urgent task stops members, so it must run before the stages that would restart them.
+    // A task that rescues the cluster, such as an in-place restore, stops members. So it must run
+    // before the stages that would restart them.
     task::urgent_steps,
     // This stage must run before data is written to a volume that does not match the spec.
     replace_volumes::correct_empty_claims,
@@ -93,7 +95,8 @@ pub const STAGES: &[Stage] = &[
 /// Returns the proposals of all stages, in order. If a conflict blocks the cluster, a wait for that
 /// conflict comes first.
 pub(crate) fn proposals(input: PlanInput<'_>) -> impl Iterator<Item = Plan> {
-    // If the first volume cannot be expanded, the others remain unchanged.
+    // If the API server has refused to expand the next volume in a dry run, all proposals of the
+    // expansion are dropped, so the other volumes remain unchanged, too.
     let can_expand = input.rejections.expansion.is_none();
     let staged = STAGES
         .iter()

@@ -67,7 +67,8 @@ pub enum Step {
     },
     /// Delete a pod without the confirmation of its node.
     ForceDeletePod { ordinal: Ordinal, pod: String },
-    /// Prevent the pod of one ordinal, or of none, from starting its member after its next restart.
+    /// Name the pod that must not start its member after its next restart. With `None`, all pods
+    /// may start their members.
     SetHaltedMember { ordinal: Option<Ordinal> },
     /// Evict a pod, so that it restarts from the current template. An unready pod is deleted
     /// instead if the budget refuses all evictions ([`crate::budget::is_short`]).
@@ -159,8 +160,8 @@ macro_rules! step_names {
     };
 }
 
-// These names are public, and therefore differ from the variants. If a variant is renamed, its name
-// remains.
+// Users depend on these names, so they stay the same when a variant is renamed. That is why most
+// differ from their variants.
 step_names! {
     NoOp => "Nothing",
     CreateStatefulSet => "Create",

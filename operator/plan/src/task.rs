@@ -6,13 +6,21 @@
 //! with proposed steps. The steps and the condition both derive from that state, so they cannot
 //! contradict each other.
 //!
-//! A task can be interrupted at any point, and the next operator continues it, because the cluster
-//! or a status shows everything that is done. The target of a task, such as a member or a revision,
-//! is recorded before its first step.
+//! A task can be interrupted at any point, and the next operator continues it: what it has
+//! completed can be seen from the members, or from the status of the cluster or of the task. The
+//! target of a task, such as a member or a revision, is recorded in its status before its first
+//! step.
 //!
-//! Tasks come after repairs, and wait until all members are stable. A task that has not finished
-//! within an hour fails with its current message, so that the next one can start. Tasks that rescue
-//! a cluster neither wait nor time out.
+//! There are two classes of tasks:
+//!
+//! - `recoverQuorum`, `restore` and `detachCopy` *rescue* a cluster (`is_emergency`). Their steps
+//!   come from `urgent_steps`. They do not wait for stable members, and have no time limit.
+//! - The steps of all other tasks come from `steps`, after the stages that replace failed
+//!   members, and most of them wait until the members are stable. Such a task fails with its
+//!   current message if it has not finished within an hour, so that the next one can start.
+//!
+//! Tasks of both classes wait as long as the cluster is paused, or is hibernated, which means that
+//! its pods are stopped and its volumes are kept.
 
 mod compact;
 mod defragment;
@@ -118,7 +126,8 @@ pub fn unassigned_task_condition(
 }
 
 /// Returns the task with everything that must be recorded before its first step: its start time and
-/// its target.
+/// its target. `observed.maintenance.now` is the time of the observation, because this crate reads
+/// no clock.
 pub fn start_task(observed: &ObservedCluster, task: &Task) -> Task {
     let mut started = task.clone();
     started.started_at = task.started_at.or(Some(observed.maintenance.now));
@@ -127,8 +136,10 @@ pub fn start_task(observed: &ObservedCluster, task: &Task) -> Task {
         TaskKind::ReplaceMember(request) => {
             let member = || replace_member::target_member_id(observed, request);
             started.member = task.member.or_else(member);
-            // The fenced pod is determined only at the start, because a later pod of that name may
-            // be on another node.
+            // If the request declares the member's node as shut down (`fenced`), the UID of the pod
+            // there is recorded, which allows the operator to delete that pod by force. The pod is
+            // determined only at the start, because a later pod of that name may be on another
+            // node.
             if task.started_at.is_none() {
                 started.fenced = replace_member::fenced_pod(observed, request, task.created);
             }
@@ -153,8 +164,9 @@ pub fn task_condition(observed: &ObservedCluster, task: &Task) -> ConditionUpdat
     task_state(observed, task).into_condition()
 }
 
-/// Returns a warning if a task that rescues the cluster is waiting while a quorum responds. Such a
-/// task has no time limit, so it can stop the members long after it was forgotten.
+/// Returns a warning if a quorum responds, and a task that rescues the cluster is unfinished and
+/// has no step to take, for example during a pause. Such a task has no time limit, so it can stop
+/// the members long after it was forgotten.
 pub(crate) fn waiting_rescue_message(observed: &ObservedCluster) -> Option<String> {
     let task = observed.task.as_ref()?;
     let state = task_state(observed, task);

@@ -89,20 +89,23 @@ pub(crate) fn undersized_volumes(
 pub fn next_to_expand(observed: &ObservedCluster) -> Option<(Ordinal, &Claim)> {
     let first = undersized_volumes(observed).next();
     let desired = desired_bytes(&observed.cluster);
-    // An expansion to a size that the storage cannot provide is repeated with the corrected one.
+    // The claim has to change if it requests too little. It also has to if an earlier spec has made
+    // it request a size that the storage could not provide, and the user has corrected that size.
     first.filter(|(_, claim)| claim.requested < desired || has_former_size(observed, claim))
 }
 
-/// Returns whether a claim has the size that an earlier spec has requested. A claim that a user has
-/// expanded or prepared does not count, and keeps its size.
+/// Returns whether a claim has the size that an earlier spec has requested. `recorded_size` is the
+/// annotation with which the operator notes that. A claim that a user has expanded or prepared does
+/// not have it for its current size, and keeps that size.
 fn has_former_size(observed: &ObservedCluster, claim: &Claim) -> bool {
     claim.recorded_size == Some(claim.requested)
         && claim.requested != desired_bytes(&observed.cluster)
 }
 
-/// Returns whether an annotation of a claim has to record that its size came from the spec. Without
-/// that record, only the StatefulSet shows that the spec has changed, and only until it is
-/// recreated.
+/// Returns whether an annotation of a claim has to record that its size came from the spec. That
+/// applies if the spec has been reduced below the claim, or has changed while the claim has no
+/// volume yet. Without the annotation, only the claim template of the StatefulSet shows the former
+/// size, and only until the StatefulSet is recreated.
 pub(crate) fn needs_size_record(observed: &ObservedCluster, claim: &Claim) -> bool {
     let desired = desired_bytes(&observed.cluster);
     let is_affected = |set: &StatefulSetState| {
@@ -153,10 +156,13 @@ pub(crate) fn has_no_data(observed: &ObservedCluster, ordinal: Ordinal) -> bool 
     };
 
     let is_new = !observed.record.is_bootstrapped() && observed.members.is_none();
+    // A claim with a capacity of 0 has no volume yet.
     let is_empty = match observed.pods.get(&ordinal) {
         None => claim.capacity == 0 || awaits_initial_data(observed, claim),
         Some(pod) => match pod.volume {
             VolumeContent::Unknown => {
+                // The pod has not reported on its volume. If it cannot mount it, the volume counts
+                // as empty only if no member can have used it.
                 let cannot_mount = matches!(
                     pod.problem,
                     Some(PodProblem::NotStarted(_) | PodProblem::Unschedulable(_))
@@ -171,6 +177,7 @@ pub(crate) fn has_no_data(observed: &ObservedCluster, ordinal: Ordinal) -> bool 
         },
     };
 
+    // A claim that was created from existing data, such as a volume snapshot, is never empty.
     is_empty && !claim.has_source
 }
 
@@ -187,7 +194,9 @@ fn is_unused(observed: &ObservedCluster, claim: &Claim) -> bool {
 fn awaits_initial_data(observed: &ObservedCluster, claim: &Claim) -> bool {
     let starts_again = match observed.restoration {
         Some(RestoreProgress::Ready(_)) => true,
-        // After the switch-over the Job may have finished and expired, and the source may be gone.
+        // Once the user has declared that the source's clients are stopped, the Job may have
+        // finished and expired, and the source may be gone. The claim could then have the only copy
+        // of the data.
         Some(RestoreProgress::MigrationPending) => !observed.cluster.switch_over,
         _ => false,
     };
@@ -211,8 +220,8 @@ pub(crate) fn outdated_empty_claims(
 }
 
 /// Returns whether a claim, or a claim template, with this `class` matches the spec. `is_recorded`
-/// is whether an earlier spec has named that class. If the spec names no class, only such a class
-/// is outdated.
+/// is whether an annotation shows that an earlier spec has named that class. If the spec names no
+/// class now, such a class is outdated, whereas one that Kubernetes has filled in is not.
 pub(crate) fn matches_class(
     observed: &ObservedCluster,
     class: Option<&String>,

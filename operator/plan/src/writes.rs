@@ -40,7 +40,8 @@ pub enum Write {
     /// Start the next phase of a CA's rotation.
     RotateCa { kind: CaKind, phase: RotationPhase },
     /// Carry out the inner write for the other issuer, while the issuer of the certificates is
-    /// being changed.
+    /// being changed. The other issuer is the next one at first, and the former one once the
+    /// members present the new certificates.
     ForOtherIssuer(Box<Self>),
     /// Store the CAs of both issuers, which members, the operator and clients trust while the
     /// issuer is being changed.
@@ -246,8 +247,10 @@ fn propose_issuer_change(observed: &ObservedCluster, objects: &ObservedObjects) 
             writes.extend(competing.map(Write::Delete));
         }
         if observed.cluster.issuer_change.is_other_unused() {
-            // Clients mount the Secret of the first issuer, so its `Certificate` is not deleted.
-            // Marking that issuer as the former one leaves it out of the list.
+            // The `Certificate` objects of an issuer that is no longer used are deleted. The
+            // exception is that for the applications' certificate of the first issuer (number 0),
+            // because clients mount its Secret. Marking that issuer as the former one leaves this
+            // object out of the list.
             let mut unused = other;
             unused.issuer_change.is_former = unused.issuer_change.number == 0;
             writes.extend(certificate_objects(&unused).into_iter().map(Write::Delete));
@@ -361,12 +364,14 @@ fn propose_extra_metadata(observed: &ObservedCluster, objects: &ObservedObjects)
 fn respects_pause(observed: &ObservedCluster, objects: &ObservedObjects, write: &Write) -> bool {
     let has_cas = objects.has_both_cas();
     match write {
+        // Without both CAs, issuing a certificate would need a new one.
         Write::IssueCertificate(_) => !observed.cluster.spec.paused || has_cas,
         // Applications may already use a certificate of the other issuer.
         Write::ForOtherIssuer(write) if matches!(**write, Write::IssueCertificate(_)) => {
             !observed.cluster.spec.paused || objects.other_cas.len() == CaKind::ALL.len()
         }
         Write::CopyClientCertificate => true,
+        // A dry run changes nothing.
         Write::CheckExpansion { .. } => true,
         _ => !observed.cluster.spec.paused,
     }
@@ -427,7 +432,8 @@ fn has_stored_certificates(observed: &ObservedCluster, objects: &ObservedObjects
     has_cas && outdated_certificates(observed, objects).next().is_none()
 }
 
-/// Returns the rotations in progress. `started` has the phase that has just started for each CA.
+/// Returns the rotations in progress. `started` has, for each CA, the phase that the writes of this
+/// pass have started, if any.
 pub fn ca_rotations(
     cluster: &ClusterObject,
     objects: &ObservedObjects,

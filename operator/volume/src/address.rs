@@ -26,15 +26,17 @@ pub(crate) fn original_host(volume: &Path) -> Option<String> {
     let own = own_host()?;
     match recorded_host(volume) {
         Some(recorded) => (recorded != own).then_some(recorded),
-        // Without a record the member's peer URL counts. Its domain is ignored, because it is the
-        // domain of the spec, which may be an alias of the kubelet's domain.
+        // Without the file `HOST`, the member's peer URL shows for which pod the volume was made.
+        // Its domain is ignored, because it is the domain of the spec, which may be an alias of the
+        // kubelet's domain.
         None => peer_host(volume).filter(|peer| without_domain(peer) != without_domain(&own)),
     }
 }
 
-/// Records that a volume belongs to this pod. If the volume was recorded for another pod, it loses
-/// its ID. Otherwise a copy of that pod could start a member on it: the copy may have the
-/// annotations with which the empty volume joins the original cluster.
+/// Records that a volume belongs to this pod. If the volume was recorded for another pod, the
+/// volume's own ID is deleted, so that it gets a new one. The reason is that this pod may be a copy
+/// of the other pod, with its annotations. These assign the volume with the former ID to a member
+/// of the original cluster, so a member would start on it and join that cluster.
 pub(crate) fn record_host(volume: &Path) -> io::Result<()> {
     let Some(own) = own_host() else {
         return Ok(());

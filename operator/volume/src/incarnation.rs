@@ -10,7 +10,7 @@
 //! ```
 //!
 //! The switch can be interrupted and repeated at any point. No data is deleted until a user
-//! requests it.
+//! requests it with `metastore-volume forget`.
 
 use std::fs::{self, File};
 use std::io;
@@ -36,6 +36,8 @@ pub(crate) fn switch_data(volume: &Path, incarnation: i64) -> io::Result<()> {
                 &volume.join(format!("{FORMER_DATA_PREFIX}{incarnation}")),
             )?;
         }
+        // The file `HOST` names the pod for which the former data was made. If the volume is a
+        // copy, it would make the new data count as copied, too.
         forget_host(volume)?;
         write_durably(
             volume,

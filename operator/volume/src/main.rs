@@ -71,6 +71,8 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("metastore-volume: {error}");
+            // `InvalidData` means that a file on the volume is corrupt, such as that with the
+            // member's identity.
             match error.kind() {
                 io::ErrorKind::InvalidData => {
                     ExitCode::from(metastore_proto::exit::DATA_CORRUPT_CODE)
@@ -99,7 +101,8 @@ fn inspect_volume(volume: &Path, report: &Path) -> io::Result<()> {
     fs::write(report, state).map_err(|error| with_path(report, &error))
 }
 
-/// Returns the report about a volume with a member's data.
+/// Returns the report about a volume with a member's data. Unless the volume is a copy, this also
+/// records on it that it belongs to this pod.
 fn inspect_data(volume: &Path, member: &str) -> String {
     if let Some(host) = address::original_host(volume) {
         return format!("copied {host}");
@@ -115,6 +118,7 @@ fn inspect_data(volume: &Path, member: &str) -> String {
 fn wait_for_assignment(volume: &Path, assigned: &Path) -> io::Result<()> {
     // The kernel ignores SIGTERM for the first process of a container unless a handler is
     // registered.
+    // The flag is always true, so SIGTERM always ends the process.
     let is_enabled = Arc::new(AtomicBool::new(true));
     register_conditional_shutdown(SIGTERM, EXIT_SIGTERM, is_enabled)?;
 

@@ -31,9 +31,12 @@ impl BucketArgs {
     /// the arguments have none. `variable` looks up a variable.
     pub(super) fn or_variables(&self, variable: impl Fn(&str) -> Option<String>) -> Self {
         let first = |names: [&str; 2]| names.into_iter().find_map(&variable);
-        // In a pod with a cloud identity, the variables have the region of the pod's node. The
-        // bucket can be in another region, but not in another partition. So the region is then used
-        // only if it is outside the public partition.
+        // With `own_identity`, the pod authenticates as its service account and not with a key from
+        // a Secret. The variables then have the region of the pod's node, which need not be that of
+        // the bucket. In the public partition that region is ignored, because existing backups
+        // without a region are in `DEFAULT_REGION`. In any other partition the default cannot be
+        // right, because the bucket is in the same partition as the node. So there the node's
+        // region is used.
         let region = first(["AWS_REGION", "AWS_DEFAULT_REGION"])
             .filter(|region| !self.own_identity || aws_domain(region).is_some());
         let endpoint = || first(["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]);
@@ -52,13 +55,14 @@ fn aws_domain(region: &str) -> Option<&'static str> {
     partition.map(|(_, domain)| *domain)
 }
 
-/// Returns the URL of a service of AWS, unless its region is in the public partition, which
-/// `object_store` knows.
+/// Returns the URL of the AWS service with this name, such as `s3`. It is `None` if the region is
+/// in the public partition, whose URLs `object_store` builds itself.
 fn aws_url(service: &str, region: &str) -> Option<String> {
     aws_domain(region).map(|domain| format!("https://{service}.{region}.{domain}"))
 }
 
-/// Returns the client for a bucket. `builder` already has the credentials.
+/// Returns the client for a bucket. `builder` already has the credentials, and `service` has the
+/// arguments that say how to connect to the storage service.
 pub(super) fn s3_store(
     builder: AmazonS3Builder,
     bucket: &str,
@@ -83,12 +87,13 @@ pub(super) fn s3_store(
         }
     }
     if service.endpoint.is_none() {
-        // Buckets with object lock require a checksum. Providers other than AWS may not support
-        // this algorithm.
+        // Buckets with object lock require a checksum. With a custom endpoint the provider may not
+        // be AWS, and may not support this algorithm, so uploads get `Content-MD5` below instead.
         store = store.with_checksum_algorithm(Checksum::SHA256);
     }
 
-    // The service STS exchanges the token of a service account for credentials.
+    // AWS's Security Token Service (STS) exchanges the token of a service account for credentials.
+    // Its URL depends on the partition, too.
     let sts = AmazonS3ConfigKey::StsEndpoint;
     if store.get_config_value(&sts).is_none()
         && let Some(url) = aws_url("sts", region)

@@ -60,6 +60,7 @@ impl HttpService for ContentMd5Client {
             let checksum = checksum.parse().map_err(unknown_error)?;
             request.headers_mut().insert("content-md5", checksum);
 
+            // `object_store` has signed the request already, without the new header.
             if request.headers().contains_key(AUTHORIZATION) {
                 let signed = self.signer.sign(&mut request).await;
                 signed.map_err(unknown_error)?;
@@ -79,7 +80,8 @@ impl Signer {
     }
 }
 
-/// Returns the hash of the body from the first signature; `None` if the body is not signed.
+/// Returns the hash of the body from the first signature. It is `None` if the body is not signed:
+/// the header then has a word instead of hexadecimal digits.
 fn signed_sha256(request: &HttpRequest) -> Option<Vec<u8>> {
     let hex = request.headers().get("x-amz-content-sha256")?;
     let byte = |digits| u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();

@@ -75,6 +75,8 @@ impl AwsCredentials {
 }
 
 /// Returns a builder with the credentials, and with the other settings of the variables `AWS_*`.
+/// With `own_identity` the credentials are those of the pod's service account, and otherwise a key
+/// from the user's Secret.
 pub(super) fn s3_builder(service: &BucketArgs) -> anyhow::Result<AmazonS3Builder> {
     let credentials = if service.own_identity {
         AwsCredentials::of_service_account()?
@@ -89,7 +91,8 @@ pub(super) fn s3_builder(service: &BucketArgs) -> anyhow::Result<AmazonS3Builder
     });
     let builder = settings
         // `AWS_ENDPOINT_URL_S3` is left out, because `object_store` would prefer it to the
-        // configured endpoint.
+        // configured endpoint. Settings that select credentials are left out, so that only those
+        // from above are used.
         .filter(|(key, _)| *key != AwsKey::S3Endpoint && !selects_credentials(key))
         .fold(AmazonS3Builder::new(), |builder, (key, value)| {
             builder.with_config(key, value)
@@ -111,7 +114,8 @@ fn selects_credentials(key: &AwsKey) -> bool {
     )
 }
 
-/// Returns a builder that is bound to one type of credentials.
+/// Returns a builder that is bound to one type of credentials: the workload identity of the pod's
+/// service account with `own_identity`, and otherwise the key of the storage account.
 pub(super) fn azure_builder(service: &BucketArgs) -> anyhow::Result<MicrosoftAzureBuilder> {
     if !service.own_identity {
         let key = key("AZURE_STORAGE_ACCOUNT_KEY", "accountKey")

@@ -11,8 +11,8 @@ use crate::names::{OPERATOR_USER, PEER_SUFFIX, peer_service};
 use crate::{ClusterObject, ConditionUpdate, Reason};
 
 /// Returns the certificate with which `user` authenticates. `secret` is the Secret that the user's
-/// application mounts. cert-manager does not fill that Secret but another one, from which the
-/// operator copies the certificate.
+/// application mounts. If cert-manager is the issuer, it fills another Secret, `<secret>-issued`,
+/// from which the operator copies the certificate.
 ///
 /// If the cluster cannot issue the certificate, the error is the user's condition `Ready`.
 pub fn user_certificate(
@@ -34,7 +34,8 @@ pub fn user_certificate(
     }
 
     // An issuer of cert-manager may sign the certificates of both ports, and those of clusters in
-    // other namespaces. Members then recognize each other by the common name.
+    // other namespaces. Members then recognize each other by the common name `<cluster>-peer`. So a
+    // user with such a name could act as a member of some cluster.
     let is_member = tls.cert_manager.is_some() && user.ends_with(PEER_SUFFIX);
     if is_member || [ROOT_NAME, OPERATOR_USER, &peer_service(cluster)].contains(&user) {
         return Err(inactive_condition(Reason::NameReserved));

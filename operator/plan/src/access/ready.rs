@@ -10,6 +10,7 @@ use crate::{ConditionUpdate, Reason};
 /// Returns the condition of a role. `rejection` is the error with which the members rejected a call
 /// for this role, if they did.
 pub fn role_condition(permissions: &[Permission], rejection: Option<&str>) -> ConditionUpdate {
+    // `range` is `None` for a range that ends before it starts.
     let empty = permissions
         .iter()
         .find(|permission| range(permission).is_none());

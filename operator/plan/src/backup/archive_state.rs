@@ -15,7 +15,8 @@ pub enum ChangeArchive {
     Running,
     /// Archiving is interrupted, or has not started yet.
     Pending {
-        /// The Unix time of the interruption.
+        /// The Unix time of the interruption, or of the backup's creation if its status says
+        /// nothing about the archive yet.
         since: i64,
     },
     /// No more changes will be archived.
@@ -37,6 +38,8 @@ impl ChangeArchive {
             .map(|condition| &condition.last_transition_time)
             .or(created_at);
 
+        // The condition `Continuous` is true while changes are archived, false when that has ended
+        // for good, and unknown or absent otherwise.
         match condition.map(|condition| condition.status.as_str()) {
             Some("True") => Self::Running,
             Some("False") => Self::Ended,

@@ -46,6 +46,8 @@ pub fn archive_condition(job: &BackupJob) -> ConditionUpdate {
         .map(|result| result.message.clone());
 
     let (status, reason, message) = match &job.result {
+        // The Job retries errors forever, so it ends only if the archive cannot be continued, even
+        // if it ends with success.
         Some(result) => {
             let cause = result.as_ref().err().cloned();
             let cause = last_message.or(cause).unwrap_or_default();
@@ -116,7 +118,8 @@ pub fn succeeding_backup<'a>(
 }
 
 /// Returns the time from which a schedule with change archives needs another backup, independent of
-/// its cron expression; `None` while changes are archived or a backup is running.
+/// its cron expression; `None` while changes are archived or a backup is running. The time is 0,
+/// which means at once, if the schedule has no backup.
 pub fn replacement_due_at(backups: &[ScheduledBackup]) -> Option<i64> {
     let Some(last) = last_finished_at(backups) else {
         return Some(0);
@@ -146,8 +149,8 @@ pub fn next_replacement(backups: &[ScheduledBackup], now: i64) -> u32 {
         return 0;
     }
 
-    // A pause that is longer than required means that the last replacement archived changes for a
-    // while.
+    // If this replacement comes much later than the pause required, the last replacement has
+    // archived changes for a while. The count then starts again.
     let replacements = consecutive_replacements(backups);
     let has_helped = now - last >= 2 * replacement_backoff(replacements);
     if has_helped { 1 } else { replacements + 1 }

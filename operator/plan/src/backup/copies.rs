@@ -27,6 +27,7 @@ pub fn next<'a>(
     let newest = successful_backups(backups).max_by_key(|backup| backup.started_at)?;
     let expected_name = copy_name(&newest.name);
 
+    // A copy is orphaned if its original has been deleted.
     let is_orphaned = |copy: &ScheduledBackup| {
         backups
             .iter()

@@ -132,9 +132,10 @@ impl BackupReference {
         is_reachable && path_segments(url).eq(path_segments(&location(&file)))
     }
 
-    /// Returns the names of the backups that a search may find now. Only the file of a backup has
-    /// the exact time of its data, and the operator knows just a range. So the candidates are the
-    /// newest backup that is certainly early enough, and the later ones that may be early enough.
+    /// Returns the names of the backups that a search may find now. The search takes the newest
+    /// backup whose data is not later than `search.before`. Only the file of a backup has the exact
+    /// time of its data, and the operator knows just a range. So the candidates are the newest
+    /// backup that is certainly early enough, and the later ones that may be early enough.
     fn candidates<'a>(
         &self,
         directory: &Destination,
@@ -143,6 +144,8 @@ impl BackupReference {
     ) -> Vec<&'a str> {
         let before = search.before.unwrap_or(i64::MAX);
         let mut found = all.to_vec();
+        // These are the successful backups of the source cluster that are in the directory, and may
+        // be early enough.
         found.retain(|backup| {
             let origin = backup_origin(namespace_of(&backup.metadata), &backup.spec.cluster_name);
             let own = location(&backup_destination(backup));

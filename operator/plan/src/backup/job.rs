@@ -1,7 +1,9 @@
 //! Decides when one of the operator's Jobs is stopped or replaced
 //! (docs/decisions/0063-jobs-are-judged-by-their-containers.md). This applies to the Jobs that
 //! write, copy, restore and delete backups. Each Job records from which inputs it was created, and
-//! the owner of a Job compares them with the current ones in every reconcile pass.
+//! the controller that has created it compares them with the current ones in every reconcile pass.
+//! The inputs are the *settings*, which come from the cluster's spec and shape the pod, and the
+//! *request*, which identifies what the Job reads or writes.
 //!
 //! The state of a Job depends only on the operator's own containers, whatever an admission webhook
 //! has added to its pods.
@@ -66,9 +68,10 @@ impl JobInputs {
 /// Whether a Job that has failed is replaced when the cluster's settings change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AfterFailure {
-    /// The Job is replaced, because its owner still needs the work.
+    /// The Job is replaced, because the work is still needed.
     Retry,
-    /// The Job stays, because its owner has failed with it.
+    /// The Job stays, because the object for which it ran, such as a task, has failed with it for
+    /// good.
     Keep,
 }
 
@@ -96,7 +99,9 @@ impl BackupJob {
             return Some(self.change(JobAction::Delete));
         }
 
-        // Kubernetes does not end a Job while a sidecar keeps its pod running.
+        // Kubernetes does not end a Job as long as a sidecar keeps its pod running. `lingering_pod`
+        // is such a pod whose work has ended. After a success the Job is suspended, which deletes
+        // the pod. After a failure the pod is made to fail, so that the Job tries again or fails.
         let pod = self.lingering_pod.as_ref()?;
         let action = if self.result == Some(Ok(())) {
             JobAction::Suspend {

@@ -43,7 +43,8 @@ pub fn is_recreated(backup: &ScheduledBackup, all: &[ScheduledBackup]) -> bool {
 
     all.iter().any(|other| {
         let later = scheduled_time(&other.name).filter(|later| *later > time);
-        // A wrong clock may have led to a name with a time in the future.
+        // A wrong clock may have led to a name with a time in the future. Such a backup is ignored,
+        // or all backups that follow it would count as recreated.
         let is_later = later.is_some_and(|later| later <= other.started_at + MAX_CLOCK_SKEW);
         is_later && other.succeeded == Some(true) && other.started_at < backup.started_at
     })

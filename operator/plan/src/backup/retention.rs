@@ -44,9 +44,10 @@ pub fn expired<'a>(
 /// Returns the backups that `retention` keeps by their number or by their period. The caller
 /// applies the limit of age. `successful` is sorted from newest to oldest.
 ///
-/// Replacements do not displace scheduled backups. They are counted separately: up to the same
-/// number of them is retained, as far back as the retained scheduled backups reach. A replacement
-/// can also be retained as the last backup of an hour, a day, a week or a month.
+/// Replacements, which a schedule takes outside its cron expression, do not displace scheduled
+/// backups. They are counted separately: up to the same number of them is retained, as far back as
+/// the newest `count` scheduled backups reach. A replacement can also be retained as the last
+/// backup of an hour, a day, a week or a month.
 fn retained<'a>(
     successful: &[&'a ScheduledBackup],
     retention: &BackupRetention,
@@ -64,6 +65,8 @@ fn retained<'a>(
         .into_iter()
         .filter(|backup| oldest.is_none_or(|oldest| backup.started_at > oldest));
 
+    // The last backup of each period is retained both among all backups and, below, among the
+    // scheduled ones alone.
     let last_of_periods = retained_positions(successful, 0, retention).into_iter();
     let last_of_periods = last_of_periods.filter_map(|position| successful.get(position).copied());
 

@@ -12,8 +12,9 @@ impl BackupSearch {
     pub fn for_source(source: &BackupSource, namespace: &str) -> Option<Self> {
         let newest = source.newest.as_ref()?;
         let namespace = newest.namespace.as_deref().unwrap_or(namespace);
-        // A recovery target limits the search as well: archived changes can be added to a backup,
-        // but nothing can be removed from it.
+        // The time up to which the restore replays changes (`until`) limits the search as well:
+        // archived changes can be added to an earlier backup, but nothing can be removed from a
+        // later one.
         let until = source.until.as_ref().and_then(|until| until.time.as_ref());
         let times = newest.before.iter().chain(until);
         Some(Self {

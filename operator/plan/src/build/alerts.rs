@@ -136,8 +136,9 @@ const ALERTS: &[Alert] = &[
         name: "etcdDatabaseHighFragmentationRatio",
         severity: Warning,
         minutes: 10,
-        // Members of earlier versions have no metric for the history, and subtract it from the size
-        // in use.
+        // The first operand of `or` is the size without old revisions. Members of earlier versions
+        // have no metric for old revisions, but have subtracted them from the size in use already,
+        // so for them the second operand applies.
         condition: "((last_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{$job}[5m]) \
             - last_over_time(metastore_store_history_bytes{$job}[5m]) \
             or last_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{$job}[5m])) > 104857600) \
@@ -147,9 +148,11 @@ const ALERTS: &[Alert] = &[
     Alert {
         name: "metastoreGroupGrowing",
         severity: Warning,
-        // The history grows between two compactions of a kube-apiserver, but not for this long.
+        // Old revisions grow between two compactions of a kube-apiserver, but not for this long.
         minutes: 5,
-        // Without the second comparison every group would be named when no space is left.
+        // The growth of a group in an hour must exceed both the free part of the quota and 1 % of
+        // the quota. Without the second comparison every group would be named when no space is
+        // left.
         condition: "max by (job, namespace, group) (\
             3600 * (deriv(metastore_group_bytes{$job}[15m]) + deriv(metastore_group_history_bytes{$job}[15m])) \
             > on (job, namespace, pod) group_left () \

@@ -198,6 +198,7 @@ pub fn restore(
     archive: &BackupFile,
     operator: &str,
 ) -> [Value; 2] {
+    // `fetch` is the former name of the command `restore`, which images of all versions know.
     let fetch = ["fetch".to_owned(), marker_argument(cluster)];
     let flags = restore_flags(cluster, &cluster.uid, source.revision_bump, operator);
     let pod = restore_pod(cluster, &fetch, archive, flags);
@@ -210,9 +211,9 @@ fn bootstrap_job(cluster: &ClusterObject, pod: &Value) -> Value {
     with_inputs(job, JobInputs::for_bootstrap(cluster))
 }
 
-/// Returns the argument with which the Job for the initial data marks the volume as complete. The
-/// mark identifies the source as well as the cluster, because the complete data of a former source
-/// must not count as that of the current one.
+/// Returns the argument that the Job for the initial data writes into a file on the volume, so that
+/// a later Job recognizes complete data as its own. The value identifies the source as well as the
+/// cluster, because the complete data of a former source must not count as that of the current one.
 fn marker_argument(cluster: &ClusterObject) -> String {
     let request = JobInputs::for_bootstrap(cluster).request;
     format!("--cluster={}/{}", cluster.uid, request.unwrap_or_default())
@@ -227,8 +228,8 @@ pub fn first_claim(cluster: &ClusterObject) -> Value {
     claim
 }
 
-/// Returns a pod that restores a backup into the first member's volume; `flags` are those of
-/// `metastore snapshot restore`.
+/// Returns a pod that restores the backup file `archive` into the first member's volume; `flags`
+/// are those of `metastore snapshot restore`.
 fn restore_pod(
     cluster: &ClusterObject,
     arguments: &[String],
@@ -267,7 +268,8 @@ fn find_container(
     Some(container)
 }
 
-/// Mounts the first member's volume, and returns the container that first gives this volume an ID.
+/// Adds the first member's volume to `access`, and returns the init container that gives this
+/// volume an ID before anything is written to it.
 fn first_volume(cluster: &ClusterObject, access: &mut BackupAccess) -> Value {
     let data = json!({ "name": "data", "mountPath": VOLUME_MOUNT });
     let mut container = volume_container(cluster, VOLUME_CONTAINER, "look", "/dev/termination-log");
@@ -290,6 +292,8 @@ fn restore_container(
     if let Some(sum) = &archive.sha256 {
         arguments.push(format!("--sha256={sum}"));
     }
+    // `until` says how far the change archive is replayed. Without it the change archive is not
+    // used.
     if archive.until.is_some() {
         arguments.push("--changes".to_owned());
     }
@@ -332,7 +336,8 @@ fn restore_flags(
         format!("--initial-cluster-token={token}"),
         format!("--initial-advertise-peer-urls={url}"),
         format!("--storage-engine={}", engine(&cluster.spec)),
-        // A backup of another cluster may contain users, but not the user of the operator.
+        // With authentication, the operator's user gets the role root: a backup of another cluster
+        // may contain users, but not that one.
         if cluster.spec.auth.enabled {
             format!("--root-user={operator}")
         } else {

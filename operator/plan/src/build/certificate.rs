@@ -59,8 +59,9 @@ pub fn client_secret(cluster: &ClusterObject) -> String {
 }
 
 /// Returns the name of the Secret from which the operator copies the applications' client
-/// certificate into [`client_secret`]. The result is `None` if the issuer fills that Secret itself,
-/// or if the user provides all certificates.
+/// certificate into [`client_secret`]. The cluster's first issuer, which has the number 0, fills
+/// that Secret itself, and each later one has a Secret with its number. The result is `None` for
+/// the first issuer, or if the user provides all certificates.
 pub fn client_secret_source(cluster: &ClusterObject) -> Option<String> {
     let cluster = cluster.with_issuer_for_clients();
     let tls = &cluster.spec.tls;
@@ -118,6 +119,8 @@ pub fn certificates(cluster: &ClusterObject) -> Vec<Certificate> {
         client_certificate(secrets.operator, OPERATOR_USER, DAY),
     ];
 
+    // During a change of the issuer, only the issuer whose certificate the applications use needs
+    // one for them.
     if !cluster.issuer_change.serves_no_clients() {
         let secret = issuer_secret(cluster, "client-tls");
         all.push(client_certificate(secret, "client", MAX_LIFETIME));

@@ -45,8 +45,9 @@ fn patch(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Option<
     }
 
     let size = claim.requested.to_string();
-    // A size that is too small for the data is not recorded, so it leaves no trace when the user
-    // takes it back.
+    // The size of the claim is recorded when the spec requests another one, and the claim is then
+    // replaced. If the new size is too small for the data, nothing is recorded, so that no trace is
+    // left when the user takes the change back.
     if needs_size_record(observed, claim) && too_small_message(observed).is_none() {
         annotations.insert(SIZE_ANNOTATION, &size);
     }
@@ -77,8 +78,9 @@ fn new_host(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Opti
     }
 
     let cluster = &observed.cluster;
-    // An earlier operator may have hibernated the cluster. Then only the record shows which volumes
-    // are the members'.
+    // A hibernated cluster has no pods that report on their volumes. If an earlier operator has
+    // hibernated it, its claims lack the annotation, and only the record shows which volumes are
+    // the members'.
     let is_hibernated_member = cluster.spec.hibernated
         && observed.record.members.contains(&ordinal)
         && (claim.created >= cluster.created || claim.has_used_by_annotation);

@@ -3,8 +3,8 @@
 //!
 //! It is a member's pod that runs once with `--force-new-cluster`. No service sends it requests, so
 //! clients cannot write to it. A scheduling gate holds it back until the operator removes the gate.
-//! Nothing else could keep a pod that an outdated request has created from running next to the
-//! member itself.
+//! The request that creates the pod may arrive late, when the member's usual pod runs again. Only
+//! the gate keeps both pods from using the volume then.
 
 use metastore_crd::{RESERVED_LABELS, RESERVED_PREFIX};
 use serde_json::{Map, Value, json};
@@ -20,6 +20,7 @@ pub fn isolation_pod_name(cluster: &ClusterObject) -> String {
 
 /// Returns the isolation pod for the member with this ordinal. `last` is the template that all
 /// members ran last. Without it the template follows from the spec, which may never have run.
+/// `revision_bump` is the amount by which the member raises its revision, if the task names one.
 pub fn isolation_pod(
     cluster: &ClusterObject,
     survivor: Ordinal,

@@ -1,6 +1,6 @@
 //! Builds the objects with which Prometheus and Grafana monitor a cluster. Every reconcile pass
-//! applies them if they are outdated. Only then does the operator find out whether the CRDs of the
-//! Prometheus operator are installed.
+//! applies them if they are outdated. The operator does not check in advance whether the CRDs of
+//! the Prometheus operator are installed: it finds that out when it applies the objects.
 
 use serde_json::{Value, json};
 

@@ -38,8 +38,10 @@ pub fn ownership_conflict(desired: &Value, actual: &ObjectMeta) -> Option<Confli
         return Some(ConflictCause::NameTaken);
     }
 
-    // This check is skipped for an object that the operator creates without an owner, because such
-    // an object may have got the current cluster as its owner later.
+    // The object has the cluster's label, but not the desired owner. If another MetaStoreCluster
+    // owns it, that is a deleted one with the same name. This check is skipped for an object that
+    // the operator creates without an owner, because such an object may have got the current
+    // cluster as its owner later.
     let is_former = owner.is_some() && owners().any(|reference| reference.kind == CLUSTER_KIND);
     is_former.then_some(ConflictCause::Terminating)
 }

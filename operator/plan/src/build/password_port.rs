@@ -70,6 +70,8 @@ pub(super) fn proxy_container(cluster: &ClusterObject) -> Value {
         "volumeMounts": [{ "name": "server", "mountPath": "/etc/metastore/server", "readOnly": true }],
     });
 
+    // The proxy refuses to serve as long as authentication is disabled. A cluster whose template
+    // was built before this variable existed does not get it, so that its members do not restart.
     if cluster.template_revision > TemplateRevision::OpenPasswordPort {
         // An image that does not know a variable ignores it, but would not start with such a flag.
         container["env"] = json!([{ "name": "METASTORE_PROXY_REQUIRE_AUTH", "value": "true" }]);

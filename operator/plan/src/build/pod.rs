@@ -189,6 +189,8 @@ pub(super) fn volume_container(
 /// and LimitRange that admits the member also admits the init container. That costs nothing:
 /// Kubernetes counts the larger of the two, not their sum.
 fn init_resources(cluster: &ClusterObject) -> Value {
+    // A cluster whose template an earlier operator has built keeps the fixed resources, so that its
+    // members do not restart.
     if cluster.template_revision == TemplateRevision::FixedInitResources {
         json!({ "requests": { "cpu": "10m", "memory": "16Mi" }, "limits": { "memory": "32Mi" } })
     } else {
@@ -279,6 +281,8 @@ fn listen(cluster: &ClusterObject, port: u16, accepts_plaintext: bool) -> String
 /// Returns the flags of the member.
 fn arguments(cluster: &ClusterObject) -> Vec<String> {
     let spec = &cluster.spec;
+    // `is_secure` is false without TLS, and also while TLS is being enabled: both ports then accept
+    // plaintext. With `tls.client.plaintext`, clients may use plaintext afterwards, too.
     let accepts_plaintext = !cluster.is_secure();
     let plaintext = spec.tls.client.plaintext;
     let mut clients = listen(cluster, CLIENT_PORT, accepts_plaintext || plaintext);
@@ -355,6 +359,7 @@ fn jwt_flag(jwt: &Jwt) -> String {
 /// check the common name.
 fn tls_flags(cluster: &ClusterObject) -> Vec<(&'static str, String)> {
     let file = |side: &str, name: &str| format!("/etc/metastore/{side}/{name}");
+    // While the issuer changes, the CAs of both issuers come from a separate Secret.
     let trusted = |side: &str| {
         if cluster.issuer_change.trusts_both() {
             file("trust", &format!("{side}.crt"))

@@ -53,7 +53,8 @@ pub(super) fn patched(
     let mut template = base.clone();
     merge_object(&mut template, patch, "")?;
 
-    // The patch may adjust the proxy's container before the operator adds that container.
+    // The patch may have settings for the container of the password port while the pods do not have
+    // that port yet. The merge has then added an incomplete container, which is removed here.
     if !cluster.has_password_port()
         && let Some(Value::Array(containers)) = template.pointer_mut("/spec/containers")
     {

@@ -29,7 +29,7 @@ pub fn set_incarnation(set: &mut Value, incarnation: i64) {
 /// template's hash does not include the name, so that no other pod restarts because of it.
 pub fn set_halted_pod(set: &mut Value, pod: Option<String>) {
     let annotations = &mut set["spec"]["template"]["metadata"]["annotations"];
-    // A restored template may contain the name of an earlier halted pod.
+    // A template to which a rollout was reverted may contain the name of an earlier halted pod.
     if let Some(former) = annotations.as_object_mut() {
         former.remove(HALTED_ANNOTATION);
     }

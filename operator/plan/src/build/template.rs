@@ -32,9 +32,10 @@ pub(super) fn template_with_hash(cluster: &ClusterObject) -> Value {
     let mut template = pod_template(cluster);
     let annotations = &mut template["metadata"]["annotations"];
     annotations[TEMPLATE_ANNOTATION] = json!(template_hash(cluster));
-    // The kubelet may start the member's container with the annotations from before the operator
-    // assigned a volume. With this value such a member finds no cluster to join and exits instead
-    // of bootstrapping a new cluster, and the restarted container reads the new annotations.
+    // When the operator assigns an empty volume, it also sets this annotation and the initial
+    // cluster on the pod. But the kubelet may start the member's container with the annotations
+    // from before. With this default such a member finds no cluster to join and exits instead of
+    // bootstrapping a new cluster, and the restarted container reads the new annotations.
     annotations[INITIAL_CLUSTER_STATE_ANNOTATION] = json!("existing");
     template
 }

@@ -106,8 +106,9 @@ pub struct TlsProbeResults {
 }
 
 /// Returns whether no new phase may start, because the cluster is paused or a certificate of the
-/// current phase could not be stored. The operator checks the members before the next phase, but
-/// not the clients. A client with an outdated certificate would be locked out.
+/// current phase could not be stored. `conflicts` are the writes that have failed. The operator
+/// checks the members before the next phase, but not the clients, so a client whose new certificate
+/// was not stored would be locked out.
 pub fn is_paused(cluster: &ClusterObject, conflicts: &[ObjectConflict]) -> bool {
     cluster.spec.paused || !conflicts.is_empty()
 }

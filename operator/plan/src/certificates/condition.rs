@@ -134,6 +134,8 @@ pub fn expired_before_change_condition(
     errors: &[String],
     missing: &[String],
 ) -> Option<ConditionUpdate> {
+    // `expired` says whose certificates have expired: those of the members, or only that of the
+    // operator.
     let expired = cluster.issuer_change.expired_before_change()?;
     if errors.is_empty() || cluster.issuer_change.requested.is_none() {
         return None;
@@ -163,9 +165,13 @@ pub fn issuer_change_condition(
     cluster: &ClusterObject,
     missing: &[String],
 ) -> Option<ConditionUpdate> {
+    // `other` is the same cluster with the second issuer of the change: the next one at first, and
+    // the former one once the members present the new certificates.
     let other = cluster.with_other_issuer()?;
     let change = &cluster.issuer_change;
 
+    // `is_prepared` means that the Secrets for the next phase are complete, so the phase then waits
+    // only for the user's approval.
     let goal = match change.phase {
         None => "the next issuer issues its certificates",
         Some(IssuerPhase::TrustBoth) => "members start to trust the next issuer as well",
@@ -193,6 +199,8 @@ pub fn issuer_change_condition(
         }
     };
 
+    // Missing Secrets of the other issuer matter only as long as the members are still to move to
+    // it.
     let needs_other =
         !change.is_cancelled() && !other.issuer_change.is_former && !missing.is_empty();
     let message = if needs_other {

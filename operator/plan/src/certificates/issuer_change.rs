@@ -3,20 +3,21 @@
 //! clients stay connected during the change (docs/decisions/0052-issuers-change-by-templates.md).
 //! The stage in `stage/change_issuer.rs` proposes the steps from here. The phases are:
 //!
-//! 1. The next issuer issues certificates into Secrets of its own. Then members restart one by one,
-//!    and trust both issuers.
-//! 2. Clients receive certificates of the next issuer, and trust both issuers as well. The operator
-//!    cannot check clients, so the user approves the next phase.
-//! 3. Members restart, and present certificates of the next issuer.
-//! 4. Members restart once more, and trust only the next issuer.
+//! 1. `TrustBoth`: The next issuer has issued certificates into Secrets of its own. Members restart
+//!    one by one, and trust both issuers.
+//! 2. `ReplaceClientCertificates`: Clients receive certificates of the next issuer, and trust both
+//!    issuers as well. The operator cannot check clients, so the user approves the next phase.
+//! 3. `ReplaceMemberCertificates`: Members restart, and present certificates of the next issuer.
+//! 4. `TrustNewOnly`: Members restart once more, and trust only the next issuer.
 //!
 //! In each phase members accept the certificates of the phase before and after it, and each phase
 //! starts only when all members run the template of the current one. The cluster's status records
 //! the phase.
 //!
 //! If the user requests the former issuer again, the phases run backwards: members present its
-//! certificates again, then clients receive them, and the user approves the end. In the last phase
-//! it is too late for that. The change then runs to its end, and a new change starts.
+//! certificates again, then clients receive them (`RestoreClientCertificates`), and the user
+//! approves the end. In the last phase it is too late for that. The change then runs to its end,
+//! and a new change starts.
 //!
 //! Members whose certificates have expired reject each other, so they cannot move one by one. They
 //! move together as soon as no member serves.
@@ -31,8 +32,8 @@ use crate::{ExpiredCertificates, IssuerChange, ObservedCluster, Step};
 /// or the user.
 pub(crate) fn next_step(observed: &ObservedCluster) -> Option<Step> {
     let change = &observed.cluster.issuer_change;
-    // In this phase only the operator has used the other issuer. So a cancelled change can simply
-    // end, even if expired certificates prevent all connections.
+    // In the first phase only the operator has used the next issuer. So a change that the user has
+    // cancelled can simply end, even if expired certificates prevent all connections.
     let is_withdrawn = change.phase == Some(IssuerPhase::TrustBoth) && change.is_cancelled();
     if change.expired_before_change().is_some() && !is_withdrawn {
         return replace_expired(observed);
@@ -40,7 +41,9 @@ pub(crate) fn next_step(observed: &ObservedCluster) -> Option<Step> {
 
     let is_prepared = change.is_prepared;
     let is_prepared_and_approved = is_prepared && change.is_approved;
-    // A next phase of `None` ends the change.
+    // `is_prepared` means that the Secrets for the next phase are complete, and that the members
+    // accept their certificates as far as they should. In the match, `return None` waits, whereas a
+    // next phase of `None` ends the change.
     let phase = match change.phase {
         None if change.requested.is_some() && is_prepared => Some(IssuerPhase::TrustBoth),
         None => return None,
@@ -84,6 +87,8 @@ fn is_reverted(change: &IssuerChange) -> bool {
 pub(crate) fn replace_expired(observed: &ObservedCluster) -> Option<Step> {
     let change = &observed.cluster.issuer_change;
     let is_stopped = observed.cluster.spec.hibernated && observed.pods.is_empty();
+    // If the members' certificates have expired, it suffices that no member serves. If only that of
+    // the operator has, members and clients may be connected, so the cluster must be stopped.
     let is_safe = match change.expired_before_change()? {
         ExpiredCertificates::Members => has_no_serving_member(observed),
         ExpiredCertificates::Operator => is_stopped,
@@ -92,6 +97,8 @@ pub(crate) fn replace_expired(observed: &ObservedCluster) -> Option<Step> {
         return None;
     }
 
+    // A cancelled change ends. Any other one jumps to its last phase, in which members present and
+    // trust only certificates of the new issuer.
     if change.other.is_some() && change.is_cancelled() {
         Some(Step::ChangeIssuer { phase: None })
     } else if change.requested.is_some() && change.is_prepared {

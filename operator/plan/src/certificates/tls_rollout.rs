@@ -28,8 +28,8 @@ pub(crate) fn all_peers_accept_tls(observed: &ObservedCluster, step: &Step) -> b
 }
 
 /// Returns whether the spec requests TLS and no member relies on it yet, because the certificates
-/// are missing or a member has failed with them. While that is so, the API server accepts any
-/// correction of `tls`.
+/// are missing or the template with them was reverted after a member had failed. As long as that is
+/// so, the API server accepts any correction of `tls`.
 pub fn is_pending(observed: &ObservedCluster) -> bool {
     let is_plaintext = |member: &Member| member.peer_scheme != PeerScheme::Https;
     match observed.cluster.tls_rollout {

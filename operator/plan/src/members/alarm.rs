@@ -35,6 +35,7 @@ pub(crate) fn resolve_corruption(observed: &ObservedCluster) -> CorruptionVerdic
     let Some(expected) = quorum_hash(observed) else {
         return CorruptionVerdict::Undecided;
     };
+    // A single voter has no other member with which its data could be compared.
     if observed.voters().count() <= 1 {
         return CorruptionVerdict::Undecided;
     }
@@ -138,6 +139,7 @@ fn has_lost_data(observed: &ObservedCluster, member: &Member) -> bool {
     let ordinal = member.ordinal;
     let is_terminating =
         member.health == Health::Unreachable && observed.is_volume_terminating(ordinal);
+    // With `fenced`, a user has declared that the node of the member to replace is shut down.
     let task = observed.task.as_ref();
     let is_fenced = task.is_some_and(|task| {
         let request = task.spec.replace_member.as_ref();
@@ -146,7 +148,7 @@ fn has_lost_data(observed: &ObservedCluster, member: &Member) -> bool {
     is_terminating || is_fenced || lost_members(observed).any(|lost| lost == ordinal)
 }
 
-/// Returns whether every reachable member is below its quota again.
+/// Returns whether every reachable member has at least a tenth of its quota free again.
 pub(crate) fn has_quota_headroom(observed: &ObservedCluster) -> bool {
     let sizes = &observed.maintenance.database_sizes;
     !sizes.is_empty() && sizes.values().all(DatabaseSize::has_headroom)

@@ -4,9 +4,10 @@
 //! countdowns into the cluster's status, and the next pass continues from there. Times are Unix
 //! times.
 //!
-//! The delay starts when the operator first sees its cause. It pauses while there is no quorum, and
-//! starts again after an outage of the API server. No volume is given up before the time that the
-//! status has announced.
+//! The countdown measures a *delay*, which `stranded.rs` derives from the spec and from the cause
+//! for which the member is stranded. The delay starts when the operator first sees that cause. It
+//! pauses as long as there is no quorum, and starts from the beginning after an outage of the API
+//! server. No volume is given up before the time that the status has announced.
 
 use std::collections::BTreeMap;
 
@@ -88,6 +89,7 @@ fn countdown(observed: &ObservedCluster, ordinal: Ordinal) -> Option<Countdown> 
     }
 
     let stranded = Stranded::find(observed, ordinal)?;
+    // A member that responds although its node seems unusable has no countdown.
     if stranded.responds() {
         return None;
     }
@@ -99,9 +101,12 @@ fn countdown(observed: &ObservedCluster, ordinal: Ordinal) -> Option<Countdown> 
 
     let now = observed.maintenance.now;
     let since = match recorded {
-        // The member is removed, so waiting again would only delay its successor.
+        // The member is removed already, so even another cause does not start the delay again. That
+        // would only delay its successor.
         Some(recorded) if stranded.member().is_none() => recorded.since,
         Some(recorded) if recorded.cause == stranded.cause => {
+            // The start moves forward by the length of a pause, so that the pause does not count.
+            // It is not before `observed_since`, the end of the last outage of the API server.
             let pause = recorded.paused_at.map_or(0, |paused_at| now - paused_at);
             let resumed = (recorded.since + pause.max(0)).min(now);
             resumed.max(observed.maintenance.observed_since)

@@ -20,7 +20,9 @@ pub(crate) fn has_damaged_member(observed: &ObservedCluster) -> bool {
 pub(crate) fn can_replace_damaged(observed: &ObservedCluster, member: &Member) -> bool {
     let is_next = match damage_of(observed, member.ordinal) {
         None => false,
-        // This member still votes, so it stays until the previous replacement has become a voter.
+        // A member with a corrupt file still votes, so it stays until the previous replacement has
+        // become a voter. A learner, or a member whose files are gone, does not vote, and need not
+        // wait.
         Some(Damage::Unreadable) if !member.is_learner => !is_replacing(observed),
         Some(_) => true,
     };

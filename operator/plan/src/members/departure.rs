@@ -23,7 +23,8 @@ enum Obstacle {
     StillResponds,
     /// The new member that would replace it could not start.
     Lacks(Shortage),
-    /// No delay applies to the member, so only a user can replace it.
+    /// The spec sets no delay after which this member gives up its volume, or the member is exempt
+    /// from it. Only a user can replace the member.
     NotRequested,
     /// The time of the deletion is not announced yet, or has not come.
     TooEarly,
@@ -66,6 +67,8 @@ fn obstacle(stranded: Stranded<'_>) -> Option<Obstacle> {
 
     let is_healthy =
         |voter: &Member| voter.health == Health::Healthy || counts_despite_damage(stranded, voter);
+    // A misplaced member that only waits for its turn (`is_queued`) is not reported as lacking a
+    // quorum. The stability of the others is checked below for it, too.
     if !stranded.is_queued() && !stranded.has_quorum_beside(is_healthy) {
         return Some(Obstacle::NoHealthyQuorum);
     }
@@ -111,12 +114,17 @@ fn is_next(stranded: Stranded<'_>) -> bool {
         // Kubernetes deletes the pods of a deleted Node within a minute, unless its kubelet
         // registers again.
         Cause::NodeDeleted => {
+            // A hand-made volume is replaced with one of the existing free volumes, so its member
+            // has to wait for other replacements. A provisioned volume need not.
             let claim = observed.claims.get(&stranded.ordinal);
             let is_hand_made = claim.is_some_and(|claim| claim.is_hand_made);
             observed.is_volume_lost_with_node(stranded.ordinal) && (is_alone || !is_hand_made)
         }
         Cause::NodeDown | Cause::Excluded | Cause::PathMissing => is_alone,
         Cause::Misplaced => {
+            // The member still serves, and leaves only for the sake of a rollout. So the
+            // StatefulSet must have the desired template, and the member waits as it would for a
+            // restart.
             let set = observed.set.as_ref();
             set.is_some_and(|set| set.template == observed.template)
                 && observed.is_stable()
@@ -170,6 +178,8 @@ fn consequence(stranded: Stranded<'_>) -> String {
 
 /// Returns how a user replaces the member.
 fn advice(stranded: Stranded<'_>) -> String {
+    // The pod on a dead node cannot terminate. With `--fenced` the user declares that the node is
+    // shut down, so that the pod may be deleted by force.
     let needs_fence = stranded.cause == Cause::NodeDown && stranded.pod.node.is_some();
     let command = match replace_command(stranded.observed, stranded.ordinal) {
         Some(command) if needs_fence => format!("{command} --fenced"),

@@ -44,7 +44,7 @@ pub(crate) fn unreachable_volume_message(
 fn stuck_pod_message(observed: &ObservedCluster) -> Option<String> {
     let is_stuck = |(ordinal, pod): &(&Ordinal, &Pod)| {
         // Kubernetes needs up to a minute to notice that a node has failed. Until then its pods
-        // count as ready.
+        // count as ready, so a ready pod whose member does not respond counts as stuck, too.
         let member = observed.member(**ordinal);
         let is_silent = member.is_some_and(|member| member.health == Health::Unreachable);
         pod.is_node_down
@@ -62,6 +62,7 @@ fn stuck_pod_message(observed: &ObservedCluster) -> Option<String> {
 /// Returns a message if the pod of an ordinal has not mounted its volume. Only a pod that has
 /// mounted a volume shows that a node can mount it. This check needs no permission to read nodes.
 fn unmounted_volume_message(observed: &ObservedCluster, ordinal: Ordinal) -> Option<String> {
+    // If the StatefulSet has no pods, none can show anything, and the check passes.
     let is_requested = observed.set.as_ref().is_some_and(|set| set.replicas > 0);
     let pod = observed.pods.get(&ordinal);
     let has_mounted = pod.is_some_and(|pod| {
@@ -69,7 +70,8 @@ fn unmounted_volume_message(observed: &ObservedCluster, ordinal: Ordinal) -> Opt
     });
 
     // The pod may be pending only because the other pods occupy all places that the spec allows. If
-    // none of them serves, they can be stopped to make room.
+    // none of them serves, they can be stopped to make room. That is assumed only if the pod has no
+    // volume yet, or the node of its volume is known.
     let is_unschedulable =
         pod.is_some_and(|pod| matches!(pod.problem, Some(PodProblem::Unschedulable(_))));
     let has_node = !has_volume(observed, ordinal) || observed.node_of_volume(ordinal).is_some();

@@ -24,8 +24,8 @@ pub(crate) fn leaves_needed_member(observed: &ObservedCluster, step: &Step) -> b
         return true;
     }
 
-    // A ready pod has a quorum, even if the operator cannot reach it. So few pods are ready that
-    // unready members must be a part of that quorum.
+    // The operator reaches no quorum, but some pod is ready, so a quorum exists. The ready pods are
+    // too few to form it alone (`is_protected`), so this unready member may be a part of it.
     if is_operator_partitioned(observed) {
         return false;
     }
@@ -52,11 +52,13 @@ pub(crate) fn held_restart(observed: &ObservedCluster) -> Option<(Reason, String
     Some((Reason::VolumeStranded, message))
 }
 
-/// Returns whether the budget keeps drains away from a pod because the cluster needs its member.
+/// Returns whether the budget keeps drains away from an unready pod because the cluster needs its
+/// member. `is_short` means that fewer pods are ready than the budget requires.
 fn is_protected(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> bool {
     let is_voter = match observed.members {
         Some(_) => observed.voters().any(|voter| voter.ordinal == ordinal),
-        // A recorded learner may have been promoted since.
+        // Without a quorum all recorded members count, because a recorded learner may have been
+        // promoted since.
         None => observed.record.members.contains(&ordinal),
     };
 
@@ -72,10 +74,13 @@ fn is_protected(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> bool
 fn may_be_repaired(observed: &ObservedCluster, pod: &Pod) -> bool {
     let is_tested = observed.record.rollout.template.as_ref() == Some(&pod.template);
 
-    // A pod that has the current template restarts only because a user has asked for that.
+    // A pod that has the current template is outdated only if a user has asked for its restart, and
+    // that request is followed.
     let set = observed.set.as_ref();
     let keeps_template = set.is_some_and(|set| set.template == pod.template);
 
+    // The last case is that of expired certificates, which only a restart with the new template
+    // replaces.
     has_fault(pod) || !is_tested || keeps_template || starts_with_new_certificates(observed)
 }
 

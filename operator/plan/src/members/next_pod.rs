@@ -33,6 +33,8 @@ impl NextPod {
     /// Returns a prediction for a new `template`. `pod` was created from the `former` template, so
     /// the difference between these two is what admission adds.
     pub fn after_change(template: PodSpec, former: &PodSpec, pod: &PodSpec) -> Self {
+        // What admission adds is unknown for another RuntimeClass, and for an affinity that both
+        // admission and the new template change.
         let has_other_runtime = template.runtime_class_name != former.runtime_class_name;
         let has_admitted_affinity = pod.affinity != former.affinity;
         if has_other_runtime || (has_admitted_affinity && template.affinity != former.affinity) {

@@ -37,6 +37,8 @@ pub(crate) enum Shortage {
 /// is known to be missing.
 pub(crate) fn shortage(observed: &ObservedCluster, ordinal: Ordinal) -> Option<Shortage> {
     let placement = Placement::new(observed, ordinal)?;
+    // If a provisioner creates the next volume, only a node can be missing. Otherwise one of the
+    // free hand-made volumes must fit.
     let Some(volumes) = free_volumes(observed, ordinal) else {
         let mut names = placement.nodes.by_name.keys();
         if names.any(|name| placement.is_known_to_fit(name)) {
@@ -73,6 +75,9 @@ fn free_volumes(observed: &ObservedCluster, ordinal: Ordinal) -> Option<&[FreeVo
         return None;
     }
 
+    // If the StatefulSet requests the same class as this claim did, or none, the next claim will
+    // get the class that this one has actually got. An admission controller may have replaced the
+    // requested one.
     let next_class = observed.set.as_ref().and_then(|set| set.class.as_ref());
     let class = match next_class {
         Some(class) if claim.class.as_ref() != Some(class) => class,
@@ -168,8 +173,8 @@ impl<'a> Placement<'a> {
         })
     }
 
-    /// Returns whether the pod can run on the node with this name. An uncertain node is assumed to
-    /// accept it.
+    /// Returns whether the pod can run on the node with this name. A node for which the operator
+    /// cannot evaluate the scheduler's rules (`is_uncertain`) is assumed to accept it.
     fn fits(&self, name: &str) -> bool {
         self.nodes.by_name.get(name).is_some_and(|node| {
             let is_taken = self.nodes.needs_own_node && self.occupied.contains(&name);

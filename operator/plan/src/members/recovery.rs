@@ -14,7 +14,8 @@ use crate::quorum::quorum_size;
 use crate::{Claim, Damage, ObservedCluster, Ordinal, Pod, PodProblem, VolumeContent};
 
 /// Returns the members whose data is lost. The volume of such a member is gone, or its pod has
-/// found unusable data, or an empty volume that was not assigned to the member.
+/// found unusable data, or its pod has found another empty volume than the one that is recorded for
+/// the member.
 pub fn lost_members(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
     let is_lost = move |ordinal: &Ordinal| {
         let Some(pod) = observed.pods.get(ordinal) else {
@@ -155,7 +156,8 @@ pub(crate) fn members_without_log_id(observed: &ObservedCluster) -> impl Iterato
 /// member may have data, it has the most.
 pub(crate) fn uncertain_survivor_reason(observed: &ObservedCluster) -> Option<String> {
     let names = observed.names_of(members_without_log_id(observed));
-    // A member that crashes on corrupt data may have reported its log before, but cannot be chosen.
+    // The second condition counts only members that may have usable data. A member that crashes on
+    // corrupt data may have reported its log before, but cannot be chosen.
     if names.is_empty() || possibly_with_data(observed).count() <= 1 {
         return None;
     }

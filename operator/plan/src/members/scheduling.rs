@@ -72,7 +72,9 @@ impl NodeFacts {
         }
     }
 
-    /// Returns the node as it appears to the next pod of a member.
+    /// Returns the node as it appears to the next pod of a member. `pod.is_known` is false if the
+    /// operator cannot predict what admission controllers add to that pod. The node is then assumed
+    /// to match its selectors, and is marked as uncertain.
     pub fn state_for(&self, pod: &NextPod) -> crate::Node {
         let verdicts: Vec<Tolerance> = self
             .taints
@@ -166,6 +168,8 @@ fn tolerance(pod: &NextPod, taint: &Taint) -> Tolerance {
     let verdicts: Vec<Tolerance> = tolerations
         .map(|toleration| evaluate(toleration, taint))
         .collect();
+    // If the pod is not known, admission may add a toleration for any taint. A cordon is assumed to
+    // keep the pod away nevertheless.
     let may_be_added = !pod.is_known && taint.key != CORDON_TAINT;
     if verdicts.contains(&Tolerance::Tolerated) {
         Tolerance::Tolerated

@@ -52,6 +52,7 @@ impl<'a> Stranded<'a> {
     pub(super) fn find(observed: &'a ObservedCluster, ordinal: Ordinal) -> Option<Self> {
         let pod = observed.pods.get(&ordinal)?;
         let node = observed.node_of(ordinal)?;
+        // A Node that is unknown, because the operator may not read nodes, is judged by its pod.
         let is_node_down = match observed.node(node) {
             Some(known) => known.not_ready_since.is_some(),
             None => pod.is_node_down,
@@ -59,6 +60,8 @@ impl<'a> Stranded<'a> {
         let is_outdated = || outdated_pods(observed).any(|(outdated, _)| outdated == ordinal);
         let claim = observed.claims.get(&ordinal);
 
+        // `is_volume_gone` means that the Node of a local volume is deleted. An `Excluded` pod is
+        // pending, because the node of its volume does not accept it.
         let cause = if observed.is_volume_gone(ordinal) {
             Cause::NodeDeleted
         } else if is_node_down {
@@ -102,6 +105,8 @@ impl<'a> Stranded<'a> {
         let observed = self.observed;
         let spec = &observed.cluster.spec;
         let claim = observed.claims.get(&self.ordinal)?;
+        // The volume is kept during a pause, and for a halted member. It is also kept for a member
+        // that scaling in removes anyway, and if it has data from before a recovery.
         let is_exempt = spec.paused
             || spec.halted_member == Some(self.ordinal)
             || self.ordinal >= observed.desired_members()
@@ -117,6 +122,7 @@ impl<'a> Stranded<'a> {
     /// Returns the delay in seconds that the spec, or the default, sets for this cause.
     fn requested_delay(self) -> Option<i64> {
         let observed = self.observed;
+        // An operator that may not read nodes gives up no volume by itself.
         if observed.nodes.is_none() {
             return None;
         }

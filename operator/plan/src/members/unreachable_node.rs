@@ -16,6 +16,8 @@ fn stuck_pods(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &str
     let must_stop = observed.members.is_none() || is_data_being_replaced(observed);
 
     observed.pods.iter().filter_map(move |(ordinal, pod)| {
+        // A user has declared in a task that the node of this pod is shut down, so the operator
+        // deletes the pod by force.
         let is_fenced = observed.fenced.as_ref() == Some(&pod.uid);
         if is_fenced {
             return None;
@@ -65,7 +67,8 @@ pub(crate) fn unreachable_node_message(observed: &ObservedCluster) -> Option<Str
     );
 
     // The task `replaceMember` is suggested only if it can run. It would fail for a removed member,
-    // and it would never start behind another task that waits for this pod.
+    // and it would never start behind another task that waits for this pod. It goes ahead only of
+    // tasks that come later in the order of priorities, which are those for maintenance.
     let can_start = observed
         .task
         .as_ref()

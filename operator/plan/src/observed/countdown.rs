@@ -9,7 +9,8 @@ pub struct Countdown {
     /// UID of the member's claim.
     pub claim: String,
     pub cause: StrandedCause,
-    /// Start of the delay, moved forward by the time that did not count.
+    /// Start of the delay after which the volume is deleted. It is moved forward by the length of
+    /// each pause, so that pauses do not count.
     pub since: i64,
     /// Time since which the delay is paused; `None` while it runs.
     pub paused_at: Option<i64>,

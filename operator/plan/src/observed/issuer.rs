@@ -41,8 +41,8 @@ pub struct IssuerChange {
     /// Whether the issuer in the spec is the former one. It is set in the view of a cluster that
     /// [`ClusterObject::with_other_issuer`] returns.
     pub is_former: bool,
-    /// Whether the Secrets that the next phase needs are complete, and all members accept the
-    /// certificates of the other issuer as far as they should.
+    /// Whether the Secrets that the next phase needs are complete, and the members have been seen
+    /// to accept the certificates of the other issuer, if the phase requires that.
     pub is_prepared: bool,
     /// Whether the user has approved that members present certificates of the next issuer.
     pub is_approved: bool,
@@ -66,8 +66,8 @@ impl IssuerChange {
             ..Self::default()
         };
 
-        // If the user provides the Secrets both before and after, other names are no change of the
-        // issuer: the user is responsible for what is in these Secrets.
+        // If the user provides the Secrets both before and after, it is no change of the issuer
+        // when the spec names other Secrets: the user is responsible for what is in them.
         if tls.secrets.is_some() && present.secrets.is_some() {
             return change;
         }
@@ -110,10 +110,12 @@ impl IssuerChange {
         }
     }
 
-    /// Returns whether no member and no client needs new certificates of the other issuer any more.
+    /// Returns whether no member and no client needs new certificates of the other issuer any more,
+    /// so that they need not be renewed.
     pub(crate) fn is_other_unused(&self) -> bool {
         match self.phase {
-            // Members may still present certificates of the other issuer.
+            // Members may still present certificates of the other issuer, because a change that is
+            // reverted after they have switched returns to this phase.
             Some(IssuerPhase::ReplaceClientCertificates) => false,
             Some(IssuerPhase::RestoreClientCertificates) => self.is_approved,
             Some(IssuerPhase::TrustNewOnly) => true,

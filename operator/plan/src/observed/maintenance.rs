@@ -78,8 +78,8 @@ impl DatabaseSize {
     }
 
     /// Returns whether the current data leaves no room for a large write, even after a compaction.
-    /// A member that recovers from a full store rejects such a write without an alarm, so its size
-    /// may never reach the quota.
+    /// A store that recovers (it compacts old revisions instead of raising NOSPACE) rejects such a
+    /// write without an alarm, so its size may never reach the quota.
     pub fn is_full(&self) -> bool {
         self.quota
             .is_some_and(|quota| self.in_use > quota - MAX_REQUEST_BYTES)
@@ -87,16 +87,16 @@ impl DatabaseSize {
 }
 
 impl ObservedCluster {
-    /// Returns how many seconds of a deadline have passed that started at `time`. While the API
-    /// server is away, Kubernetes can neither act nor report, so each deadline starts again when
-    /// the API server returns.
+    /// Returns how many seconds of a deadline have passed that started at `time`. As long as the
+    /// API server is unreachable, Kubernetes can neither act nor report, so each deadline starts
+    /// from the beginning when the API server returns.
     pub(crate) fn seconds_since(&self, time: i64) -> i64 {
         self.maintenance.now - time.max(self.maintenance.observed_since)
     }
 
     /// Returns whether every member is a voter, is up to date, is recorded in the status, and has a
-    /// stable pod. Steps that can wait are taken only then. The results of such steps are recorded
-    /// in the status as well.
+    /// stable pod; false if no quorum responds. Steps that can wait are taken only then. The
+    /// results of such steps are recorded in the status as well.
     pub(crate) fn is_stable(&self) -> bool {
         let members = self.members.as_ref();
         members.is_some_and(|members| members.iter().all(|member| self.is_member_stable(member)))

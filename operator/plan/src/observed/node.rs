@@ -65,9 +65,9 @@ impl Node {
     }
 }
 
-/// Returns whether Kubernetes has marked a pod as not ready because its node is not ready. If the
-/// kubelet had marked the pod, it would also have changed `ContainersReady`, or named a readiness
-/// gate.
+/// Returns whether Kubernetes has marked a pod as not ready because its node is not ready. The
+/// control plane then sets only the condition `Ready` to false. If the pod's own kubelet had done
+/// so, it would also have changed `ContainersReady`, or named a readiness gate as the reason.
 pub fn is_node_down(pod: &Pod) -> bool {
     let condition = |type_: &str| {
         let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();

@@ -62,7 +62,8 @@ pub struct Pod {
     pub has_corrupt_data: bool,
     /// What the running member reports about its files.
     pub damage: Option<Damage>,
-    /// Name of the pod's node if that is unreachable, and the pod should have terminated already.
+    /// Name of the pod's node if that is unreachable, and the pod is being deleted and should have
+    /// terminated already.
     pub unreachable_node: Option<String>,
     /// Name of the pod's node; `None` until the pod is scheduled.
     pub node: Option<String>,

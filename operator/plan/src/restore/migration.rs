@@ -16,6 +16,7 @@ pub(crate) fn migration_message(observed: &ObservedCluster) -> Option<String> {
     };
 
     let name = &observed.cluster.name;
+    // `switch_over` is true when the user has declared that the source's clients are stopped.
     let is_switch_over_requested = observed.cluster.switch_over;
     Some(match migration.report {
         MigrationReport::SourceUnreachable => format!(

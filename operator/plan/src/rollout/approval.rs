@@ -31,6 +31,8 @@ pub fn used_approvals(observed: &ObservedCluster) -> Vec<String> {
     let rollout = &observed.record.rollout;
     let mut used = rollout.used_approvals.clone();
 
+    // A change is pending if the StatefulSet has its template, or the spec requests it, and it is
+    // not the recorded template that all members ran last.
     let current = observed.set.as_ref().map(|set| &set.template);
     let templates = [current, Some(&observed.template), rollout.wanted.as_ref()];
     let mut pending = templates

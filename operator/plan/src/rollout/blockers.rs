@@ -67,9 +67,10 @@ fn major_and_minor(version: &str) -> Option<(u32, u32)> {
     Some((parts.next()?.ok()?, parts.next()?.ok()?))
 }
 
-/// Returns a message if a member has more data than the requested quota allows. Members that
-/// recover from a full store exceed their quota without an alarm. That prevents only a change that
-/// lowers the quota, because another change may be the remedy, such as a limit for a prefix.
+/// Returns a message if a member has more data than the requested quota allows. A store that
+/// recovers, which compacts instead of raising NOSPACE, can exceed its quota without an alarm.
+/// Without an alarm only a change that lowers the quota is prevented, because another change may be
+/// the remedy, such as a limit for a prefix.
 pub(crate) fn quota_below_data_size(observed: &ObservedCluster) -> Option<String> {
     let quota = desired_quota(observed);
     let has_alarm = observed.has_alarm(AlarmKind::NoSpace);

@@ -33,8 +33,8 @@ pub fn restart_status(
     let request = value.filter(|value| is_request(&observed.cluster, value));
     let request = request.map(|value| value.chars().take(MAX_REQUEST_CHARS).collect());
 
-    // If nothing is recorded yet, no pod restarts: an earlier operator has ignored the annotation,
-    // perhaps months ago.
+    // If nothing is recorded yet, the annotation is only noted, and no pod restarts. It may be
+    // months old, because earlier operators have ignored it.
     let Some(recorded) = &observed.record.rollout.restart else {
         let pods = Vec::new();
         return RestartStatus { request, pods };

@@ -33,6 +33,7 @@ pub(super) const HARMLESS_POD: Rule = Rule {
     reason: Reason::NodeUnreachable,
     allows: |observed, step| match step {
         Step::ForceDeletePod { ordinal, pod } => {
+            // `fenced` is the pod whose node a user has declared as shut down.
             observed.fenced.as_ref() == Some(pod) || is_abandoned(observed, *ordinal)
         }
         _ => false,
@@ -64,6 +65,7 @@ pub(super) const ONLY_SURVIVOR: Rule = Rule {
 pub(super) const STOPPED_CLIENTS: Rule = Rule {
     name: "a migration ends only after a user has stopped the clients of its source",
     reason: Reason::Migrating,
+    // `switch_over` is true once the user has declared in an annotation that they are stopped.
     allows: |observed, _| observed.cluster.switch_over,
 };
 pub(super) const REQUESTED_REPLACEMENT: Rule = Rule {
@@ -99,8 +101,9 @@ pub(super) const CONSISTENT_DATA: Rule = Rule {
     },
 };
 
-/// Returns whether a new StatefulSet has a pod for each member, or all members are meant to stop.
-/// The StatefulSet deletes the existing pods for which it has no replica.
+/// Returns whether a new StatefulSet has a pod for each member, or all members are meant to stop:
+/// for hibernation, a recovery or an in-place restore, or because the cluster is a copy. The
+/// StatefulSet deletes the existing pods for which it has no replica.
 fn adopts_pods(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::CreateStatefulSet { replicas } = step else {
         return false;
@@ -112,6 +115,8 @@ fn adopts_pods(observed: &ObservedCluster, step: &Step) -> bool {
         || is_copy(observed)
 }
 
+/// Returns whether a compaction stays within the target of the active task, or removes only
+/// revisions that `autoCompaction` does not retain.
 fn compacts_expired_history(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::Compact { revision } = step else {
         return false;

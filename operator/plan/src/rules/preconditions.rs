@@ -105,7 +105,8 @@ pub(crate) fn first_unmet(input: PlanInput<'_>, step: &Step) -> Option<Reason> {
 }
 
 /// Returns whether a step leads to pods that write to a member's volume, and whose template follows
-/// from the spec instead of the recorded template.
+/// from the spec instead of the recorded template, which all members ran last. Only such pods are
+/// affected by an invalid `pod.template`.
 fn uses_spec_template(observed: &ObservedCluster, step: &Step) -> bool {
     match step {
         Step::CreateStatefulSet { .. } => observed.record.rollout.template.is_none(),

@@ -158,6 +158,8 @@ fn assigns_recorded_volume(observed: &ObservedCluster, step: &Step) -> bool {
 
     let recorded = observed.record.volumes.get(ordinal);
     recorded.is_some_and(|identity| {
+        // The pod must start in the way that was recorded with its volume: `initial_members` is set
+        // only for the volumes with which the cluster is bootstrapped.
         let is_recorded_mode = match (mode, identity.initial_members) {
             (StartMode::NewCluster(initial_members), Some(recorded)) => {
                 *initial_members == recorded && is_member
@@ -187,6 +189,8 @@ fn deletes_unused_volume_only(observed: &ObservedCluster, step: &Step) -> bool {
     let Some(members) = &observed.members else {
         return false;
     };
+    // If the pod has reported whose data the volume has, that member must be gone. Otherwise the
+    // ordinal must have no member.
     match observed.pods.get(ordinal) {
         Some(Pod {
             volume: VolumeContent::Member(id),
@@ -241,10 +245,11 @@ fn promotion_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
 
 /// Returns whether a pod may be restarted, or leadership may be transferred.
 ///
-/// An unavailable member may always be restarted, because that repairs it. A running member is
-/// restarted only if all others are stable, so that the quorum survives one more failure. Clusters
-/// of one or two members have no spare member, and are interrupted briefly. A larger cluster with a
-/// missing member waits until that member exists.
+/// An unavailable member may always be restarted, because that may repair it. A running member is
+/// restarted only if all others are stable, so that the quorum survives one more failure. If the
+/// spec requests one or two members, the cluster has no spare member, and is interrupted briefly.
+/// If it requests more and the cluster has fewer than three voters, the restart waits for the
+/// missing one.
 fn restart_waits_for_peers(observed: &ObservedCluster, step: &Step) -> bool {
     let ordinal = match step {
         Step::EvictPod { ordinal, .. } => Some(*ordinal),
@@ -327,6 +332,8 @@ fn scale_in_keeps_members(observed: &ObservedCluster, step: &Step) -> bool {
         // During a recovery there is no quorum that scaling in could break.
         None if observed.record.pending_survivor().is_some() => true,
         None => {
+            // Without a quorum it is unknown which pods have members. So only a cluster that has
+            // never been bootstrapped, and has no data on its volumes, may lose pods.
             let mut pods = observed.pods.values();
             !observed.record.is_bootstrapped()
                 && pods.all(|pod| !matches!(pod.volume, VolumeContent::Member(_)))

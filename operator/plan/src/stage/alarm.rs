@@ -1,5 +1,5 @@
 //! The stages that resolve the cause of an alarm and then disarm it. The cluster rejects writes
-//! until then, so only the repair of members has priority over them.
+//! until then, so only the stages that bring failed members back have priority over them.
 
 use std::time::Duration;
 
@@ -82,6 +82,8 @@ fn free_quota(observed: &ObservedCluster, alarms: Vec<Alarm>) -> Vec<Plan> {
         return vec![Plan::new(Step::Compact { revision }, reason)];
     }
 
+    // There is room again. Each member is defragmented once after the operator's compaction, but at
+    // most once an hour. If none is due, or the members are not stable, the alarm is disarmed.
     let mut plans = Vec::new();
     if let Some(compacted) = maintenance.compacted {
         let is_due = |member: &Member| match maintenance.defragmented.get(&member.ordinal) {

@@ -29,8 +29,8 @@ pub(super) fn respect_pause(observed: &ObservedCluster) -> Vec<Plan> {
     let spec = &observed.cluster.spec;
     if spec.paused {
         let mut plans = Vec::new();
-        // A recreation of the StatefulSet that has started must be finished: without a StatefulSet
-        // a failed pod would not restart.
+        // If the operator has deleted the StatefulSet in order to recreate it, that is finished
+        // despite the pause: without a StatefulSet a failed pod would not restart.
         if observed.record.has_orphaned_pods {
             plans.extend(create_stateful_set(observed));
         }
@@ -52,7 +52,8 @@ pub(super) fn respect_pause(observed: &ObservedCluster) -> Vec<Plan> {
 }
 
 /// Keeps a new cluster from starting in a domain that does not exist. Its members would store names
-/// that never resolve.
+/// that never resolve. `actual_domain` is set only if the spec's `clusterDomain` cannot be
+/// resolved.
 pub(super) fn wait_for_domain(observed: &ObservedCluster) -> Vec<Plan> {
     if !observed.record.is_bootstrapped() && observed.actual_domain.is_some() {
         return vec![Plan::wait(Reason::DomainUnknown)];
@@ -211,8 +212,9 @@ fn start_mode(observed: &ObservedCluster, ordinal: Ordinal) -> Option<StartMode>
     }
 }
 
-/// Returns whether the members have changed after a pod received the list of them and before its
-/// member joined.
+/// Returns whether the list of members has changed after the pod was given that list, and before
+/// its member has joined. The others would reject the new member, so its pod needs the current
+/// list.
 fn has_outdated_peers(
     observed: &ObservedCluster,
     ordinal: Ordinal,

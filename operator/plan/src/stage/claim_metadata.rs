@@ -5,7 +5,8 @@
 use super::expand_volumes::can_recreate_stateful_set;
 use crate::{ObservedCluster, Plan, Reason, Step};
 
-/// Recreates the StatefulSet while all members are stable, or if it could not create any pod.
+/// Recreates the StatefulSet while all members are stable, or if it could not create any pod. The
+/// step `OrphanPods` only deletes it and leaves its pods; another stage then creates it again.
 pub(super) fn update_claim_template(observed: &ObservedCluster) -> Vec<Plan> {
     let Some(set) = &observed.set else {
         return Vec::new();

@@ -53,8 +53,8 @@ pub(super) fn expand_volumes(observed: &ObservedCluster) -> Vec<Plan> {
         }
         // The claim requests the new size already, and its volume has not grown yet.
         Some(Expansion::Volume(ordinal, claim)) => restart_to_resize(observed, ordinal, claim),
-        // All members must be stable, because a failed pod does not restart until the StatefulSet
-        // exists again.
+        // `OrphanPods` deletes the StatefulSet but not its pods, and another stage creates it
+        // again. All members must be stable, because a failed pod does not restart in between.
         Some(Expansion::Set) if observed.is_stable() => plan(Step::OrphanPods),
         Some(Expansion::Set) | None => Vec::new(),
     }
@@ -68,8 +68,9 @@ pub(super) fn explain_expansion(observed: &ObservedCluster) -> Vec<Plan> {
     Vec::new()
 }
 
-/// Restarts a pod whose file system is resized only when it is mounted again. A pod that was
-/// created after the expansion is not restarted, because it has done that already.
+/// Restarts a pod whose file system has not been resized in time, because some drivers do that only
+/// when they mount the volume. A pod that was created after the expansion is not restarted, because
+/// it has mounted the expanded volume already.
 fn restart_to_resize(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Vec<Plan> {
     let Some(since) = claim.pending_since else {
         return Vec::new();

@@ -18,6 +18,7 @@ pub(super) fn halt_member(observed: &ObservedCluster) -> Vec<Plan> {
         return Vec::new();
     };
 
+    // No member stays halted if none serves, or if the others cannot do without it.
     let must_run = has_no_serving_member(observed) || is_needed_now(observed, set);
     let desired = if must_run {
         None
@@ -39,7 +40,8 @@ pub(super) fn halt_member(observed: &ObservedCluster) -> Vec<Plan> {
     plans
 }
 
-/// Returns whether a pod runs although the template halts it, or the reverse.
+/// Returns whether a pod has to restart, because it was created without the halt although the
+/// template names it, or still waits although the template no longer does.
 fn has_wrong_halt_state(set: &StatefulSetState, ordinal: Ordinal, pod: &Pod) -> bool {
     if set.halted == Some(ordinal) {
         !pod.is_halted

@@ -34,6 +34,8 @@ fn release_volume(observed: &ObservedCluster, stranded: Stranded<'_>) -> Option<
     let ordinal = stranded.ordinal;
     let pod = stranded.pod;
     let claim = observed.claims.get(&ordinal)?;
+    // `is_abandoned` means that the claim is being deleted already, and only a pod on a dead node
+    // still holds it.
     let step = if is_abandoned(observed, ordinal) {
         let pod = pod.uid.clone();
         Step::ForceDeletePod { ordinal, pod }
@@ -46,8 +48,9 @@ fn release_volume(observed: &ObservedCluster, stranded: Stranded<'_>) -> Option<
     Some(Plan::new(step, REASON))
 }
 
-/// Without a quorum, evicts a pod that cannot vote if it has taken the node or zone of a member.
-/// The scheduler then places the member's pod first, because that has waited longer.
+/// Without a quorum, evicts a pod that cannot vote if it has taken the node or zone that the
+/// pending pod of a member needs in order to return to its volume. The scheduler then places the
+/// member's pod first, because that has waited longer.
 pub(super) fn make_room_for_members(observed: &ObservedCluster) -> Vec<Plan> {
     if observed.members.is_some() {
         return Vec::new();

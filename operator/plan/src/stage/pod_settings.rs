@@ -4,8 +4,8 @@
 use crate::build::patch_error;
 use crate::{ObservedCluster, Plan, Reason};
 
-/// Keeps a new cluster from starting while its `pod.template` is invalid. A running cluster is not
-/// held up, so it is still repaired.
+/// Keeps a new cluster from starting as long as its `pod.template` is invalid. The later stages are
+/// not held up for a running cluster, so its failed members are still replaced.
 pub(super) fn wait_for_valid_patch(observed: &ObservedCluster) -> Vec<Plan> {
     if !observed.record.is_bootstrapped() && patch_error(&observed.cluster).is_some() {
         return vec![Plan::wait(Reason::PodTemplateInvalid)];

@@ -17,6 +17,7 @@ pub(super) fn recover_quorum(observed: &ObservedCluster) -> Vec<Plan> {
     let plan = |step| Plan::new(step, Reason::Recovering);
     let wait = || Plan::wait(Reason::Recovering);
 
+    // The survivor is pending from step 1 until step 3 has recorded it as the only member.
     match (&observed.isolation_pod, observed.record.pending_survivor()) {
         (Some(pod), _) if pod.is_terminating => vec![wait()],
         (Some(pod), Some(survivor)) if pod.is_ready => {
@@ -34,7 +35,8 @@ pub(super) fn recover_quorum(observed: &ObservedCluster) -> Vec<Plan> {
             plans
         }
         (None, Some(survivor)) => vec![plan(Step::CreateIsolationPod { survivor })],
-        // The pod has finished, or an outdated request created it.
+        // No survivor is pending, so the isolation pod has done its work, or a request that arrived
+        // late has created it.
         (Some(pod), None) => vec![plan(Step::DeleteIsolationPod {
             pod: pod.uid.clone(),
         })],
@@ -53,7 +55,9 @@ pub(super) fn recover_quorum(observed: &ObservedCluster) -> Vec<Plan> {
 fn finish_or_begin(observed: &ObservedCluster) -> Vec<Step> {
     let mut steps = Vec::new();
 
-    // A recovery ends when the survivor serves, even if the other pods are still missing.
+    // The record of a recovery ends when the survivor serves, even if the StatefulSet still has
+    // only the survivor's pod. `first` is the ordinal of its first pod, so the pods below it are
+    // added here.
     if let Some(set) = &observed.set
         && set.first > 0
     {

@@ -47,6 +47,9 @@ fn add_replacement(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> V
         return remove(observed, member, Reason::DataUnreadable);
     }
 
+    // The next step depends on what the pod has found on its volume when it started: `Member` is
+    // the data of a member, `Blank` an empty volume with its ID, and `Copied` data of another
+    // cluster.
     match &pod.volume {
         // The volume has corrupt data. It is unknown to which member that belongs, but the ordinal
         // has no member any more.
@@ -63,7 +66,8 @@ fn add_replacement(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> V
             delete_terminating_volume(observed, ordinal)
         }
         VolumeContent::Unknown | VolumeContent::Member(_) | VolumeContent::Copied(_) => Vec::new(),
-        // The volume was empty when the pod started, and has been used by its member since.
+        // The volume was empty when the pod started, and has been used by its member since. It is
+        // deleted if that member has been removed.
         VolumeContent::Blank(_) if pod.has_data() => {
             if member.is_some() {
                 return Vec::new();
@@ -71,7 +75,8 @@ fn add_replacement(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> V
             delete_volume(observed, ordinal).into_iter().collect()
         }
         VolumeContent::Blank(volume) if is_volume_recorded(observed, ordinal, volume) => {
-            // Raft adds one learner at a time.
+            // The volume is recorded for the next member, which can now be added. Raft adds one
+            // learner at a time.
             let has_learner = observed.known_members().any(|member| member.is_learner);
             if member.is_some() || has_learner {
                 return Vec::new();

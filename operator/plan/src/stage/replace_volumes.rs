@@ -3,10 +3,13 @@
 //! the member is removed and joins again on a new volume, as after the loss of a volume. That
 //! happens to one member at a time, the leader last. A claim without data is just deleted.
 //!
-//! Before that, the StatefulSet is recreated with the new settings. The spec is compared with the
-//! class that a claim has requested, not with the class that it has got: an admission controller
-//! that replaces the class would do the same to the next volume. Members therefore leave their
-//! volumes only when new claims record the requested class.
+//! Before that, the StatefulSet is recreated with the new settings: the step `OrphanPods` deletes
+//! it and leaves its pods, and another stage creates it again.
+//!
+//! The spec is compared with the class that a claim has requested, not with the class that it has
+//! got: an admission controller that replaces the class would do the same to the next volume. So
+//! the requested class is recorded in an annotation, and members move to another class only when
+//! the claim template has that annotation (`records_class`).
 
 use super::expand_volumes::can_recreate_stateful_set;
 use crate::members::placement::can_replace_volume;
@@ -46,6 +49,7 @@ fn recreate_for_empty_claims(observed: &ObservedCluster, set: &StatefulSetState)
     let is_waiting = lacks_volume || has_refused_claims(observed);
     let is_needed = is_waiting || !observed.record.is_bootstrapped();
 
+    // No rollout can be disturbed if the members have never run a template together.
     let has_run = observed.record.rollout.template.is_some();
     let can_recreate = !has_run || can_recreate_stateful_set(observed, set);
 

@@ -9,6 +9,8 @@ use crate::{MigrationPod, ObservedCluster, Plan, Reason, RestoreProgress, Step};
 
 /// Fills the first member's volume with the data that the spec names.
 pub(super) fn restore_initial_data(observed: &ObservedCluster) -> Vec<Plan> {
+    // `restoration` is the progress of the Job. It is `None` if the spec names no initial data, or
+    // the cluster is bootstrapped already.
     let Some(restoration) = &observed.restoration else {
         return Vec::new();
     };
@@ -56,8 +58,8 @@ pub(super) fn restore_initial_data(observed: &ObservedCluster) -> Vec<Plan> {
     }]
 }
 
-/// Informs the migration pod that the source's clients are stopped; the pod then finishes
-/// automatically.
+/// Once the user has declared on the cluster that the source's clients are stopped, passes that on
+/// to the migration pod, which then finishes by itself. Until then, and afterwards, the plan waits.
 fn switch_over(observed: &ObservedCluster, migration: &MigrationPod) -> Plan {
     let is_requested = observed.cluster.switch_over && !migration.has_switch_over_annotation;
     if is_requested && let Some(pod) = migration.pod.clone() {

@@ -15,6 +15,8 @@ pub(super) fn restart_on_restored_data(observed: &ObservedCluster) -> Vec<Plan> 
     }
 
     let replicas = observed.desired_members();
+    // The task `detachCopy` replaces the data in the same way, and differs only in the reported
+    // reason.
     let reason = match &observed.task {
         Some(task) if task.spec.detach_copy.is_some() => Reason::Detaching,
         _ => Reason::Restoring,

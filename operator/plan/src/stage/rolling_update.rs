@@ -56,8 +56,8 @@ pub(super) fn roll_out(observed: &ObservedCluster) -> Vec<Plan> {
 
     // A rollout in progress continues even if the template must not change yet.
     for (ordinal, pod) in outdated {
-        // The volume of a removed member is about to be deleted, and the next pod might not reach
-        // it.
+        // The pod of a removed member is not restarted. Its volume is about to be deleted, and a
+        // new pod might not reach that volume.
         let is_removed = observed.members.is_some() && was_removed(observed, ordinal, pod);
         let must_wait = awaits_approval(observed, ordinal)
             || forbids_interruption(observed, pod)
@@ -69,7 +69,8 @@ pub(super) fn roll_out(observed: &ObservedCluster) -> Vec<Plan> {
     steps
 }
 
-/// Restarts pods that fail with a former template from the current one.
+/// Restarts the unavailable pods that were created from a former template, so that they get the
+/// current one.
 pub(super) fn restart_failed_pods(observed: &ObservedCluster) -> Vec<Plan> {
     let is_unavailable = |ordinal| {
         let member = observed.member(ordinal);

@@ -12,8 +12,9 @@ pub(super) fn restore_missing_pods(observed: &ObservedCluster) -> Vec<Plan> {
         return Vec::new();
     };
 
-    // No pod is created for a copied volume, or above it. The members below it may have a quorum
-    // without it.
+    // No pod is created for a copied volume. The ordinals of a StatefulSet have no gaps, so no pod
+    // is created for a higher ordinal either. The members with lower ordinals may have a quorum
+    // without these.
     let copied = copied_volumes(observed).map(|(ordinal, _)| ordinal);
     let size = copied.fold(observed.record.required_pods(), Ord::min);
     if set.replicas >= size || observed.members.is_some() {
@@ -40,6 +41,7 @@ pub(super) fn scale_in(observed: &ObservedCluster) -> Vec<Plan> {
     let mut surplus: Vec<_> = members
         .filter(|member| member.ordinal >= observed.desired_members())
         .collect();
+    // Learners are removed first, and then voters from the highest ordinal down.
     surplus.sort_by_key(|member| (!member.is_learner, -member.ordinal));
     for member in surplus {
         proposals.extend(remove(observed, member, Reason::ScalingIn));
@@ -64,12 +66,16 @@ pub(super) fn scale_out(observed: &ObservedCluster) -> Vec<Plan> {
             .member(ordinal)
             .is_some_and(|member| !member.is_learner)
     });
+    // If the next ordinal has a member already, only its pod is missing, and that does not wait for
+    // the others.
     if !complete && observed.member(next).is_none() {
         return Vec::new();
     }
 
     // The claim of a former member must not be reused. It cannot be renamed and the other members
     // have its data, so it is deleted. Whether its volume is retained depends on the storage class.
+    // A safety rule rejects the deletion if a member still uses the claim, and the pod is then
+    // added with it.
     let mut plans = Vec::new();
     let is_copied = copied_volumes(observed).any(|(ordinal, _)| ordinal == next);
     if !is_copied || observed.member(next).is_none() {

@@ -11,8 +11,8 @@ use crate::{ObservedCluster, Plan, Reason, Step, restore, task};
 pub(super) fn stop_copy(observed: &ObservedCluster) -> Vec<Plan> {
     let wait = Plan::wait(Reason::VolumeCopied);
 
-    // A copy in another domain keeps its pods, because without their reports it would look like the
-    // original.
+    // A copy in a Kubernetes with another DNS domain has the same names in its spec as the
+    // original. Only its pods can report that it is a copy, so they are kept. They start no member.
     if wrong_domain_message(observed).is_some() {
         return vec![wait];
     }

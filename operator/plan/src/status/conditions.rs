@@ -168,6 +168,7 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     }
 
     let unreachable_message = unreachable_members_message(observed);
+    // The requested template has made a member fail, and was reverted.
     if rejected_change(observed).is_some() {
         let failed = reason_details(observed, Reason::RolloutFailed);
         let all: Vec<_> = failed.into_iter().chain(unreachable_message).collect();
@@ -177,6 +178,8 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
         return degraded_condition(true, plan.reason, message);
     }
 
+    // `lost` means here only that no quorum responds although one should. The members may still
+    // have their data.
     let is_unreachable = observed.members.is_none() && observed.record.is_bootstrapped();
     let lost =
         is_unreachable && !observed.cluster.spec.hibernated && !is_first_start(observed, plan);

@@ -64,6 +64,7 @@ pub fn reason_details<'a>(input: impl Into<PlanInput<'a>>, reason: Reason) -> Op
             object_conflict::conflict_message(input).map(|(_, message)| message)
         }
         _ => {
+            // The other reasons have details only if they are the reason why members do not run.
             let (cause, message) = first_cause(observed)?;
             (cause == reason).then_some(message)
         }
@@ -75,6 +76,7 @@ fn stranded_volume_message(observed: &ObservedCluster) -> Option<String> {
         return Some(message);
     }
 
+    // A member that cannot run is reported before a misplaced one, which still serves.
     let stranded = stranded_members(observed).min_by_key(|stranded| stranded.is_misplaced())?;
     let (_, message) = departure::describe(stranded);
     Some(message)
@@ -142,7 +144,8 @@ pub(super) fn failed_rollout_message(failed: &FailedTemplate) -> String {
 /// requests it.
 pub(super) fn deferred_change_message(observed: &ObservedCluster) -> Option<String> {
     let rollout = &observed.record.rollout;
-    // Without a held template no change is deferred.
+    // `held` is the template that the members keep instead of the `wanted` one. Without it no
+    // change is deferred.
     rollout.held.as_ref()?;
     let desired = rollout.wanted.as_ref()?;
     Some(format!(

@@ -23,7 +23,8 @@ pub fn low_limit_message(observed: &ObservedCluster) -> Option<String> {
 }
 
 /// Returns a limit that still suffices after the members' caches have grown with it. The caches
-/// take less than a seventh of the additional memory.
+/// take less than a seventh of the additional memory, so the limit rises by seven sixths of what is
+/// missing.
 fn sufficient_limit(allowed: u64, required: u64) -> u64 {
     required + (required - allowed) / 6
 }

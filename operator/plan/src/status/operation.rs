@@ -87,8 +87,9 @@ pub(crate) fn is_in_progress(observed: &ObservedCluster, plan: &Plan) -> bool {
         | Reason::OneAtATime
         | Reason::QuorumAtRisk
         | Reason::IdentityInUse => resolves_itself(),
-        // Kubernetes tries again, and an autoscaler may add a node. The pod counts as failed when
-        // that takes too long.
+        // Kubernetes tries again, and an autoscaler may add a node. So an operation that was in
+        // progress in the last pass (`had_operation`) continues, until the pod counts as failed
+        // because that takes too long.
         Reason::Unschedulable
         | Reason::VolumeUnavailable
         | Reason::ImageUnavailable

@@ -84,7 +84,7 @@ impl Readiness {
     }
 
     /// Returns the readiness of a schedule. It does not depend on the results of the schedule's
-    /// backups, because the first one may be due only in a week. `error` describes what is wrong
+    /// backups, because the first one may not be due for a week. `error` describes what is wrong
     /// with the cron expression.
     pub fn of_schedule(error: Option<&str>, has_cluster: bool) -> Self {
         match error {
@@ -156,6 +156,8 @@ impl Readiness {
         } else {
             None
         };
+        // The cause for which a member does not run is reported only if the plan waits because of
+        // it.
         let cause = first_cause(observed).filter(|(reason, _)| *reason == plan.reason);
         let (reason, message) = match (refusal.or(cause), unmet) {
             (Some(cause), _) => cause,
@@ -171,6 +173,8 @@ impl Readiness {
             (None, None) => (plan.reason, plan.reason.sentence().into()),
         };
 
+        // Every conflict needs a user, except an object of a former cluster that is about to be
+        // deleted.
         let is_rejected = |conflict: &ObjectConflict| conflict.cause != ConflictCause::Terminating;
         let waits = input.conflicts().any(is_rejected);
         Self {

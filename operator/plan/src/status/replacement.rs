@@ -37,6 +37,7 @@ fn is_replacement(observed: &ObservedCluster, step: &Step) -> bool {
     if ordinal >= pods {
         return false;
     }
+    // If a higher ordinal has a member, the new member fills a gap, so it is a replacement.
     if observed
         .known_members()
         .any(|member| member.ordinal > ordinal)
@@ -50,8 +51,9 @@ fn is_replacement(observed: &ObservedCluster, step: &Step) -> bool {
         return true;
     }
 
-    // The operation may have ended while it waited for a user. Then only the former volume shows
-    // that the step belongs to a replacement.
+    // The status names no operation that replaces members. If it names the growth of the cluster,
+    // that decides. Otherwise the operation may have ended while it waited for a user, and only a
+    // former volume of the ordinal shows that the step belongs to a replacement.
     if is_operation(&Reason::ScalingOut) {
         return false;
     }

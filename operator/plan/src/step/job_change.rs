@@ -15,8 +15,9 @@ pub struct JobChange {
 pub enum JobAction {
     /// Delete the Job after its pods, so that the next Job is created from the current specs.
     Delete,
-    /// Record the results of the Job's containers in `RESULTS_ANNOTATION`, and suspend the Job,
-    /// which deletes its pod.
+    /// End a Job that has succeeded, and whose pod a sidecar keeps running. This records the
+    /// results of the Job's containers in `RESULTS_ANNOTATION`, and suspends the Job, which deletes
+    /// its pod.
     Suspend {
         /// Value of the annotation.
         results: String,

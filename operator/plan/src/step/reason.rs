@@ -31,8 +31,8 @@ macro_rules! reasons {
     };
 }
 
-// These names are public, and some therefore differ from their variants. If a variant is renamed,
-// its name remains.
+// Users depend on these names, so they stay the same when a variant is renamed. That is why some
+// differ from their variants.
 reasons! {
     AsWanted => "AsWanted",
         "The cluster is as the spec requests.";

@@ -17,6 +17,7 @@ pub(super) fn target_revision(observed: &ObservedCluster, request: &Compact) -> 
 }
 
 pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &Compact) -> State {
+    // `task.revision` is the recorded result of `target_revision`.
     let Some(revision) = task.revision else {
         return State::waiting(observed);
     };
@@ -37,6 +38,7 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &Compact) 
         ));
     }
 
+    // Members reject compactions during this alarm.
     if observed.has_alarm(AlarmKind::Corrupt) {
         return State::running("waiting: members have inconsistent data", Vec::new());
     }

@@ -16,8 +16,11 @@ use crate::{ObservedCluster, Plan, Reason, RestoreProgress, Step, Task, VolumeCo
 
 pub(super) fn state(observed: &ObservedCluster, task: &Task) -> State {
     let cluster = &observed.cluster.name;
+    // A task that has not started has no incarnation yet. It counts as later than any recorded one.
     let incarnation = task.started_at.unwrap_or(i64::MAX);
 
+    // The recorded incarnation is less than that of the task until the new data is recorded, and
+    // equal afterwards.
     match observed.record.incarnation.cmp(&incarnation) {
         Ordering::Less => match wrong_domain_message(observed) {
             Some(message) => State::rejected(message),
@@ -42,8 +45,8 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task) -> State {
     }
 }
 
-/// Returns whether the cluster may still turn out to be a copy: its claims have no annotation, and
-/// its pods have not started.
+/// Returns whether the cluster may still turn out to be a copy: no annotation of its claims says
+/// for which member they were made, and its pods have not reported on their volumes yet.
 fn are_volumes_unknown(observed: &ObservedCluster) -> bool {
     let mut claims = observed.claims.values();
     let mut pods = observed.pods.values();

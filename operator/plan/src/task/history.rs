@@ -44,7 +44,8 @@ pub fn updated(
             continue;
         }
 
-        // A record is kept as it is, unless its own task object has finished and has a result.
+        // An existing record is replaced only to add the result, when the task object that it is
+        // about has finished. The record of an earlier object with the same name and spec stays.
         let former = position(&records, task).map(|index| records.remove(index));
         existing.push(match former {
             Some(record) if !is_run_of(&record, task) || status.finished_at.is_none() => record,
@@ -64,8 +65,9 @@ pub fn is_recorded(history: &[TaskRecord], task: &MetaStoreTask) -> bool {
     !needs_record(task) || record.is_some_and(|record| is_run_of(record, task))
 }
 
-/// Returns whether a finished task object can be deleted. That is so if the same task would not run
-/// again, or if it would do no harm and is too old to be recorded.
+/// Returns whether a finished task object can be deleted. That is so if the history would keep the
+/// same task from running again, or if the task is harmless and has no record because the history
+/// is full of later ones.
 pub fn can_delete(history: &[TaskRecord], task: &MetaStoreTask) -> bool {
     if !needs_record(task) {
         return true;

@@ -20,6 +20,8 @@ pub(super) fn state(observed: &ObservedCluster, request: &MoveLeader) -> State {
         return State::succeeded(format!("{name} is the leader"));
     }
 
+    // Other stages move leadership away from a node that is cordoned or not ready, unless all
+    // voters are on such nodes, and to the zone that the spec prefers.
     let is_leaving = |member| is_on_leaving_node(observed, member);
     if is_leaving(next) && !observed.voters().all(is_leaving) {
         return State::rejected(format!(

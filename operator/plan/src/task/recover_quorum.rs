@@ -36,7 +36,8 @@ pub fn recovery_status(
     conditions: &[Condition],
 ) -> RecoveryStatus {
     let logs = &observed.last_log_ids;
-    // A member whose last log entry is unknown may have the greatest.
+    // `greatest` is the last entry of the most up-to-date log. It is unknown if any member that may
+    // have data has not reported its last entry.
     let is_known = members_without_log_id(observed).next().is_none();
     let greatest = if is_known { logs.values().max() } else { None };
 
@@ -97,6 +98,8 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RecoverQu
 fn revision_note(observed: &ObservedCluster, task: &Task, request: &RecoverQuorum) -> &'static str {
     let amount = request.revision_bump.unwrap_or(DEFAULT_REVISION_BUMP);
     let raised = task.survivor_revision.unwrap_or(0).saturating_add(amount);
+    // The revision was not raised if the task has asked for that, or if the cluster's revision is
+    // known (not 0) and lower than the raise would have made it.
     if amount == 0 || (1..raised).contains(&observed.maintenance.revision) {
         "; the revision was not raised, so restart clients that have a cache, such as kube-apiserver"
     } else {

@@ -85,8 +85,10 @@ fn lacks_node(observed: &ObservedCluster, request: &ReplaceMember) -> bool {
         return !can_replace_volume(observed, request.ordinal);
     }
 
-    // No free volume is required here: the user may erase the hand-made volume of a member that
-    // does not run, and provide it again.
+    // The member does not respond. If its node is shut down or deleted, it cannot return, so
+    // nothing is lost by removing it. Otherwise a node for the new member is required, but no free
+    // volume: the user may erase the hand-made volume of a member that does not run, and provide it
+    // again.
     let is_lost = request.fenced || observed.is_volume_gone(request.ordinal);
     !is_lost && !can_place_new_member(observed, request.ordinal)
 }
@@ -97,9 +99,10 @@ fn is_needed_for_comparison(observed: &ObservedCluster, member: u64) -> bool {
     !removal_keeps_consistent_majority(observed, &Step::RemoveMember { member })
 }
 
-/// Deletes the removed member's claim if no pod can mount its volume. The claim of the new member
-/// is never deleted by mistake: it is younger than the task and, even if the operator's clock is
-/// wrong, not older than its pod.
+/// Deletes the removed member's claim if no pod can mount its volume. Only a claim that is older
+/// than both the task and the pod is deleted. So the claim of the new member is never deleted by
+/// mistake: it is younger than the task and, even if the operator's clock is wrong, not older than
+/// its pod.
 fn delete_unreachable_claim(
     observed: &ObservedCluster,
     task: &Task,

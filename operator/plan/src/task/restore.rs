@@ -37,6 +37,7 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RestoreIn
         return trial_running(observed, Vec::new());
     };
 
+    // The recorded incarnation is less than that of the task until step 4, and equal afterwards.
     match observed.record.incarnation.cmp(&incarnation) {
         Ordering::Less => {
             let advice = if is_data_being_replaced(observed) {
@@ -126,6 +127,9 @@ fn replace(observed: &ObservedCluster, incarnation: i64) -> State {
         return trial_running(observed, Vec::new());
     };
 
+    // `trial` is the progress of the Job that tests the backup, and `restoration` that of the Job
+    // that restores it. `Ready` means that a Job can be created, and `is_possible` that the test
+    // has succeeded.
     let InPlaceRestore { trial, restoration } = restore;
     match (restoration, trial) {
         (RestoreProgress::Failed(error), _) => failed(format!(
@@ -154,8 +158,8 @@ fn replace_data(
     restoration: &RestoreProgress,
     incarnation: i64,
 ) -> State {
-    // The task can wait until its Job exists. Until then the other stages keep the members running,
-    // or start them again.
+    // The task can wait only as long as the Job that restores does not exist yet. Meanwhile the
+    // other stages keep the members running, or start them again.
     let can_wait = matches!(restoration, RestoreProgress::Ready(_));
     if can_wait && let Some(blocker) = stop_blocker(observed, 0) {
         let deletion = delete_lost_volume(observed);

@@ -51,6 +51,8 @@ pub(crate) fn wrong_domain_message(observed: &ObservedCluster) -> Option<String>
     }
 
     let cluster = &observed.cluster;
+    // The pod has reported that its own name differs from the volume's, although the spec yields
+    // the same name. So the pod's real domain is not that of the spec.
     let (ordinal, host) =
         copied_volumes(observed).find(|(ordinal, host)| *host == member_host(cluster, *ordinal))?;
     Some(format!(

@@ -24,6 +24,7 @@ fn is_leftover_claim(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let is_former =
         claim.is_some_and(|claim| claim.created < cluster_created && !claim.has_used_by_annotation);
     let is_used = observed.pods.contains_key(&ordinal) || observed.member(ordinal).is_some();
+    // Only a quorum can confirm that the ordinal has no member.
     is_former && !is_used && observed.members.is_some()
 }
 

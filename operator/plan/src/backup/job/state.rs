@@ -35,8 +35,8 @@ const OWN_CONTAINERS: [&str; 8] = [
 ];
 
 impl BackupJob {
-    /// Returns the state of a Job. `pods` are its pods, the oldest first. The caller adds the
-    /// `pending_reason` afterwards.
+    /// Returns the state of a Job. `pods` are its pods, the oldest first. The caller adds
+    /// afterwards why the Job cannot start (`pending_reason`).
     pub fn new(job: &Job, pods: &[Pod]) -> Self {
         let annotation = |name: &str| job.metadata.annotations.as_ref()?.get(name).cloned();
         let created = job.metadata.creation_timestamp.as_ref();
@@ -70,8 +70,9 @@ impl BackupJob {
     /// Adds to a new state what the pods of the Job show.
     fn add_pods(&mut self, pods: &[Pod]) {
         if let Some(pod) = pods.iter().find(|pod| exit_code(pod) == Some(0)) {
-            // The work is done. If the pod were left alone and its sidecar failed, the Job would do
-            // the work again.
+            // The work is done. A pod that only a sidecar keeps running is noted as lingering, so
+            // that the operator suspends its Job. If the pod were left alone and its sidecar
+            // failed, the Job would do the work again.
             let lingers = self.result.is_none() && has_sidecar(pod) && phase(pod) != "Succeeded";
             if lingers {
                 self.lingering_pod = pod.metadata.name.clone();
@@ -168,7 +169,8 @@ fn exit_code(pod: &Pod) -> Option<i32> {
 }
 
 /// Returns whether the work of an active pod has failed, and nothing will restart the work or end
-/// the pod. A deadline of one second shows that the operator has already made the pod fail.
+/// the pod. The operator makes such a pod fail by giving it a deadline of one second, so a pod with
+/// that deadline is dealt with already. The caller has ruled out the exit code 0.
 fn lingers_after_failure(pod: &Pod) -> bool {
     let is_left_running = pod.spec.as_ref().is_some_and(|spec| {
         spec.restart_policy.as_deref() == Some("Never") && spec.active_deadline_seconds != Some(1)

@@ -26,7 +26,8 @@ pub(super) struct BackupAccess {
     pub(super) env_from: Vec<Value>,
     pub(super) mounts: Vec<Value>,
     pub(super) volumes: Vec<Value>,
-    /// Hash of the name of the claim with backups, if there is one.
+    /// Hash of the name of the claim with backups, if there is one. It becomes a label, by which
+    /// the pods that use the same claim are scheduled on the same node.
     pub(super) claim: Option<String>,
     /// Service account whose cloud identity the pod uses, if requested.
     pub(super) account: Option<String>,
@@ -51,7 +52,8 @@ impl BackupAccess {
             return;
         };
 
-        // The pod waits until the Secret exists.
+        // This reference is not optional, so the pod waits until the Secret exists. The single keys
+        // below are optional, because the Secret may use the names of the variables instead.
         self.env_from
             .push(json!({ "secretRef": { "name": secret } }));
         for (variable, key) in keys {

@@ -66,8 +66,9 @@ pub fn change_archive_job(
 }
 
 /// Returns the tolerations of the Job's pod. Those with which the pod soon leaves a failed node
-/// come before the tolerations of the `members`, because the first match counts. The pod may never
-/// be ready, and then only its eviction shows that its node has failed.
+/// come before the tolerations of the `members`, because the first match counts. The operator
+/// normally notices a failed node when the pod stops being ready. But this pod may never be ready,
+/// because of a readiness gate, and then only its eviction shows that its node has failed.
 fn tolerations(members: &Value) -> Value {
     let own = FAILURE_TAINTS.map(|taint| {
         json!({ "key": taint, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": EVICTION_SECONDS })

@@ -15,7 +15,7 @@ use crate::backup::{FETCH_CONTAINER, SAVE_CONTAINER};
 use crate::{BackupFile, ClusterObject};
 
 /// Returns the Job for a backup that is a copy of `original`. The change archive is copied as well
-/// if `original` has a recovery target.
+/// if `original.until` is set, which here means only that the original may have one.
 pub fn copy_job(cluster: &ClusterObject, backup: &MetaStoreBackup, original: &BackupFile) -> Value {
     let mut from = backup_access(&original.file);
     let mut to = backup_access(&backup_destination(backup));
@@ -29,6 +29,7 @@ pub fn copy_job(cluster: &ClusterObject, backup: &MetaStoreBackup, original: &Ba
         once(FETCH_CONTAINER.to_owned()).chain(sum),
         &from,
     );
+    // `put` is the former name of the command `upload`, which images of all versions know.
     let upload = container(cluster, SAVE_CONTAINER, ["put".to_owned()], &to);
 
     save_job(cluster, backup, &pod(cluster, &[download], &upload, &to))
@@ -39,7 +40,8 @@ pub fn copy_job(cluster: &ClusterObject, backup: &MetaStoreBackup, original: &Ba
 /// both locations need one, that of `to` is used.
 fn merge_access(from: &mut BackupAccess, to: &mut BackupAccess) {
     for volume in &mut from.volumes {
-        // A pod that mounts the same claim as two volumes never starts.
+        // A volume that both locations have is added only once, because a pod that mounts the same
+        // claim as two volumes never starts.
         if to.volumes.contains(volume) {
             continue;
         }
@@ -54,8 +56,9 @@ fn merge_access(from: &mut BackupAccess, to: &mut BackupAccess) {
         to.volumes.push(volume.clone());
     }
 
-    // If changes are still being archived at the original's location, its volume is in use, and
-    // this pod must run on the same node.
+    // The pod prefers the node of other pods that use the claim in this field. The original's claim
+    // takes precedence: if changes are still being archived there, its volume is in use, and this
+    // pod must run on the same node.
     to.claim = from.claim.take().or(to.claim.take());
     to.account = to.account.take().or(from.account.take());
 }

@@ -81,6 +81,7 @@ pub fn detach_job(
     operator: &str,
 ) -> Value {
     let cluster = &observed.cluster;
+    // The Job reads no backup, so the destination is empty, and it gets only the scratch directory.
     let mut access = backup_access(&Destination::default());
     let init_volume = first_volume(cluster, &mut access);
 
@@ -119,8 +120,9 @@ fn flags(
     let token = format!("{}-{incarnation}", cluster.uid);
     let mut flags = restore_flags(cluster, &token, revision_bump, operator);
 
-    // An earlier restore may have raised the revisions. Raising them from the backup's revision
-    // alone could repeat revisions that clients have already seen.
+    // A restore adds `revision_bump` to the backup's revision. If an earlier restore has done the
+    // same, the result could repeat revisions that clients have already seen. So the restore also
+    // gets the newest revision that the cluster is known to have had.
     let revision = observed.last_known_revision();
     if revision_bump > 0 && revision > 0 {
         flags.push(format!("--seen-revision={revision}"));

@@ -63,6 +63,7 @@ pub fn migration_objects(cluster: &ClusterObject, source: &Migrate, operator: &s
 
 /// Returns the arguments of the container. Those after `--` are flags of `metastore migrate`.
 fn arguments(cluster: &ClusterObject, source: &Migrate, operator: &str) -> Vec<String> {
+    // `take-over` is the former name of the command `migrate`, which images of all versions know.
     let mut arguments = vec!["take-over".to_owned(), marker_argument(cluster)];
     arguments.push(format!("--volume={VOLUME_MOUNT}"));
     if source.tls_secret_name.is_some() {

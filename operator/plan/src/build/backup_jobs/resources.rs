@@ -65,6 +65,8 @@ pub fn with_member_resources(cluster: &ClusterObject, job: &Value) -> Value {
 /// server refuses the Job's pod with small requests. `members` is the reason for which it refuses
 /// the pod with the members' resources; `None` if it accepts that pod.
 pub fn needs_member_resources(small: &str, members: Option<&str>) -> bool {
-    // If both pods would wait for room in a quota, the smaller one gets the room first.
+    // The members' resources are used if the API server accepts them, or refuses them for another
+    // reason than the small requests. The exception is a small pod that lacks only room in a quota:
+    // it has passed all other checks, and gets the room before a larger one would.
     members.is_none_or(|members| members != small && !small.contains(QUOTA_EXCEEDED))
 }

@@ -52,8 +52,8 @@ pub(super) fn check(base: &Value, patched: &Value) -> Result<(), String> {
         unchanged(&base[field], &patched[field], &format!("spec.{field}"))?;
     }
 
-    // Without this field, the operator would conclude that Kubernetes assigns the IDs of user and
-    // group.
+    // The operator takes a template without this field as a sign that Kubernetes assigns the IDs of
+    // user and group, as OpenShift does. So the patch must not remove it.
     let has_user = |spec: &Value| !spec["securityContext"]["runAsUser"].is_null();
     if has_user(base) && !has_user(patched) {
         return Err("spec.securityContext.runAsUser cannot be removed".into());
@@ -185,6 +185,8 @@ fn check_volumes_exist(container: &Value, volumes: &Value, path: &str) -> Result
     let exists = |name: &str| items(volumes).iter().any(|volume| volume["name"] == name);
     let mounts = items(&container["volumeMounts"]).iter();
     let mut names = mounts.map(|mount| mount["name"].as_str().unwrap_or_default());
+    // The volume `data` is not in the list, because the StatefulSet adds it from its claim
+    // template.
     match names.find(|name| *name != "data" && !exists(name)) {
         Some(name) => Err(format!(
             "{path} mounts `{name}`, which is not in spec.volumes"

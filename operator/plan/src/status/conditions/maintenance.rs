@@ -30,8 +30,9 @@ pub(super) fn alarm_condition(observed: &ObservedCluster) -> Option<ConditionUpd
     Some(degraded_condition(true, reason, message))
 }
 
-/// Returns the condition `Degraded` while the current data fills the quota. Members that recover
-/// from a full store raise no alarm, so only the size of their data shows that they reject writes.
+/// Returns the condition `Degraded` while the current data fills the quota. A store that recovers
+/// compacts at its quota and raises no alarm, so only the size of its data shows that it rejects
+/// writes.
 pub(super) fn full_store_condition(observed: &ObservedCluster) -> Option<ConditionUpdate> {
     let message = "writes that need more space are rejected: the current data fills the quota; delete keys or raise \
         `quotaBackendBytes`";
@@ -96,6 +97,7 @@ pub(super) fn unsatisfied_spec_condition(input: PlanInput<'_>) -> Option<Conditi
     {
         return unmet(reason, message);
     }
+    // The spec requests the password port, which waits until authentication is enabled.
     if observed.cluster.awaits_auth() && observed.members.is_some() {
         return unmet(Reason::EnablingAuth, Reason::EnablingAuth.sentence().into());
     }
